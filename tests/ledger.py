@@ -10,13 +10,15 @@ is killed.
     begun 5f0c             a transaction began to enqueue under a token
     intended 5f0c 17,18    it is about to commit two jobs
     committed 5f0c 17,18   it has; or rolled_back
+    gates 5f0c 17 {…}      what job 17 has to wait for
 """
 
 from __future__ import annotations
 
+import json
 import os
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any
 
@@ -51,12 +53,30 @@ class Enqueue:
     verdict: str = "begun"
 
 
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Gates:
+    """What a job has to wait for.
+
+    Attributes:
+        seats: how much it needs of each limit or group, and how much there is.
+        line: its group, if it must come after the jobs that were noted for that before.
+        parents: jobs that must have ended.
+        wants_success: and succeeded.
+    """
+
+    seats: dict[str, tuple[int, int]] = field(default_factory=dict)
+    line: str = ""
+    parents: list[int] = field(default_factory=list)
+    wants_success: bool = False
+
+
 @dataclass(slots=True)
 class Ledger:
     """The events of a ledger."""
 
     events: list[Noted] = field(default_factory=list)
     enqueues: dict[str, Enqueue] = field(default_factory=dict)
+    gates: list[tuple[str, int, Gates]] = field(default_factory=list)
 
 
 def note(context: JobContext, event: str) -> None:
@@ -67,6 +87,11 @@ def note(context: JobContext, event: str) -> None:
 def note_enqueue(verdict: str, token: str, jobs: Iterable[int] = ()) -> None:
     """Record the state of a transaction that enqueues."""
     write(f"{verdict} {token} {','.join(map(str, jobs))}")
+
+
+def note_gates(token: str, job_id: int, gates: Gates) -> None:
+    """Record the gates of a job that is about to be committed."""
+    write(f"gates {token} {job_id} {json.dumps(asdict(gates))}")
 
 
 def write(line: str) -> None:
@@ -86,6 +111,8 @@ def read_ledger(path: Path) -> Ledger:
         match line.split():
             case [("start" | "end") as name, job_id, claim, pid]:
                 ledger.events.append(Noted(int(job_id), int(claim), name, int(pid)))
+            case ["gates", token, job_id, *words]:
+                ledger.gates.append((token, int(job_id), Gates(**json.loads(" ".join(words)))))
             case [verdict, token, *ids]:
                 enqueue = ledger.enqueues.setdefault(token, Enqueue())
                 enqueue.verdict = verdict

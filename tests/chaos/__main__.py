@@ -21,6 +21,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--show", action="store_true", help="print the faults and do nothing")
     parser.add_argument("--kill", type=int, metavar="JOBS", help="only kill workers")
     parser.add_argument("--gated", action="store_true", help="with --kill: limits and groups")
+    parser.add_argument("--flood", action="store_true", help="as many jobs as can be done")
+    parser.add_argument(
+        "--upgrade-from", default="", metavar="REVISION", help="with a rolling upgrade"
+    )
     options = parser.parse_args(arguments)
     faults = schedule(options.seed, options.seconds)
     if options.show:
@@ -34,7 +38,14 @@ def main(arguments: Sequence[str] | None = None) -> int:
         verdict = run_kills(folder, jobs=options.kill, kills=options.seconds, gated=options.gated)
     else:
         print(f"seed {options.seed}, {options.seconds} s")
-        verdict = run_chaos(folder, faults, seed=options.seed, seconds=options.seconds)
+        verdict = run_chaos(
+            folder,
+            faults,
+            seed=options.seed,
+            seconds=options.seconds,
+            flood=options.flood,
+            upgrade_from=options.upgrade_from,
+        )
     for name, figure in verdict.figures.items():
         print(f"  {name}: {figure}")
     for problem in verdict.problems:

@@ -13,11 +13,11 @@ from typing import Any
 import psycopg
 
 from django_pgjobs.sql import statement
-from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
-from tests.chaos.faults import Fault
+from django_pgjobs.store.administer import cancel_jobs
+from tests.chaos.faults import UPGRADE, Fault
 from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
-from tests.fix_workers import PATIENCE, Process
+from tests.fix_workers import PATIENCE, ROOT, Process
 
 #: Jobs of one operation of an operator, or of a lock storm.
 SOME = 5
@@ -30,6 +30,7 @@ class Chaos:
     Attributes:
         done: number of injected faults of each kind.
         cancelled: job and generation of each cancellation that was promised.
+        touched: jobs that may have been cancelled or redriven.
     """
 
     def __init__(self, site: Site) -> None:
@@ -40,6 +41,7 @@ class Chaos:
         self._errors: list[BaseException] = []
         self.done: Counter[str] = Counter()
         self.cancelled: list[tuple[int, int]] = []
+        self.touched: set[int] = set()
 
     def do(self, fault: Fault) -> None:
         """Inject a fault; return before it is over."""
@@ -127,6 +129,12 @@ class Chaos:
         self._last(fault)
         process.send(signal.SIGTERM)
 
+    def upgrade(self, fault: Fault) -> None:
+        """Replace a process of the previous code by one of this."""
+        place = self._site.places[fault.place]
+        place.code = ROOT
+        self._site.replace(place)
+
     # The network
 
     def reset(self, fault: Fault) -> None:
@@ -205,18 +213,24 @@ class Chaos:
                 "SELECT id, generation FROM jobs_active ORDER BY random() LIMIT %s", [SOME]
             ).fetchall()
             generations = dict(rows)
+            self.touched.update(generations)
             cancelled = cancel_jobs(connection, list(generations), reason="chaos")
             promised = [(job.id, generations[job.id]) for job in cancelled]
         self.cancelled += promised
 
     def redrive_jobs(self, fault: Fault) -> None:
-        with self._site.connect() as connection, connection.transaction():
+        with self._site.connect() as connection:
             rows = connection.execute(
                 "SELECT id FROM jobs_completed WHERE status IN ('dead', 'cancelled') "
                 "ORDER BY random() LIMIT %s",
                 [SOME],
             ).fetchall()
-            redrive_jobs(connection, [job_id for (job_id,) in rows])
+        ids = [job_id for (job_id,) in rows]
+        self.touched.update(ids)
+        if ids:
+            # The whole operation, which also brings back places in groups, and dependents. It
+            # fails where another fault is faster.
+            self._site.manage("pgjobs_redrive", *map(str, ids))
 
     def pause_queue(self, fault: Fault) -> None:
         with self._site.connect() as connection:
@@ -230,7 +244,6 @@ class Chaos:
             return connection.execute(query).fetchall()
 
 
-PAUSE = "UPDATE queue_config SET paused = true, paused_at = now() WHERE queue_name = 'other'"
 PAUSE = "UPDATE queue_config SET paused = true, paused_at = now() WHERE queue_name = 'other'"
 RESUME = "UPDATE queue_config SET paused = false, paused_at = NULL WHERE paused"
 
@@ -258,4 +271,5 @@ ACTS: dict[str, Callable[[Chaos, Fault], None]] = {
     "redrive jobs": Chaos.redrive_jobs,
     "begin an epoch": Chaos.begin_epoch,
     "pause a queue": Chaos.pause_queue,
+    UPGRADE: Chaos.upgrade,
 }

@@ -64,6 +64,9 @@ KINDS = {
     "pause a queue": Kind(1, 0.5, 2.0),
 }
 
+#: Not dealt with the others: it happens once to each process.
+UPGRADE = "upgrade a process"
+
 #: Seconds between two faults.
 PAUSE = (0.2, 1.0)
 
@@ -92,3 +95,12 @@ def schedule(seed: int, seconds: float, kinds: dict[str, Kind] | None = None) ->
         faults.append(Fault(round(at, 3), name, random.randrange(1000), round(lasts, 3)))
         at += random.uniform(*PAUSE)
     return faults
+
+
+def rolling_upgrade(seed: int, seconds: float, places: int) -> list[Fault]:
+    """Return an upgrade of each of so many processes, in the middle half of a run."""
+    order = Random(seed).sample(range(places), places)
+    return [
+        Fault(seconds * (0.25 + 0.5 * turn / places), UPGRADE, place, 0.0)
+        for turn, place in enumerate(order)
+    ]

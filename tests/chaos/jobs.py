@@ -18,14 +18,19 @@ from time import monotonic
 
 from django.db import connection
 
-from django_pgjobs import Cancel, JobContext, Retry, Snooze, job
+from django_pgjobs import Cancel, JobContext, Limit, Retry, Snooze, job
 from tests.ledger import VARIABLE, note
 
-#: How many jobs of the kind ``limited`` may run at once.
+#: How many jobs of the kind ``limited`` may run at once, for each key.
 AT_A_TIME = 3
 
 #: Class of the session locks that stand for them.
 LIMITED = 7_201
+
+#: The limits of ``metered``.
+SHARED = Limit("shared", at_a_time=8, cost="cost")
+KEYED = Limit("keyed", at_a_time=2, by="key")
+RATE = Limit("rate", per_second=100)
 
 #: Polls for the next claim, until which a process is suspended; there are four in a second.
 LOOKS_AT_MOST = int(os.environ.get("PGJOBS_CHAOS_LOOKS", "32"))
@@ -236,11 +241,27 @@ def paced(context: JobContext, milliseconds: int) -> None:
     note(context, "end")
 
 
-@job(max_attempts=100, at_a_time=AT_A_TIME)
-def limited(context: JobContext, milliseconds: int) -> None:
+@job(max_attempts=100)
+def step(context: JobContext, token: str, failures: int) -> None:
+    """Take a moment in a group, a batch or a graph; fail so many times before."""
+    note(context, "start")
+    threading.Event().wait(0.02)
+    if context.claims <= failures:
+        raise Broken("It fails as it was told.")
+    note(context, "end")
+
+
+@job(max_attempts=100, limits=[SHARED, KEYED, RATE])
+def metered(context: JobContext, token: str, failures: int, key: int, cost: int) -> None:
+    """Do as ``step``, within three limits."""
+    step.definition.function(context, token, failures)
+
+
+@job(max_attempts=100, limits=[Limit("limited", at_a_time=AT_A_TIME, by="key")])
+def limited(context: JobContext, key: int, milliseconds: int) -> None:
     """Take a given time, of which a limit allows a few at once."""
     note(context, "start")
-    with a_place(context):
+    with a_place(context, key):
         threading.Event().wait(milliseconds / 1000)
     note(context, "end")
 
@@ -261,14 +282,14 @@ def ordered(context: JobContext, key: int, number: int) -> None:
 
 
 @contextmanager
-def a_place(context: JobContext) -> Iterator[None]:
+def a_place(context: JobContext, key: int) -> Iterator[None]:
     """Hold one of the few session locks that stand for the limit, while the block runs.
 
     They belong to the handler's own connection, so the server frees those of a killed process. The
     limit knows nothing of them.
     """
     with connection.cursor() as cursor:
-        for place in range(AT_A_TIME):
+        for place in range(key * AT_A_TIME, (key + 1) * AT_A_TIME):
             cursor.execute("SELECT pg_try_advisory_lock(%s, %s)", [LIMITED, place])
             if cursor.fetchone() == (True,):
                 break

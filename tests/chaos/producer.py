@@ -2,7 +2,7 @@
 
 ::
 
-    python -m tests.chaos.producer NAME SEED [KIND COUNT]
+    python -m tests.chaos.producer NAME SEED [KIND COUNT | flood]
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ import os
 import signal
 import sys
 import threading
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
 from random import Random
 from typing import Any
@@ -19,15 +19,26 @@ from typing import Any
 import django
 from django.db import Error, connection, transaction
 
-from django_pgjobs import enqueue_many
+from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.producer.enqueueing import EnqueuedJob
-from tests.ledger import note_enqueue
+from tests.ledger import Gates, note_enqueue, note_gates
 
 #: Seconds between two transactions, on average.
 PAUSE = 0.05
 
 #: So many go by COPY.
 BULK = 600
+
+#: The share of transactions whose jobs have gates; how many groups and keys of limits there are.
+GATED = 0.2
+KEYS = 5
+
+#: Class of the locks that put the commits of a group in order.
+COMMITTING = 7_202
+
+#: A flood keeps so many jobs waiting, of tenants that have no others.
+BACKLOG = 10_000
+FLOODED = range(10, 30)
 
 #: How often each thing is enqueued, of a thousand.
 KINDS = {
@@ -60,6 +71,8 @@ FIRST = "producer0.1"
 #: Tenants: the first two have caps.
 TENANTS = (1, 2, 3, 4, 0)
 
+Gated = tuple[EnqueuedJob, Gates]
+
 
 class RolledBack(Exception):
     """The transaction is not wanted."""
@@ -87,8 +100,14 @@ class Producer:
         """Enqueue a job of each kind that is given, then whatever chance wants."""
         self.run_plainly(opening)
         while not self._stopping.is_set():
-            self.enqueue(self._some_jobs, self._misbehave)
+            write = self._gated_jobs if self._random.random() < GATED else self._some_jobs
+            self.enqueue(write, self._misbehave)
             self._stopping.wait(self._random.uniform(0, 2 * PAUSE))
+
+    def flood(self) -> None:
+        """Enqueue quick jobs as fast as they are done."""
+        while not self._stopping.wait(0.5):
+            self.enqueue(self._top_up, self._misbehave)
 
     def run_plainly(self, kinds: Iterable[str]) -> None:
         """Enqueue a job of each kind that is given."""
@@ -145,6 +164,78 @@ class Producer:
             return enqueue_many(self._request().prepare(token=token) for _ in range(count))
         return enqueue_many([jobs.quick.prepare(token=token)] * BULK)
 
+    def _top_up(self, token: str) -> list[EnqueuedJob]:
+        from django_pgjobs.models import ActiveJob
+        from tests.chaos import jobs
+
+        missing = BACKLOG - ActiveJob.objects.filter(tenant_id__in=FLOODED).count()
+        each = [jobs.quick.using(tenant=tenant).prepare(token=token) for tenant in FLOODED]
+        return enqueue_many(each * (missing // len(each)))
+
+    def _gated_jobs(self, token: str) -> list[EnqueuedJob]:
+        """Enqueue jobs of a group, of a batch with callbacks, or of a graph."""
+        shape = self._random.choice([self._group, self._group, self._batch, self._graph])
+        made = shape(token)
+        for job, gates in made:
+            note_gates(token, job.id, gates)
+        return [job for job, _ in made]
+
+    def _group(self, token: str) -> list[Gated]:
+        key = self._random.randrange(KEYS)
+        made = [self._step(token, group=f"group {key}") for _ in range(3)]
+        # Only now: so the ledger has the order of the commits, which need not be that of the ids.
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT pg_advisory_xact_lock(%s, %s)", [COMMITTING, key])
+        return made
+
+    def _batch(self, token: str) -> list[Gated]:
+        batch = enqueue_batch([])
+        members = [self._step(token, batch=batch) for _ in range(4)]
+        ids = [job.id for job, _ in members]
+        on_success = self._step(token, ids, after=batch)
+        return [*members, on_success, self._step(token, ids, after_ended=batch)]
+
+    def _graph(self, token: str) -> list[Gated]:
+        made = [self._step(token) for _ in range(2)]
+        for group in (None, f"group {self._random.randrange(KEYS)}", None):
+            ids = [job.id for job, _ in self._random.sample(made, 2)]
+            made.append(self._step(token, ids, after=ids, group=group))
+        return made
+
+    def _step(self, token: str, parents: Sequence[int] = (), **options: Any) -> Gated:
+        """Enqueue a job with some options, which may have limits too, and may fail or die."""
+        from tests.chaos import jobs
+
+        failures, attempts = self._random.choices([(0, 100), (1, 100), (100, 1)], [90, 7, 3])[0]
+        request: Any = jobs.step
+        arguments = {"token": token, "failures": failures}
+        group = options.get("group")
+        seats = {group: (1, 1)} if group else {}
+        if self._random.random() < 0.5:
+            request = jobs.metered
+            key, cost = self._random.randrange(KEYS), self._random.randint(1, 3)
+            arguments |= {"key": key, "cost": cost}
+            seats |= {
+                "shared": (cost, jobs.SHARED.at_a_time),
+                f"keyed {key}": (1, jobs.KEYED.at_a_time),
+            }
+        gates = Gates(
+            seats=seats,
+            # A group goes on without a job that waits for its parents.
+            line=group if group and not parents else "",
+            parents=list(parents),
+            wants_success="after" in options,
+        )
+        request = request.using(
+            # Each tenant has groups of its own.
+            tenant=0 if group else self._random.choice(TENANTS),
+            priority=self._random.randint(-1, 1),
+            queue=self._random.choice(["default", "other"]),
+            max_attempts=attempts,
+            **options,
+        )
+        return request.enqueue(**arguments), gates
+
     def _request(self) -> Any:
         from tests.chaos import jobs
 
@@ -181,7 +272,9 @@ def main(name: str, seed: str, kind: str = "", count: str = "0") -> None:
     producer = Producer(Random(f"{seed} {name}"), name)
     signal.signal(signal.SIGTERM, lambda number, frame: producer.stop())
     print("@ producer started", flush=True)
-    if kind:
+    if kind == "flood":
+        producer.flood()
+    elif kind:
         producer.run_plainly([kind] * int(count))
         producer.wait()
     else:

@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Sequence
+import shutil
+import subprocess
+from collections.abc import Collection, Sequence
 from pathlib import Path
 from threading import Event
 from time import monotonic
 
 from tests.chaos.acts import Chaos
-from tests.chaos.faults import Fault
-from tests.chaos.site import Site, site
+from tests.chaos.faults import Fault, rolling_upgrade
+from tests.chaos.site import Place, Site, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
-from tests.fix_workers import wait_until
+from tests.fix_workers import ROOT, wait_until
 from tests.ledger import read_ledger
 from tools.machine import command_line
 
@@ -47,17 +49,22 @@ FROM jobs_epoch, generate_series(1, %s)
 RETURNING id
 """
 
-#: Jobs at gates: a third has a limit, the others are in ten groups.
+#: Jobs for each key of the limit, and for each ten groups. A killed worker holds up its gates for
+#: a lease, so with few of them a long run would mostly stand still.
+JOBS_A_KEY = 1_000
+
+#: Jobs at gates: a third has a limit, the others are in groups.
 GATED = """
 WITH enqueued AS (
     INSERT INTO jobs_active (epoch, created_at, scheduled_at, status, job_name, max_attempts,
         group_key, payload)
     SELECT jobs_epoch.last_value, now(), now(), 'pending',
         'tests.chaos.jobs.' || CASE WHEN n %% 3 = 0 THEN 'limited' ELSE 'ordered' END, 100,
-        CASE WHEN n %% 3 > 0 THEN (n / 3 %% 10)::text END,
-        CASE WHEN n %% 3 = 0 THEN jsonb_build_object('milliseconds', %(milliseconds)s::integer)
-            ELSE jsonb_build_object('key', n / 3 %% 10, 'number', row_number()
-                OVER (PARTITION BY n %% 3 > 0, n / 3 %% 10 ORDER BY n)) END
+        CASE WHEN n %% 3 > 0 THEN (n / 3 %% %(groups)s)::text END,
+        CASE WHEN n %% 3 = 0 THEN jsonb_build_object('key', n / 3 %% %(keys)s,
+                'milliseconds', %(milliseconds)s::integer)
+            ELSE jsonb_build_object('key', n / 3 %% %(groups)s, 'number', row_number()
+                OVER (PARTITION BY n %% 3 > 0, n / 3 %% %(groups)s ORDER BY n)) END
     FROM jobs_epoch, generate_series(1, %(jobs)s) AS n
     RETURNING id, group_key
 ),
@@ -71,15 +78,23 @@ SELECT id FROM enqueued
 #: What the handlers of these jobs check and write.
 GATED_TABLES = """
 CREATE TABLE chaos_complaints (job_id bigint, what text);
-CREATE TABLE chaos_lines (key integer PRIMARY KEY, number integer);
-INSERT INTO chaos_lines SELECT key, 0 FROM generate_series(0, 9) AS key
+CREATE TABLE chaos_lines (key integer PRIMARY KEY, number integer)
 """
+LINES = "INSERT INTO chaos_lines SELECT key, 0 FROM generate_series(0, %s) AS key"
 
 #: A killed leader would hold up the drain for the rest of its term.
 FREE_LEADERSHIP = "UPDATE maintenance_leader SET expires_at = now()"
 
 
-def run_chaos(folder: Path, faults: Sequence[Fault], *, seed: int, seconds: float) -> Verdict:
+def run_chaos(
+    folder: Path,
+    faults: Sequence[Fault],
+    *,
+    seed: int,
+    seconds: float,
+    flood: bool = False,
+    upgrade_from: str = "",
+) -> Verdict:
     """Inject all ``faults``, then check that no promise was broken.
 
     Args:
@@ -87,10 +102,22 @@ def run_chaos(folder: Path, faults: Sequence[Fault], *, seed: int, seconds: floa
         faults: to inject.
         seed: of the producers.
         seconds: from the first job to the end of the faults.
+        flood: one more producer enqueues as many jobs as the workers can do.
+        upgrade_from: a revision of git. All processes begin with its package, on today's schema,
+            and are replaced one by one.
     """
     with site(folder, workers=2, supervisors=1, producer=("{name}", str(seed))) as made:
         with made.connect() as connection:
             connection.execute(SCHEDULES)
+        if flood:
+            command = (*made.named("producer")[0].command, "flood")
+            made.places.append(Place("producer_flood", command, proxy=None))
+        if upgrade_from:
+            previous = _check_out(upgrade_from, folder / "previous")
+            for place in made.places:
+                place.code = previous
+            upgrades = rolling_upgrade(seed, seconds, len(made.places))
+            faults = sorted([*faults, *upgrades], key=lambda fault: fault.at)
         made.revive()
         wait_until(lambda: read_ledger(made.ledger).events, "the first job runs")
         chaos = Chaos(made)
@@ -98,7 +125,7 @@ def run_chaos(folder: Path, faults: Sequence[Fault], *, seed: int, seconds: floa
         chaos.heal()
         made.stop("producer")
         made.stop("worker", "maintenance")
-        verdict = _end(made, chaos.cancelled)
+        verdict = _end(made, chaos.cancelled, chaos.touched)
         verdict.figures["faults"] = dict(sorted(chaos.done.items()))
         return verdict
 
@@ -127,21 +154,25 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
     Args:
         folder: for logs and the ledger; empty.
         jobs: as slow as it takes the workers to be busy for as long as the killing lasts.
-        kills: and so the seconds.
+        kills: and so the seconds; fewer if no job is left.
         gated: the jobs have a limit or belong to groups.
     """
     with site(folder, workers=4, maintenance=1, has_network=False) as made:
         with made.connect() as connection:
             connection.execute(GATED_TABLES)
-            rows = (
-                connection.execute(
-                    # A third of them, three at a time.
-                    GATED,
-                    {"jobs": jobs, "milliseconds": 1000 * kills * 9 // jobs},
-                )
-                if gated
-                else connection.execute(PACED, [1000 * kills * 4 * CONCURRENCY // jobs, jobs])
-            ).fetchall()
+            if gated:
+                keys = max(1, jobs // JOBS_A_KEY)
+                connection.execute(LINES, [10 * keys])
+                # A third of them takes time, and three at a time where there is one key.
+                sizes = {
+                    "keys": keys,
+                    "groups": 10 * keys,
+                    "milliseconds": 1000 * kills * 9 // jobs,
+                }
+                rows = connection.execute(GATED, {"jobs": jobs, **sizes}).fetchall()
+            else:
+                milliseconds = 1000 * kills * 4 * CONCURRENCY // jobs
+                rows = connection.execute(PACED, [milliseconds, jobs]).fetchall()
         enqueued = [job_id for (job_id,) in rows]
         made.revive()
         wait_until(lambda: read_ledger(made.ledger).events, "the first job runs")
@@ -152,13 +183,30 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
             victim = made.named("worker")[number % 4]
             victim.running.kill()
             made.start(victim)
+            if not (left := _unfinished(made)):
+                break
         killing = monotonic() - began
         _drain(made)
         verdict = judge_kills(made, enqueued)
-        verdict.figures["kills"] = f"{kills} in {killing:.0f} s"
+        verdict.figures["kills"] = f"{number} in {killing:.0f} s, with {left} jobs left then"
         verdict.figures["seconds in all"] = round(monotonic() - began, 1)
         _leave(made, verdict)
         return verdict
+
+
+def _check_out(revision: str, folder: Path) -> Path:
+    """Make a folder with the package as it was in a revision, and with today's tests."""
+    for name in ("tests", "tools"):
+        shutil.copytree(ROOT / name, folder / name)
+    archive = subprocess.check_output(["git", "archive", revision, "django_pgjobs"], cwd=ROOT)
+    subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
+    return folder
+
+
+def _unfinished(made: Site) -> int:
+    with made.connect() as connection:
+        ((count,),) = connection.execute("SELECT count(*) FROM jobs_active")
+    return int(count)
 
 
 def _committed(made: Site) -> int:
@@ -166,12 +214,14 @@ def _committed(made: Site) -> int:
     return sum(enqueue.verdict == "committed" for enqueue in enqueues)
 
 
-def _end(made: Site, cancelled: Sequence[tuple[int, int]] = ()) -> Verdict:
+def _end(
+    made: Site, cancelled: Sequence[tuple[int, int]] = (), touched: Collection[int] = ()
+) -> Verdict:
     """Wait until every job has finished, and check."""
     began = monotonic()
     _drain(made)
     seconds = monotonic() - began
-    verdict = judge(made, cancelled=cancelled)
+    verdict = judge(made, cancelled=cancelled, touched=touched)
     verdict.figures["processes"] = sum(1 for _ in made.processes())
     verdict.figures["seconds to drain"] = round(seconds, 1)
     _rest(made, verdict)

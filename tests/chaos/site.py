@@ -48,6 +48,7 @@ class Place:
         proxy: between the process and the server, if any.
         process: the current one.
         starts: number of processes so far.
+        code: the checkout that its next process runs.
     """
 
     name: str
@@ -55,6 +56,7 @@ class Place:
     proxy: Proxy | None
     process: Process | None = None
     starts: int = 0
+    code: Path = ROOT
 
     @property
     def is_alive(self) -> bool:
@@ -125,7 +127,7 @@ class Site:
         with log.open("wb") as stream:
             popen = subprocess.Popen(
                 [sys.executable, *(part.format(name=name) for part in place.command)],
-                cwd=ROOT,
+                cwd=place.code,
                 env={**self.environment, "DATABASE_URL": url},
                 stdin=subprocess.DEVNULL,
                 stdout=stream,
@@ -140,6 +142,18 @@ class Site:
             place.running.send(signal.SIGTERM)
         for place in chosen:
             place.running.wait(PATIENCE)
+
+    def manage(self, *arguments: str) -> subprocess.CompletedProcess[bytes]:
+        """Run a management command, which avoids the proxies."""
+        with (self.folder / "commands.log").open("ab") as log:
+            return subprocess.run(
+                [sys.executable, "-m", "django", *arguments],
+                cwd=ROOT,
+                env=self.environment,
+                stdout=log,
+                stderr=log,
+                check=False,
+            )
 
     def connect(self, **options: Any) -> psycopg.Connection[Any]:
         """Return a connection that avoids the proxies.
@@ -207,12 +221,7 @@ def site(
             VARIABLE: str(folder / "ledger"),
         }
         made = Site(server, folder, environment)
-        subprocess.run(
-            [sys.executable, "-m", "django", "migrate", "--verbosity", "0"],
-            cwd=ROOT,
-            env=environment,
-            check=True,
-        )
+        made.manage("migrate").check_returncode()
         with made.connect() as connection:
             connection.execute(TABLES)
         commands = {

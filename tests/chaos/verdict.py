@@ -5,13 +5,14 @@ from __future__ import annotations
 import re
 import signal
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
 import psycopg
 
+from tests.chaos.gates import GateJudge
 from tests.chaos.site import Site
 from tests.fix_workers import Process
 from tests.invariants import check_invariants, make_ledger
@@ -72,17 +73,24 @@ class Verdict:
     figures: dict[str, Any] = field(default_factory=dict)
 
 
-def judge(site: Site, *, cancelled: Iterable[tuple[int, int]] = ()) -> Verdict:
+def judge(
+    site: Site, *, cancelled: Iterable[tuple[int, int]] = (), touched: Collection[int] = ()
+) -> Verdict:
     """Check every promise on a site where everything should have ended.
 
     Args:
         site: its workers may still run.
         cancelled: job and generation of each cancellation that was promised.
+        touched: jobs that an operator may have cancelled or redriven.
     """
     verdict = Verdict()
     ledger = read_ledger(site.ledger)
     with site.connect() as connection:
-        _judge_enqueues(verdict, connection, ledger, cancelled)
+        orders = {token for (token,) in connection.execute("SELECT token FROM chaos_orders")}
+        gates = GateJudge(ledger, committed=orders, touched=touched)
+        verdict.problems += gates.problems()[:10]
+        verdict.figures["witnesses at gates"] = len(gates.witnesses)
+        _judge_enqueues(verdict, connection, ledger, orders, cancelled)
         _judge_rows(verdict, connection, ledger)
         if verdict.problems:
             _keep_tables(connection, site.folder)
@@ -105,7 +113,6 @@ def judge_kills(site: Site, enqueued: list[int]) -> Verdict:
         make_ledger(connection)
         fill_enqueued(connection, enqueued)
         fill_executed(connection, ledger.events)
-        connection.execute("ANALYZE")
         _judge_rows(verdict, connection, ledger)
         if verdict.figures["finished"] != {"completed": len(enqueued)}:
             verdict.problems.append(f"not all were completed once: {verdict.figures['finished']}")
@@ -129,10 +136,10 @@ def _judge_enqueues(
     verdict: Verdict,
     connection: psycopg.Connection[Any],
     ledger: Ledger,
+    orders: Collection[str],
     cancelled: Iterable[tuple[int, int]],
 ) -> None:
     """Fill the ledger of the invariants, and resolve commits of unknown outcome."""
-    orders = {token for (token,) in connection.execute("SELECT token FROM chaos_orders")}
     committed: list[int] = []
     rolled_back: list[str] = []
     verdicts: Counter[str] = Counter()
@@ -161,6 +168,7 @@ def _judge_enqueues(
 
 
 def _judge_rows(verdict: Verdict, connection: psycopg.Connection[Any], ledger: Ledger) -> None:
+    connection.execute("ANALYZE")
     for violation in check_invariants(connection, ledger=True, quiet=True):
         verdict.problems.append(f"{violation.name}: {violation.rows}")
     for row in connection.execute(EFFECTS).fetchmany(3):
@@ -180,6 +188,10 @@ def _judge_rows(verdict: Verdict, connection: psycopg.Connection[Any], ledger: L
     verdict.figures["jobs whose handlers came to their end more than once"] = sum(
         count > 1 for count in twice.values()
     )
+    (redriven,) = connection.execute("SELECT sum(generation) FROM jobs_completed").fetchone() or (
+        0,
+    )
+    verdict.figures["redriven"] = redriven
     (fired,) = connection.execute("SELECT count(*) FROM cron_runs").fetchone() or (0,)
     verdict.figures["slots fired"] = fired
 
