@@ -11,6 +11,7 @@ are used, and nothing is prepared.
 
 from __future__ import annotations
 
+import threading
 from typing import Any, Final, Self
 from weakref import WeakKeyDictionary
 
@@ -32,6 +33,9 @@ _MAY_NOT_PREPARE: Final = -1
 
 #: Statements so far of each connection.
 _executed: WeakKeyDictionary[psycopg.Connection[Any], int] = WeakKeyDictionary()
+
+#: The cursor that each thread has used last.
+_kept = threading.local()
 
 
 class PreparedCursor(NumberedCursor):
@@ -58,18 +62,31 @@ class PreparedCursor(NumberedCursor):
             connection.prepare_threshold = threshold
         return super().execute(query, params, **options, prepare=False)
 
+    def close(self) -> None:
+        """Keep the cursor for this thread's next statement, instead of closing it."""
+        _kept.cursor = self
+
 
 def preparing_cursor(connection: Executor) -> Any:
     """Return a cursor that prepares what it executes, if that is worth while and safe."""
     if isinstance(connection, BaseDatabaseWrapper) and not connection.queries_logged:
+        connection.close_if_health_check_failed()
         connection.ensure_connection()
         if _should_prepare(connection):
             connection.validate_thread_sharing()
-            cursor: Any = PreparedCursor(connection.connection)
-            # Results are read faster than from text.
-            cursor.format = psycopg.pq.Format.BINARY
-            return connection.make_cursor(cursor)
+            return connection.make_cursor(_kept_cursor(connection.connection))
     return cursor_of(connection)
+
+
+def _kept_cursor(connection: psycopg.Connection[Any]) -> Any:
+    """Return this thread's cursor: a new one would look up the adapter of each value again."""
+    # Taken away while it is in use: a wrapper around the query may enqueue, too.
+    cursor = vars(_kept).pop("cursor", None)
+    if cursor is None or cursor.connection is not connection:
+        cursor = PreparedCursor(connection)
+        # Results are read faster than from text.
+        cursor.format = psycopg.pq.Format.BINARY
+    return cursor
 
 
 def _should_prepare(wrapper: BaseDatabaseWrapper) -> bool:

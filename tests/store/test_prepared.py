@@ -122,3 +122,33 @@ def test_a_rollback_keeps_the_plans_of_the_session(fresh):
     with fresh.cursor() as cursor:
         cursor.execute("EXECUTE ours")
     assert prepared(fresh) == 1
+
+
+def test_the_health_check_replaces_a_broken_connection(fresh, connection, monkeypatch):
+    monkeypatch.setitem(fresh.settings_dict, "CONN_HEALTH_CHECKS", value=True)
+    monkeypatch.setitem(fresh.settings_dict, "CONN_MAX_AGE", None)
+    enqueue(fresh)
+    connection.execute(
+        "SELECT pg_terminate_backend(%s, 60000)", [fresh.connection.info.backend_pid]
+    )
+    # As between two requests.
+    fresh.close_if_unusable_or_obsolete()
+
+    enqueue(fresh, times=1)
+
+    assert ActiveJob.objects.count() == PREPARE_AFTER + 3
+    fresh.close()
+
+
+def test_a_wrapper_around_an_enqueue_may_enqueue(fresh):
+    def follow(execute, sql, params, *rest):
+        result = execute(sql, params, *rest)
+        if params["job_name"] == "outer":
+            enqueue(fresh, times=1)
+        return result
+
+    enqueue(fresh)
+    with fresh.execute_wrapper(follow):
+        outer = enqueue_plain_job(fresh, new_job(job_name="outer"))
+
+    assert ActiveJob.objects.get(id=outer.id).job_name == "outer"
