@@ -15,6 +15,7 @@ import psycopg
 os.environ["DJANGO_SETTINGS_MODULE"] = "benchmarks.settings"
 
 from . import (
+    caps,
     enqueueing,
     gates,
     handlers,
@@ -39,6 +40,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "listeners": listeners.run,
     "worker": worker.run,
     "measurements": measurements.run,
+    "caps": caps.run,
     "gates": gates.run,
     "handlers": handlers.run,
     "peers": comparing.run,

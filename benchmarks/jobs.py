@@ -51,6 +51,16 @@ def hold(context: JobContext) -> None:
 
 
 @job
+def pause(*, seconds: float) -> None:
+    """Wait, as for another machine.
+
+    Args:
+        seconds: how long.
+    """
+    sleep(seconds)
+
+
+@job
 def numbered(*, number: int) -> None:
     """Do nothing with an argument.
 

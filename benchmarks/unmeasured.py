@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import re
 import sys
+from functools import cache
 from typing import Any
 
 from django.core.management import execute_from_command_line
@@ -27,6 +28,7 @@ def _ignore(*_arguments: Any) -> None:
     pass
 
 
+@cache
 def _without_waits(name: str) -> str:
     text = sql.statement(name)
     return _shortened(text) if name.startswith("claim/claim_jobs") else text
