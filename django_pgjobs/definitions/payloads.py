@@ -192,6 +192,9 @@ def decode_payload(text: str) -> dict[str, Any]:
             raise UndecodablePayload(
                 f"The payload is a {type(arguments).__name__}, not an object of arguments."
             )
+        if "$" not in text and "\\u" not in text:
+            # Plain JSON, as most are: no key can name a type.
+            return arguments
         if is_erased(arguments):
             raise UndecodablePayload("The arguments of this job were erased.")
         return {name: _decode(value) for name, value in arguments.items()}

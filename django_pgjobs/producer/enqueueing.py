@@ -68,7 +68,6 @@ def new_job(
         PayloadTooLarge: they take too much room.
     """
     conf = get_settings()
-    expires = options.expires
     payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
     job = NewJob(
         job_name=definition.name,
@@ -78,16 +77,19 @@ def new_job(
         payload=payload,
         payload_version=definition.payload_version,
         max_attempts=options.max_attempts or definition.max_attempts or conf.default_max_attempts,
-        scheduled_at=aware(options.at) if options.at else None,
-        delay=options.delay,
-        expires_at=None if expires is None or isinstance(expires, timedelta) else aware(expires),
-        expires_in=expires if isinstance(expires, timedelta) else None,
-        idempotency_key=options.idempotency_key,
-        group_key=options.group or definition.group_of(payload),
-        meta=encode_meta(options, meta),
-        batch_id=options.batch,
-        dependencies=options.dependencies,
     )
+    # Assigned, which takes a fraction of the time that so many keyword arguments do.
+    job.scheduled_at = aware(options.at) if options.at else None
+    job.delay = options.delay
+    if isinstance(options.expires, timedelta):
+        job.expires_in = options.expires
+    elif options.expires is not None:
+        job.expires_at = aware(options.expires)
+    job.idempotency_key = options.idempotency_key
+    job.group_key = options.group or definition.group_of(payload)
+    job.meta = encode_meta(options, meta)
+    job.batch_id = options.batch
+    job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
     # Its keys are made of what is readable.

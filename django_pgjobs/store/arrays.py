@@ -11,4 +11,5 @@ def bigints(numbers: Iterable[int]) -> str:
     psycopg searches for the smallest type that fits them all, and adapts each number separately:
     for a hundred numbers that takes seven times as long.
     """
-    return "{" + ",".join(map(str, numbers)) + "}"
+    values = tuple(numbers)
+    return "{" + ",".join(["%d"] * len(values)) % values + "}"

@@ -42,7 +42,7 @@ class ClaimedJob:
     refused_by: str | None = None
     waited_ms: int = 0
     is_capped: bool = False
-    gates: list[str] = field(default_factory=list)
+    gates: Sequence[str] = ()
     breaker: str | None = None
     is_watched: bool = False
 

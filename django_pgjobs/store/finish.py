@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from itertools import starmap
 
 from ..states import JobStatus, Outcome
 from .arrays import bigints
-from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values
+from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values, run
 
 
 # Not frozen: creating one would take three times as long, and there is one for each job.
@@ -112,15 +113,15 @@ def complete_jobs(
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
     params = {
-        "ids": bigints(success.id for success in successes),
-        "fence_tokens": bigints(success.fence_token for success in successes),
-        # Elements beyond the end of an array are null.
-        "results": results if any(results) else [],
-        "logs": logs if any(logs) else [],
+        "ids": bigints([success.id for success in successes]),
+        "fence_tokens": bigints([success.fence_token for success in successes]),
+        # No array stands for nulls only, and costs psycopg less than an empty one.
+        "results": results if any(results) else None,
+        "logs": logs if any(logs) else None,
         "worker_id": worker_id,
         "now": now,
     }
-    return fetch_rows(connection, "finish/complete_jobs", params, EndedJob)
+    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
 
 
 def end_attempts(

@@ -207,4 +207,4 @@ class AttemptsInHand:
 
 
 def _counts(attempts: Iterable[Attempt]) -> ItemsView[str, int]:
-    return Counter(attempt.pool for attempt in attempts if attempt.takes_place).items()
+    return Counter([one.pool for one in attempts if not one.chunk or one.takes_place]).items()

@@ -49,7 +49,7 @@ class Site:
         jobs = self.claimer.claim(self.connection, 10)
         for job in jobs:
             outcome = self.fail(job) if is_down else self.complete(job)
-            self.tally.note(job, outcome)
+            self.tally.note([(job, outcome)])
         self.tally.exchange_if_due(self.connection)
         return len(jobs)
 

@@ -174,7 +174,10 @@ class Admission:
             if job.group_key is not None and job.id not in refusals
         ]
         limits = [
-            entry for job in jobs if job.id not in refusals for entry in self._limits_of(job)
+            entry
+            for job in jobs
+            if job.job_name in self._limited and job.id not in refusals
+            for entry in self._limits_of(job)
         ]
         if not groups and not limits:
             return refusals
@@ -225,9 +228,7 @@ class Admission:
             self._limits, self._declare_at = self._declared, 0.0
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
-        definition = self._limited.get(job.job_name)
-        if definition is None:
-            return []
+        definition = self._limited[job.job_name]
         arguments = definition.encoded_arguments(job.payload)
         return [
             Entry(

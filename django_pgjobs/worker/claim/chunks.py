@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
@@ -97,8 +97,10 @@ class Chunks:
             lease=self._lease,
         )
 
-    def form(self, attempts: Iterable[Attempt]) -> None:
+    def form(self, attempts: Sequence[Attempt]) -> None:
         """Group attempts that are about to begin into chunks."""
+        if not any(map(self.size_of, {attempt.job.job_name for attempt in attempts})):
+            return
         groups: defaultdict[Kind, list[Attempt]] = defaultdict(list)
         for attempt in attempts:
             if self.size_of(attempt.job.job_name) and not attempt.is_alone:

@@ -235,7 +235,7 @@ class Finisher(ServiceThread):
             how = outcome.outcome if isinstance(outcome, Ending) else Outcome.COMPLETED
             noted.append((attempt, how, job.status))
             if job.batch_id is not None:
-                attempt.job.gates += gates_of(job.id, job.batch_id)
+                attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
         self._tally.note(recorded)
         self._measurements.note_endings(noted)
         if refused:

@@ -72,13 +72,16 @@ class Measurements:
             seconds: until the server had answered.
         """
         waits: defaultdict[str, list[float]] = defaultdict(list)
+        started = 0
         for job in jobs:
             waits[job.job_name].append(job.waited_ms / 1000)
+            if job.claims == 1:
+                started += 1
         with self._lock:
             self._times[CLAIM, queue, ""].add([seconds])
             for job_name, times in waits.items():
                 self._times[WAIT, queue, job_name].add(times)
-            self._minutes[queue, "started"] += sum(job.claims == 1 for job in jobs)
+            self._minutes[queue, "started"] += started
 
     def note_endings(self, ended: Iterable[tuple[Attempt, Outcome, str]]) -> None:
         """Note attempts that are on record, each with its outcome and its job's new status."""
