@@ -9,6 +9,7 @@ from typing import Any
 from django.apps import AppConfig, apps
 from django.core.checks import CheckMessage, Error, Warning, register
 from django.core.exceptions import ImproperlyConfigured
+from django.core.files.storage import storages
 from django.db import connections, router
 
 from .conf import get_settings
@@ -24,8 +25,8 @@ def check_settings(
     """Check the PGJOBS setting.
 
     E001 its keys and values, E002 and E003 its databases, E004 its middleware and functions,
-    E007 a missing package, E008 its keys for encryption, E009 its targets of events, W001 a
-    missing router.
+    E007 a missing package, E008 its keys for encryption, E009 its targets of events, E010 its
+    storage, W001 a missing router.
     """
     try:
         settings = get_settings()
@@ -50,6 +51,7 @@ def check_settings(
     if problem is not None:
         problems.append(Error(f"PGJOBS['ENCRYPTION_KEYS']: {problem}", id="pgjobs.E008"))
     problems += _problems_of_outbox(settings.outbox)
+    problems += _problems_of_storage(settings.payload_storage)
     problems += _problems_of_database("DATABASE", settings.database)
     if settings.listen_database is not None:
         problems += _problems_of_database("LISTEN_DATABASE", settings.listen_database)
@@ -69,6 +71,15 @@ def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]
         except ImproperlyConfigured as error:
             problems.append(Error(str(error), id="pgjobs.E009"))
     return problems
+
+
+def _problems_of_storage(alias: str | None) -> list[CheckMessage]:
+    try:
+        if alias is not None:
+            storages[alias]
+    except ImproperlyConfigured as error:
+        return [Error(f"PGJOBS['PAYLOAD_STORAGE']: {error}", id="pgjobs.E010")]
+    return []
 
 
 def _problems_of_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:

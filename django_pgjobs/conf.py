@@ -74,6 +74,10 @@ class PgJobsSettings:
     quotas: bool = False
     #: Bytes of a job's encoded arguments, and of its result.
     max_payload_bytes: int = 64 * 1024
+    #: Alias in STORAGES to which larger arguments go; None to refuse them.
+    payload_storage: str | None = None
+    #: Bytes of a job's encoded arguments, where there is such a storage.
+    max_stored_payload_bytes: int = 16 * 1024 * 1024
     #: Keys of encrypted arguments: the first encrypts, each of them decrypts.
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     #: Whether jobs whose declaration does not say it encrypt their arguments.

@@ -11,6 +11,7 @@
     │   ├── UnknownJob
     │   ├── InvalidOption
     │   ├── InvalidPayload
+    │   ├── PayloadNotStored
     │   ├── PayloadTooLarge
     │   └── TooManyJobs
     ├── JobNotFound                    to whoever asks for a job by its id
@@ -21,6 +22,7 @@
     │   ├── NewerPayload
     │   ├── ProcessDied
     │   ├── PoisonPill
+    │   ├── StorageUnavailable
     │   ├── UndecodablePayload
     │   └── JobTimeout
     ├── EventRefused                   by the target of an event
@@ -98,6 +100,10 @@ class PayloadTooLarge(InvalidPayload):
         super().__init__(message)
         self.size = size
         self.limit = limit
+
+
+class PayloadNotStored(EnqueueError):
+    """A large argument could not be written to ``PGJOBS["PAYLOAD_STORAGE"]``."""
 
 
 class TooManyJobs(EnqueueError):
@@ -179,6 +185,10 @@ class ProcessDied(AttemptError):
 
 class PoisonPill(AttemptError):
     """The job was in flight in three lost processes, the last time alone. Recorded, not raised."""
+
+
+class StorageUnavailable(AttemptError):
+    """The storage of large arguments has failed. The job is released, and no attempt is spent."""
 
 
 class UndecodablePayload(AttemptError):

@@ -10,9 +10,10 @@ from django.utils.translation import gettext as _
 
 from ..definitions.definition import JobDefinition
 from ..definitions.encryption import stored_arguments
+from ..definitions.payload_files import files_of
 from ..definitions.registry import registry
 from ..definitions.typed_text import kinds_of, text_of, value_of
-from ..exceptions import EncryptionKeyMissing, InvalidPayload, UndecodablePayload
+from ..exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
 
 #: Longer texts get several lines.
 _LINE: Final = 60
@@ -26,6 +27,8 @@ class CloneForm(forms.Form):
     def __init__(self, job: Any, data: Any = None) -> None:
         super().__init__(data)
         self.definition = registry.load(job.job_name)
+        self.job = job
+        self.in_files = files_of(job.payload).keys()
         self.now = _arguments_of(job)
         names = list(self.now)
         if self.definition is not None:
@@ -33,7 +36,8 @@ class CloneForm(forms.Form):
             self.kinds = kinds_of(function, self.now)
             names = list(dict.fromkeys([*_parameters_of(self.definition), *names]))
         for name in names:
-            self.fields[name] = _field_of(name, self.now, self.definition)
+            if name not in self.in_files:
+                self.fields[name] = _field_of(name, self.now, self.definition)
 
     def clean(self) -> dict[str, Any]:
         """Read each value by its type, and check all of them by the signature."""
@@ -41,7 +45,7 @@ class CloneForm(forms.Form):
             raise forms.ValidationError(
                 _("This process has no code for that job: is its app in INSTALLED_APPS?")
             )
-        arguments: dict[str, Any] = {}
+        arguments = self._read_files()
         for name in self.fields:
             if name not in self.errors:
                 self._read(name, arguments)
@@ -51,6 +55,14 @@ class CloneForm(forms.Form):
             except InvalidPayload as error:
                 raise forms.ValidationError(str(error)) from None
         return {"arguments": arguments}
+
+    def _read_files(self) -> dict[str, Any]:
+        """Return the arguments that are too large for a field: the clone has them as they are."""
+        try:
+            stored = stored_arguments(self.job) if self.in_files else {}
+        except AttemptError as error:
+            raise forms.ValidationError(str(error)) from None
+        return {name: stored[name] for name in self.in_files}
 
     def _read(self, name: str, arguments: dict[str, Any]) -> None:
         text = self.cleaned_data[name].replace("\r\n", "\n")
@@ -69,7 +81,7 @@ class CloneForm(forms.Form):
 
 def _arguments_of(job: Any) -> dict[str, Any]:
     try:
-        return stored_arguments(job)
+        return stored_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload):
         return {}
 

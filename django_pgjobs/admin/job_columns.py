@@ -16,6 +16,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..definitions.encryption import encrypted_names
+from ..definitions.payload_files import files_of
 from ..definitions.payloads import decode_stored
 from ..definitions.progress import progress_of
 from ..exceptions import UndecodablePayload
@@ -56,7 +57,7 @@ def preview(payload: Any) -> str:
     """
     if not isinstance(payload, dict):
         return "…" if payload is None else str(payload)[:_PREVIEW]
-    hidden = encrypted_names(payload)
+    hidden = encrypted_names(payload) | files_of(payload).keys()
     try:
         shown = decode_stored(
             {name: None if name in hidden else value for name, value in payload.items()}

@@ -16,6 +16,7 @@ from ..administration.actors import may
 from ..conf import get_settings
 from ..definitions.code import code_of
 from ..definitions.encryption import stored_arguments
+from ..definitions.payload_files import files_of
 from ..definitions.payloads import decode_stored, unkept_reason
 from ..definitions.registry import registry
 from ..definitions.typed_text import text_of
@@ -287,13 +288,17 @@ def _private_context(job: Any, request: HttpRequest) -> dict[str, Any]:
         context["unkept"] = unkept_reason(job.result)
         context["result"] = _text_of(job.result)
     try:
-        arguments = stored_arguments(job)
+        arguments = stored_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return context | {"undecodable": str(error), "arguments": []}
     definition = registry.load(job.job_name)
+    files = files_of(job.payload)
     return context | {
         "arguments": [(name, text_of(value)) for name, value in arguments.items()],
-        "code": code_of(job.job_name, definition, arguments, tenant=job.tenant_id),
+        "files": list(files.items()),
+        "code": None
+        if files
+        else code_of(job.job_name, definition, arguments, tenant=job.tenant_id),
         "clone_form": CloneForm(job) if definition else None,
     }
 

@@ -15,6 +15,7 @@ from ..exceptions import (
     EncryptionKeyMissing,
     EnqueueError,
     OperationError,
+    StorageUnavailable,
     UndecodablePayload,
 )
 from ..models.jobs import find_job
@@ -61,7 +62,7 @@ def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -
                     tenants=[job.tenant_id],
                     details={"of": job.id},
                 )
-    except (EncryptionKeyMissing, EnqueueError, UndecodablePayload) as error:
+    except (EncryptionKeyMissing, EnqueueError, StorageUnavailable, UndecodablePayload) as error:
         raise OperationError(str(error)) from error
     return made
 

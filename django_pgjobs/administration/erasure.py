@@ -1,14 +1,15 @@
 """Right to erasure: remove what the tables of jobs say about one person, and keep the record.
 
 Jobs are found by a tag, by the value of an argument, or by any text in them; encrypted arguments
-are decrypted for that. Whether a job ran, when and how it ended stays known. Not reached are the
-write-ahead log, replicas that lag behind, and backups.
+are decrypted for that, and files are read. Whether a job ran, when and how it ended stays known.
+Not reached are the write-ahead log, replicas that lag behind, and backups.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final
 
 from django.db import connections, models, transaction
@@ -17,8 +18,14 @@ from django.db.models.functions import Cast
 
 from ..conf import get_settings
 from ..definitions.encryption import MARK, decrypt_arguments
+from ..definitions.payload_files import FILE_MARK, delete_files, files_of, read_files
 from ..definitions.payloads import encode
-from ..exceptions import EncryptionKeyMissing, OperationError, UndecodablePayload
+from ..exceptions import (
+    EncryptionKeyMissing,
+    OperationError,
+    StorageUnavailable,
+    UndecodablePayload,
+)
 from ..models import ActiveJob, CompletedJob, CronSchedule
 from ..store.administer import erase_attempts, erase_jobs, erase_text
 from ..store.execute import JobId
@@ -121,7 +128,8 @@ def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
 
     Raises:
         PermissionRequired: the actor may not erase data, or not cancel jobs.
-        OperationError: row level security may hide jobs of the person from this process.
+        OperationError: row level security may hide jobs of the person from this process, or the
+            storage of large arguments has failed.
     """
     require(actor, ERASE_JOB)
     require_all_rows()
@@ -130,6 +138,7 @@ def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
     tenants = tenants_of(actor)
     for ids in batched(_find(CompletedJob, person, tenants), BATCH):
         with transaction.atomic(using=connection.alias):
+            transaction.on_commit(partial(_delete, _files_of_jobs(ids)), using=connection.alias)
             done.jobs += erase_jobs(connection, ids)
             done.attempts += erase_attempts(connection, ids)
             record(actor, "erase jobs", ids=ids, reason=reason)
@@ -167,6 +176,20 @@ def _cancel_all(actor: Any, person: Person) -> list[JobId]:
     return found
 
 
+def _files_of_jobs(ids: list[JobId]) -> list[str]:
+    payloads = CompletedJob.objects.filter(pk__in=ids).values_list("payload", flat=True)
+    return [file.name for payload in payloads for file in files_of(payload).values()]
+
+
+def _delete(files: list[str]) -> None:
+    try:
+        delete_files(files)
+    except StorageUnavailable as error:
+        raise OperationError(
+            f"{error} Its job is erased, so pgjobs_sweep will delete it. Erase again for the rest."
+        ) from error
+
+
 def _delete_schedules(person: Person, tenants: Tenants, done: Erasure) -> None:
     rows = CronSchedule.objects.filter(pk__in=_find(CronSchedule, person, tenants))
     done.declared = [row.name for row in rows if row.owner and row.removed_at is None]
@@ -179,10 +202,10 @@ def _find(model: type[Any], person: Person, tenants: Tenants) -> list[Any]:
     found: list[Any] = []
     for rows in _windows(within(model.objects.order_by("pk"), tenants)):
         ids = set(rows.filter(_conditions(model, person)).values_list("pk", flat=True))
-        encrypted = rows.filter(_text__contains=MARK).only(
+        opaque = rows.filter(Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK)).only(
             "pk", "payload", "job_name", "tenant_id"
         )
-        ids.update(row.pk for row in encrypted if _is_about(row, person))
+        ids.update(row.pk for row in opaque if row.pk not in ids and _is_about(row, person))
         found += sorted(ids)
     return found
 
@@ -211,9 +234,17 @@ def _conditions(model: type[Any], person: Person) -> Q:
 
 
 def _is_about(row: Any, person: Person) -> bool:
-    """Return whether the encrypted arguments of a row are about a person."""
+    """Return whether the encrypted arguments of a row, or its files, are about a person."""
+    if not (person.arguments or person.text):
+        return False
     try:
-        payload = decrypt_arguments(row.payload, job_name=row.job_name, tenant_id=row.tenant_id)
+        payload = decrypt_arguments(
+            read_files(row.payload), job_name=row.job_name, tenant_id=row.tenant_id
+        )
+    except StorageUnavailable as error:
+        raise OperationError(
+            f"Job {row.pk} cannot be searched. {error} Erase again later."
+        ) from error
     except (EncryptionKeyMissing, UndecodablePayload):
         return False
     if any(name in payload and payload[name] == value for name, value in person.arguments.items()):

@@ -15,10 +15,16 @@ from ..definitions.encryption import (
     encrypted_names,
     needs_new_key,
 )
+from ..definitions.payload_files import files_of, read_files, write_files
 from ..definitions.payloads import is_erased
 from ..definitions.protection import names_to_encrypt
 from ..definitions.registry import registry
-from ..exceptions import EncryptionKeyMissing, UndecodablePayload
+from ..exceptions import (
+    EncryptionKeyMissing,
+    OperationError,
+    StorageUnavailable,
+    UndecodablePayload,
+)
 from ..models import ActiveJob, CompletedJob, CronSchedule
 from ..store.hidden_values import bound_on_server
 from .visibility import require_all_rows
@@ -52,7 +58,8 @@ def reencrypt() -> Reencryption:
     needed, except for backups.
 
     Raises:
-        OperationError: row level security may hide some of them from this process.
+        OperationError: row level security may hide some of them from this process, or the
+            storage of large arguments has failed.
     """
     require_all_rows()
     total = Reencryption()
@@ -83,32 +90,36 @@ def _reencrypt(model: type[Any], ids: list[int], done: Reencryption) -> None:
     connection = connections[get_settings().database]
     columns = ("pk", "payload", "job_name", "tenant_id")
     rows = model.objects.filter(pk__in=ids).only(*columns)
-    wanted = []
+    # Before any row is locked: files take their time.
+    wanted = {}
     for row in rows:
         try:
             payload = _encrypted(row)
+        except StorageUnavailable as error:
+            raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except (EncryptionKeyMissing, UndecodablePayload):
             done.unreadable += 1
             continue
         if payload is not None:
-            wanted.append(row.pk)
+            wanted[row.pk] = (row.payload, payload)
     if not wanted:
         return
     with transaction.atomic(using=connection.alias), bound_on_server(connection):
         locked = rows.filter(pk__in=wanted).select_for_update(skip_locked=True)
-        changed = _write(model, locked)
+        changed = _write(model, locked, wanted)
     done.changed += changed
     done.busy += len(wanted) - changed
 
 
-def _write(model: type[Any], rows: models.QuerySet[Any]) -> int:
-    """Write what the rows have become; return how many there are."""
+def _write(
+    model: type[Any], rows: models.QuerySet[Any], wanted: dict[int, tuple[Any, Any]]
+) -> int:
+    """Replace the payloads that are still as they were read; return how many."""
     count = 0
     for row in rows:
-        payload = _encrypted(row)
-        if payload is not None:
-            model.objects.filter(pk=row.pk).update(payload=payload)
-        count += 1
+        before, after = wanted[row.pk]
+        if row.payload == before:
+            count += model.objects.filter(pk=row.pk).update(payload=after)
     return count
 
 
@@ -116,12 +127,14 @@ def _encrypted(row: Any) -> dict[str, Any] | None:
     """Return the payload as it is to be stored; None if it is already."""
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
-    names = encrypted_names(row.payload)
+    payload = read_files(row.payload)
+    names = encrypted_names(payload)
     definition = registry.find(row.job_name)
     if definition is not None:
         by_default = get_settings().encrypt
-        names |= set(names_to_encrypt(definition, row.payload, by_default=by_default))
-    if names == encrypted_names(row.payload) and not needs_new_key(row.payload):
+        names |= set(names_to_encrypt(definition, payload, by_default=by_default))
+    if names == encrypted_names(payload) and not needs_new_key(payload):
         return None
     context = {"job_name": row.job_name, "tenant_id": row.tenant_id}
-    return encrypt_arguments(decrypt_arguments(row.payload, **context), names, **context)
+    encrypted = encrypt_arguments(decrypt_arguments(payload, **context), names, **context)
+    return write_files(encrypted, files_of(row.payload))

@@ -17,13 +17,16 @@ def hidden_tables(connection: BaseDatabaseWrapper) -> list[str]:
     return list_hidden_tables(connection, [model._meta.db_table for model in models])
 
 
-def require_all_rows() -> None:
+def require_all_rows(alias: str | None = None) -> None:
     """Check that this process sees every row, before it says that nothing is left.
+
+    Args:
+        alias: of the database, if not that of the settings.
 
     Raises:
         OperationError: a policy may hide some.
     """
-    hidden = hidden_tables(connections[get_settings().database])
+    hidden = hidden_tables(connections[alias or get_settings().database])
     if hidden:
         raise OperationError(
             f"Row level security may hide rows of {', '.join(hidden)} from this process, so that "

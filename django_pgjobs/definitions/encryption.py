@@ -21,6 +21,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ..conf import get_settings
 from ..exceptions import EncryptionKeyMissing, UndecodablePayload
+from .payload_files import FILE_MARK, files_of, read_files
 from .payloads import decode_payload, decode_stored, encode
 from .registry import registry
 
@@ -86,35 +87,36 @@ def decrypt_arguments(
     }
 
 
-def decrypt_payload(payload: str, *, job_name: str, tenant_id: int) -> str:
-    """Return the JSON text of a payload as ``decrypt_arguments`` does.
-
-    Raises:
-        EncryptionKeyMissing, UndecodablePayload: as there.
-    """
-    if MARK not in payload:
-        return payload
-    arguments = json.loads(payload)
-    return encode(decrypt_arguments(arguments, job_name=job_name, tenant_id=tenant_id))
-
-
 def read_arguments(payload: str, *, job_name: str, tenant_id: int) -> dict[str, Any]:
-    """Return the arguments of a job's payload, decrypted and decoded.
+    """Return the arguments of a job's payload and of its files, decrypted and decoded.
 
     Raises:
         EncryptionKeyMissing, UndecodablePayload: as ``decrypt_arguments``, or it is no payload.
+        StorageUnavailable: a file cannot be read now.
     """
-    return decode_payload(decrypt_payload(payload, job_name=job_name, tenant_id=tenant_id))
+    if MARK in payload or FILE_MARK in payload:
+        arguments = read_files(json.loads(payload))
+        payload = encode(decrypt_arguments(arguments, job_name=job_name, tenant_id=tenant_id))
+    return decode_payload(payload)
 
 
-def stored_arguments(row: Any) -> dict[str, Any]:
+def stored_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
     """Return the arguments of a job or a schedule as the ORM has read it, decrypted and decoded.
 
+    Args:
+        row: the job or the schedule.
+        with_files: False to leave out those that are in the storage.
+
     Raises:
-        EncryptionKeyMissing, UndecodablePayload: as for ``read_arguments``.
+        EncryptionKeyMissing, StorageUnavailable, UndecodablePayload: as for ``read_arguments``.
     """
+    payload = row.payload
+    if with_files:
+        payload = read_files(payload)
+    elif files := files_of(payload):
+        payload = {name: value for name, value in payload.items() if name not in files}
     arguments = decode_stored(
-        decrypt_arguments(row.payload, job_name=row.job_name, tenant_id=row.tenant_id)
+        decrypt_arguments(payload, job_name=row.job_name, tenant_id=row.tenant_id)
     )
     if not isinstance(arguments, dict):
         raise UndecodablePayload(

@@ -73,12 +73,15 @@ _HINTS: Final[dict[type, str]] = {
 Path = tuple[Any, ...]
 
 
-def encode_payload(arguments: Mapping[str, Any], *, max_bytes: int) -> str:
+def encode_payload(
+    arguments: Mapping[str, Any], *, max_bytes: int, setting: str = "MAX_PAYLOAD_BYTES"
+) -> str:
     """Return the JSON text of ``arguments``.
 
     Args:
         arguments: by parameter name.
         max_bytes: limit of the encoded text in UTF-8.
+        setting: that the limit is from, for the error.
 
     Raises:
         InvalidPayload: a value cannot be restored exactly. The error has its path.
@@ -86,7 +89,7 @@ def encode_payload(arguments: Mapping[str, Any], *, max_bytes: int) -> str:
     """
     holders = [value for value in arguments.values() if isinstance(value, _HOLDERS)]
     if holders:
-        _refuse_endless("The arguments take", holders, max_bytes)
+        _refuse_endless("The arguments take", holders, max_bytes, setting)
     text = encode(
         {_encode_text(name, (name,)): _encode(item, (name,)) for name, item in arguments.items()}
     )
@@ -95,7 +98,7 @@ def encode_payload(arguments: Mapping[str, Any], *, max_bytes: int) -> str:
         largest = max(arguments, key=lambda name: len(encode(_encode(arguments[name], (name,)))))
         raise PayloadTooLarge(
             f"The arguments take {size} bytes, more than the {max_bytes} that "
-            f"PGJOBS['MAX_PAYLOAD_BYTES'] allows; the largest is {largest!r}. Store the data in "
+            f"PGJOBS[{setting!r}] allows; the largest is {largest!r}. Store the data in "
             "a table of your own and pass its key.",
             size=size,
             limit=max_bytes,
@@ -103,7 +106,7 @@ def encode_payload(arguments: Mapping[str, Any], *, max_bytes: int) -> str:
     return text
 
 
-def _refuse_endless(start: str, values: list[Any], max_bytes: int) -> None:
+def _refuse_endless(start: str, values: list[Any], max_bytes: int, setting: str) -> None:
     """Count characters and items before anything is encoded, and stop when there are too many.
 
     A list that holds another one twice, which does so too, and so on, takes little memory until
@@ -125,7 +128,7 @@ def _refuse_endless(start: str, values: list[Any], max_bytes: int) -> None:
                 waiting.extend((item, depth + 1) for item in items)
         if size > limit:
             raise PayloadTooLarge(
-                f"{start} more than {limit} bytes, where PGJOBS['MAX_PAYLOAD_BYTES'] allows "
+                f"{start} more than {limit} bytes, where PGJOBS[{setting!r}] allows "
                 f"{max_bytes}. Store the data in a table of your own and pass its key.",
                 size=size,
                 limit=max_bytes,
@@ -143,7 +146,7 @@ def encode_result(result: Any, *, max_bytes: int) -> str:
     Raises:
         InvalidPayload, PayloadTooLarge: as for :func:`encode_payload`.
     """
-    _refuse_endless("The result takes", [result], max_bytes)
+    _refuse_endless("The result takes", [result], max_bytes, "MAX_PAYLOAD_BYTES")
     try:
         text = encode_value(result, "result")
     except InvalidPayload as error:

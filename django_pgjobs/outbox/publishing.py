@@ -60,7 +60,7 @@ def new_event(
     address: str | None = None,
     tenant: int = 0,
 ) -> PreparedJob:
-    """Return an event for ``enqueue_many``, which publishes many at once. Writes nothing.
+    """Return an event for ``enqueue_many``, which publishes many at once. Writes no row.
 
     Args and errors are those of :func:`publish`.
     """

@@ -13,8 +13,9 @@ from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
+from ..definitions.payload_files import offload
 from ..definitions.payloads import encode_payload
-from ..exceptions import EnqueueError
+from ..exceptions import EnqueueError, PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
@@ -66,9 +67,15 @@ def new_job(
         InvalidOption: the project's own data cannot be stored, or the job cannot replace another.
         InvalidPayload: an argument cannot be stored, or looks like a secret.
         PayloadTooLarge: they take too much room.
+        PayloadNotStored: the storage of large arguments has failed.
     """
     conf = get_settings()
-    payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
+    if conf.payload_storage is None:
+        payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
+    else:
+        payload = encode_payload(
+            arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
+        )
     job = NewJob(
         job_name=definition.name,
         queue=options.queue or definition.queue or conf.default_queue,
@@ -94,6 +101,11 @@ def new_job(
         make_unique(job, definition, options)
     # Its keys are made of what is readable.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
+    if conf.payload_storage is not None:
+        try:
+            job.payload = offload(job.payload, definition)
+        except StorageUnavailable as error:
+            raise PayloadNotStored(f"{definition.name} was not enqueued. {error}") from error
     return job
 
 

@@ -57,7 +57,7 @@ class JobRequest(Generic[P]):
         return JobRequest(self.definition, self.options.changed(**options))
 
     def prepare(self, /, *args: P.args, **kwargs: P.kwargs) -> PreparedJob:
-        """Bind and encode the arguments, for ``enqueue_many``. Writes nothing.
+        """Bind and encode the arguments, for ``enqueue_many``. Writes no row.
 
         Raises:
             InvalidPayload: they do not fit the handler, or cannot be stored.

@@ -12,6 +12,14 @@ from .execute import Executor, JobId, fetch_rows, fetch_values, run
 
 
 @dataclass(frozen=True, slots=True)
+class UsedFiles:
+    """The files that jobs up to ``last_id`` refer to; that is None when no job was left."""
+
+    names: list[str]
+    last_id: JobId | None
+
+
+@dataclass(frozen=True, slots=True)
 class CancelledJob:
     """A job that was cancelled, or a running one whose cancellation was requested."""
 
@@ -244,6 +252,13 @@ def read_last_id(connection: Executor) -> JobId:
     """Return the highest id of a job so far. See sql/administer/read_last_id.sql."""
     (last_id,) = fetch_values(connection, "administer/read_last_id", {})
     return JobId(last_id)
+
+
+def list_payload_files(connection: Executor, *, after_id: int, limit: int) -> UsedFiles:
+    """Find the files of the next jobs' arguments. See sql/administer/list_payload_files.sql."""
+    params = {"after_id": after_id, "limit": limit}
+    (found,) = fetch_rows(connection, "administer/list_payload_files", params, UsedFiles)
+    return found
 
 
 def erase_jobs(connection: Executor, ids: Sequence[JobId]) -> int:

@@ -16,7 +16,7 @@ from ..definitions.encryption import read_arguments
 from ..definitions.errors import BETWEEN
 from ..definitions.payloads import decode_stored
 from ..definitions.registry import registry
-from ..exceptions import AttemptError, LeaseLost, UnknownJob
+from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models.jobs import find_job
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending
@@ -158,8 +158,10 @@ def _failure(
     match _outcome_of(outcome):
         case Outcome.FAILED | Outcome.TIMEOUT:
             return errors[attempt.job.id]
+        case Outcome.RELEASED if isinstance(errors.get(attempt.job.id), StorageUnavailable):
+            return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(outcome, Ending):
-            # Here only what nobody declares is given back.
+            # Else only what nobody declares is given back.
             return UnknownJob(outcome.error_message)
     return None
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Sequence
 from typing import Any
 
@@ -9,6 +10,8 @@ from ...definitions.chunks import ChunkedJob, Completion
 from ...definitions.context import set_running_job
 from ...definitions.definition import JobDefinition
 from ...definitions.languages import activate_language
+from ...definitions.payload_files import FILE_MARK
+from ...exceptions import StorageUnavailable
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from .reporting import AttemptEnd
@@ -41,22 +44,39 @@ class Chunk:
         self._attempts = attempts
         self.jobs: list[ChunkedJob] = []
         self.outcomes: list[Ended] = []
-        for attempt in attempts:
-            self._add(attempt)
+
+    def decode(self) -> None:
+        """Decode the arguments of each job, and so fill ``jobs``."""
+        outage = None
+        for attempt in self._attempts:
+            job = _job_of(attempt)
+            if outage is not None and FILE_MARK in attempt.job.payload:
+                # Each would wait as long for the storage, and all together run into the timeout.
+                job.end(outage)
+                continue
+            try:
+                self._steps.decode(self._definition, attempt)
+            except StorageUnavailable as error:
+                job.end(outage := error)
+            except BaseException as error:
+                job.end(error)
+            else:
+                job.chunk = self.jobs
+                self.jobs.append(job)
+
+    async def adecode(self) -> None:
+        """As ``decode``, in an event loop, which must not wait for a storage."""
+        if any(FILE_MARK in attempt.job.payload for attempt in self._attempts):
+            await asyncio.to_thread(self.decode)
+        else:
+            self.decode()
+
+    def enter(self) -> None:
+        """Make the first job that of this thread or task, with its language."""
         # It is the same for all of them: see claim/chunks.py.
-        activate_language(attempts[0].job.meta)
+        activate_language(self._attempts[0].job.meta)
         if self.jobs:
             set_running_job(self.jobs[0])
-
-    def _add(self, attempt: Attempt) -> None:
-        job = _job_of(attempt)
-        try:
-            self._steps.decode(self._definition, attempt)
-        except BaseException as error:
-            job.end(error)
-        else:
-            job.chunk = self.jobs
-            self.jobs.append(job)
 
     def end(
         self,

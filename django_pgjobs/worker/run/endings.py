@@ -27,6 +27,7 @@ from ...exceptions import (
     NewerPayload,
     PoisonPill,
     ProcessDied,
+    StorageUnavailable,
 )
 from ...outcomes import Cancel, Retry, Snooze
 from ...states import Outcome
@@ -34,10 +35,10 @@ from ...store.finish import Ending
 from ..attempts import Attempt
 from .reporting import FAILURES, log
 
-#: A job that the code of this process cannot run is released, for a newer worker to claim: after
+#: A job that this process cannot run, for want of code or of its files, is released: with
 #: this delay at first, then less and less often.
-_NEWER_CODE_DELAY: Final = timedelta(seconds=15)
-_NEWER_CODE_DELAY_AT_MOST: Final = timedelta(minutes=10)
+_RELEASE_DELAY: Final = timedelta(seconds=15)
+_RELEASE_DELAY_AT_MOST: Final = timedelta(minutes=10)
 
 
 def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
@@ -76,6 +77,9 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
             )
         case EncryptionKeyMissing() | NewerPayload():
             return for_newer_code(attempt, class_path(error), str(error))
+        case StorageUnavailable():
+            log(logging.WARNING, "%s The job is released. id=%s", error, job_id)
+            return _postponed(attempt, class_path(error), str(error), fingerprint_of(error))
     if isinstance(error, TypeError):
         refusal = definition.refusal_of(attempt.context.arguments)
         if refusal is not None:
@@ -151,12 +155,16 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
         problem,
         attempt.job.id,
     )
-    delay = min(_NEWER_CODE_DELAY * attempt.job.claims, _NEWER_CODE_DELAY_AT_MOST)
+    return _postponed(attempt, error_class, problem, NEEDS_NEWER_CODE)
+
+
+def _postponed(attempt: Attempt, error_class: str, problem: str, fingerprint: str) -> Ending:
+    delay = min(_RELEASE_DELAY * attempt.job.claims, _RELEASE_DELAY_AT_MOST)
     return replace(
         released(attempt, delay=delay),
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
-        fingerprint=NEEDS_NEWER_CODE,
+        fingerprint=fingerprint,
     )
 
 

@@ -14,6 +14,7 @@ from ...conf import PgJobsSettings
 from ...definitions.context import JobContext
 from ...definitions.definition import JobDefinition
 from ...definitions.middleware import GetResult
+from ...definitions.payload_files import FILE_MARK
 from ...definitions.registry import Registry
 from ...outcomes import Cancel
 from ...store.execute import WorkerId
@@ -141,6 +142,8 @@ class Execution(Steps):
 
     def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
         chunk = Chunk(self, definition, attempt.together)
+        chunk.decode()
+        chunk.enter()
         for job in chunk.jobs:
             send(signals.job_started, definition, context=job)
         result = error = None
@@ -157,7 +160,8 @@ class Execution(Steps):
     def _execute(self, definition: JobDefinition, attempt: Attempt) -> AttemptOutcome:
         began = perf_counter()
         try:
-            self._prepare(definition, attempt)
+            self._enter(attempt)
+            self.decode(definition, attempt)
             send(signals.job_started, definition, context=attempt.context)
             began = perf_counter()
             act = self._call_in_transaction if definition.atomic else self._call
@@ -207,7 +211,12 @@ class AsyncExecution(Steps):
             return (await self.run_chunk(attempt))[0][1]
         began = perf_counter()
         try:
-            self._prepare(definition, attempt)
+            self._enter(attempt)
+            if FILE_MARK in attempt.job.payload:
+                # Storages block.
+                await asyncio.to_thread(self.decode, definition, attempt)
+            else:
+                self.decode(definition, attempt)
             if signals.job_started.receivers:
                 await asend(signals.job_started, definition, context=attempt.context)
             began = perf_counter()
@@ -232,6 +241,8 @@ class AsyncExecution(Steps):
         result = error = None
         began = perf_counter()
         try:
+            await chunk.adecode()
+            chunk.enter()
             if signals.job_started.receivers:
                 for job in chunk.jobs:
                     await asend(signals.job_started, definition, context=job)

@@ -45,17 +45,10 @@ class Steps:
         self._max_result_bytes = max_result_bytes
         self._chain = chain
 
-    def _prepare(self, definition: JobDefinition, attempt: Attempt) -> None:
-        """Decode the arguments and start the clock.
-
-        Raises:
-            NewerPayload: only newer code knows what they mean.
-            UndecodablePayload: they cannot be decoded.
-            EncryptionKeyMissing: they are encrypted with a key of others.
-        """
+    def _enter(self, attempt: Attempt) -> None:
+        """Make an attempt that of this thread or task, with its language."""
         set_running_job(attempt.context)
         activate_language(attempt.job.meta)
-        self.decode(definition, attempt)
 
     def decode(self, definition: JobDefinition, attempt: Attempt) -> None:
         """Decode the arguments and start the clock of one job, which may be in a chunk.
@@ -64,6 +57,7 @@ class Steps:
             NewerPayload: only newer code knows what they mean.
             UndecodablePayload: they cannot be decoded.
             EncryptionKeyMissing: they are encrypted with a key of others.
+            StorageUnavailable: their files cannot be read now.
         """
         job = attempt.job
         if job.payload_version > definition.payload_version:

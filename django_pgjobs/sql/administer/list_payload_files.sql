@@ -1,0 +1,19 @@
+-- list_payload_files: find the files that the arguments of the next jobs refer to.
+--
+-- after_id  bigint  the last id that was examined
+-- limit     int     jobs to examine
+--
+-- Both tables in one snapshot: a job that ends or is redriven meanwhile is in one of them.
+--
+-- Returns one row: the `names` of the files, and the `last_id` examined, null if there was no job.
+-- Locks   nothing.
+-- Index   jobs_active_pkey, jobs_completed_pkey, in every partition
+WITH jobs AS MATERIALIZED (
+    (SELECT id, payload FROM jobs_active WHERE id > %(after_id)s::bigint ORDER BY id LIMIT %(limit)s::integer)
+    UNION ALL
+    (SELECT id, payload FROM jobs_completed WHERE id > %(after_id)s::bigint ORDER BY id LIMIT %(limit)s::integer)
+    ORDER BY id
+    LIMIT %(limit)s::integer
+)
+SELECT ARRAY(SELECT jsonb_path_query(payload, '$.*."$file"[0]') #>> '{}' FROM jobs) AS names,
+    (SELECT max(id) FROM jobs) AS last_id

@@ -1,0 +1,345 @@
+"""Large arguments: files in a storage, from the enqueue to the sweep."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from io import StringIO
+
+import pytest
+import time_machine
+from django.core.files.storage import FileSystemStorage, storages
+from django.core.management import CommandError, call_command
+from django.db import connections, transaction
+from django.urls import reverse
+
+from django_pgjobs import Breaker, ChunkedJob, enqueue_many
+from django_pgjobs.administration import sweeping
+from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.administration.operations import purge, redrive
+from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.checks import check_settings
+from django_pgjobs.definitions.encryption import new_key
+from django_pgjobs.exceptions import (
+    OperationError,
+    PayloadNotStored,
+    PayloadTooLarge,
+    StorageUnavailable,
+)
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.outbox import publish
+from django_pgjobs.outbox.targets import get_target
+from django_pgjobs.testing import advance, assert_enqueued, enqueued, run_jobs
+from tests import factories
+from tests.app.jobs import echo, echo_async, pay
+from tools.machine import free_port
+
+pytestmark = pytest.mark.django_db
+
+LARGE = "Grüße an ada@example.com. " * 100
+KEY = new_key()
+
+
+class Remote(FileSystemStorage):
+    """A storage that can be down, and that no event loop may wait for."""
+
+    is_down = False
+    refusals = 0
+
+    def path(self, name):
+        assert asyncio._get_running_loop() is None
+        if self.is_down:
+            self.refusals += 1
+            raise ConnectionRefusedError("Nobody answers")
+        return super().path(name)
+
+
+@pytest.fixture(autouse=True)
+def storage(settings, tmp_path):
+    configured = {"BACKEND": f"{__name__}.Remote", "OPTIONS": {"location": tmp_path}}
+    settings.STORAGES = {**settings.STORAGES, "jobs": configured}
+    settings.PGJOBS = {
+        "PAYLOAD_STORAGE": "jobs",
+        "MAX_PAYLOAD_BYTES": 1000,
+        "ENCRYPTION_KEYS": [KEY],
+    }
+    return storages["jobs"]
+
+
+@pytest.fixture
+def files(tmp_path):
+    """Return a function that lists the files of the storage."""
+    return lambda: sorted(tmp_path.rglob("*.json"))
+
+
+@pytest.fixture
+def take(declare):
+    @declare(name="tests.take", breaker=Breaker("hosts", by="host"))
+    def take(host="", **arguments): ...
+
+    return take
+
+
+def change(settings, **values):
+    settings.PGJOBS = {**settings.PGJOBS, **values}
+
+
+def sweep(*options, after=timedelta(days=2)):
+    with time_machine.travel(datetime.now(UTC) + after):
+        call_command("pgjobs_sweep", "--json", *options, stdout=(out := StringIO()))
+    return json.loads(out.getvalue())
+
+
+def test_only_the_largest_arguments_leave_the_row(take, files):
+    arguments = {"number": 7, "note": "n" * 500, "lines": [LARGE, Decimal("1.50")]}
+
+    take.enqueue(**arguments)
+
+    payload = ActiveJob.objects.get().payload
+    assert (payload["number"], payload["note"], len(files())) == (7, "n" * 500, 1)
+    assert len(json.dumps(payload)) < 1000
+    assert_enqueued(take, **arguments)
+    assert [run.arguments for run in run_jobs()] == [arguments]
+
+
+def test_a_small_job_does_not_need_the_storage(storage):
+    storage.is_down = True
+    job = echo.enqueue("small")
+
+    run_jobs()
+
+    assert (job.result, storage.refusals) == ("small", 0)
+
+
+@pytest.mark.parametrize("count", [2, 100], ids=["insert", "copy"])
+def test_jobs_of_a_bulk_have_their_own_files(take, count):
+    enqueue_many(take.prepare(text=f"{number}{LARGE}") for number in range(count))
+
+    assert enqueued(take) == [{"text": f"{number}{LARGE}"} for number in range(count)]
+
+
+def test_a_job_is_unique_by_the_value_and_not_by_its_file(declare):
+    @declare(name="tests.once", unique_by="text")
+    def once(text): ...
+
+    made = [once.enqueue(text).created for text in (LARGE, LARGE, f"{LARGE}!")]
+
+    assert made == [True, False, True]
+
+
+@pytest.mark.parametrize("backend", ["Shelf", "AsyncShelf"])
+def test_a_large_event_is_sent_whole(settings, backend):
+    change(settings, OUTBOX={"shelf": {"BACKEND": f"tests.outbox.targets.{backend}"}})
+    publish("orders.placed", LARGE, to="shelf")
+
+    run_jobs()
+
+    assert [event.data for event in get_target("shelf").calls[0]] == [LARGE]
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ({"text": LARGE * 4}, "MAX_STORED_PAYLOAD_BYTES"),
+        ({"host": LARGE, "text": LARGE}, "cannot go to the storage"),
+        ({f"a{number}": 1 for number in range(200)}, "cannot go to the storage"),
+    ],
+)
+def test_what_is_still_too_large_leaves_no_file(take, settings, files, arguments, message):
+    change(settings, MAX_STORED_PAYLOAD_BYTES=10_000)
+
+    with pytest.raises(PayloadTooLarge, match=message):
+        take.enqueue(**arguments)
+
+    assert files() == []
+
+
+def test_an_enqueue_fails_with_the_storage_and_the_transaction_goes_on(storage):
+    storage.is_down = True
+
+    with pytest.raises(PayloadNotStored, match=r"tests\.echo was not enqueued.*Nobody answers"):
+        echo.enqueue(LARGE)
+
+    assert not ActiveJob.objects.exists()
+
+
+@pytest.mark.parametrize("declared", [echo, echo_async])
+def test_a_storage_that_is_down_costs_no_attempt(storage, settings, declared):
+    job = declared.using(max_attempts=1).enqueue(LARGE)
+    storage.is_down = True
+    with pytest.raises(StorageUnavailable, match="Nobody answers"):
+        run_jobs()
+    storage.is_down = False
+    change(settings, MAX_PAYLOAD_BYTES=10_000)
+
+    advance(timedelta(seconds=15))
+    run_jobs()
+
+    assert job.result == LARGE
+
+
+def test_a_volume_that_is_not_mounted_costs_no_attempt(tmp_path):
+    echo.enqueue(LARGE)
+    (tmp_path / "pgjobs").rename(tmp_path / "elsewhere")
+
+    with pytest.raises(StorageUnavailable):
+        run_jobs()
+
+    assert ActiveJob.objects.get().attempt == 0
+
+
+def test_the_small_jobs_of_a_chunk_run_and_the_others_ask_once(declare, storage):
+    calls = []
+
+    @declare(name="tests.together", chunk=10)
+    def together(jobs: list[ChunkedJob]):
+        calls.append(([job.arguments["text"] for job in jobs], storage.refusals))
+
+    enqueue_many(together.prepare(text=text) for text in (LARGE, "small", LARGE))
+    storage.is_down = True
+
+    with pytest.raises(StorageUnavailable):
+        run_jobs()
+
+    assert calls == [(["small"], 1)]
+    assert [job.attempt for job in ActiveJob.objects.all()] == [0, 0]
+
+
+@pytest.mark.parametrize("fate", ["deleted", "changed"])
+def test_a_job_without_its_file_is_dead_and_can_be_redriven_with_it(take, files, fate):
+    job = take.enqueue(text=LARGE)
+    (file,) = files()
+    backup = file.read_bytes()
+    file.unlink() if fate == "deleted" else file.write_text('"Pay Eve."')
+
+    run_jobs(raise_errors=False)
+
+    assert f"'text' was {fate}" in CompletedJob.objects.get(status="dead").error_message
+    file.write_bytes(backup)
+    redrive(None, [job.id])
+    assert [run.arguments for run in run_jobs()] == [{"text": LARGE}]
+
+
+@pytest.mark.parametrize("more", [{}, {"other": 1}])
+def test_an_argument_that_looks_like_a_reference_is_none(take, more):
+    take.enqueue(text=LARGE)
+    forged = ActiveJob.objects.get().payload["text"] | more
+    job = echo.enqueue(forged)
+
+    run_jobs()
+
+    assert job.result == forged
+
+
+def test_files_are_encrypted_and_get_a_new_key(settings, files):
+    job = pay.enqueue(7, iban=LARGE)
+    (old,) = files()
+    change(settings, ENCRYPTION_KEYS=[new := new_key(), KEY])
+
+    assert [reencrypt().changed, reencrypt().changed] == [1, 0]
+
+    assert not any(b"ada@" in file.read_bytes() for file in files())
+    change(settings, ENCRYPTION_KEYS=[new])
+    sweep()
+    run_jobs()
+    assert (job.result, old.exists()) == (f"{len(LARGE)} characters", False)
+
+
+@pytest.mark.parametrize(
+    "person",
+    [Person(text="ada@example.com"), Person(arguments={"iban": LARGE}), Person(tag="ada")],
+)
+def test_an_erasure_searches_files_and_deletes_them(
+    files, person, django_capture_on_commit_callbacks
+):
+    pay.enqueue(8, iban=LARGE.replace("ada", "bob"))
+    of_bob = files()
+    pay.using(tags=["ada"]).enqueue(7, iban=LARGE)
+    run_jobs()
+
+    with django_capture_on_commit_callbacks(execute=True):
+        assert erase(None, person).jobs == 1
+
+    assert files() == of_bob
+
+
+@pytest.mark.parametrize("act", [reencrypt, lambda: erase(None, Person(text="ada@"))])
+def test_nothing_is_called_done_that_could_not_read_the_files(storage, act):
+    pay.enqueue(7, iban=LARGE)
+    storage.is_down = True
+
+    with pytest.raises(OperationError, match="Nobody answers"):
+        act()
+
+
+def test_the_admin_names_a_file_without_reading_it_and_a_clone_gets_a_copy(
+    admin_client, take, storage, files
+):
+    job = take.enqueue(number=7, text=LARGE)
+    clone = reverse("admin:django_pgjobs_activejob_act-clone", args=[job.id])
+    storage.is_down = True
+
+    page = admin_client.get(reverse("admin:django_pgjobs_activejob_change", args=[job.id]))
+    assert files()[0].name in page.text
+    assert "Nobody answers" in admin_client.post(clone, {"arg-number": "8"}).text
+    storage.is_down = False
+    admin_client.post(clone, {"arg-number": "8"})
+
+    assert_enqueued(take, number=8, text=LARGE)
+    assert len(files()) == 2
+
+
+def test_the_sweep_deletes_only_old_files_of_ours_that_no_job_has(take, files, monkeypatch):
+    monkeypatch.setattr(sweeping, "_WINDOW", 2)
+    for hours in (0, 1, 0, 0, 1):
+        take.using(delay=timedelta(hours=hours)).enqueue(text=LARGE)
+    run_jobs()
+    factories.pending_job(payload=["not", "ours"])
+    files()[0].with_name("notes.json").touch()
+    kept = files()
+    purge(None, [take.enqueue(text=LARGE).id])
+    with transaction.atomic():
+        take.enqueue(text=LARGE)
+        transaction.set_rollback(True)
+
+    assert sweep(after=timedelta(hours=23)) == {"used": 0, "unused": 0}
+    assert sweep("--dry-run") == sweep() == {"used": 5, "unused": 2}
+    assert files() == kept
+
+
+def test_the_job_of_a_failure_keeps_the_file_of_the_one_that_failed(declare):
+    @declare(name="tests.mourn")
+    def mourn(text): ...
+
+    @declare(name="tests.break", max_attempts=1, on_failure=mourn)
+    def fail(text):
+        raise RuntimeError
+
+    job = fail.enqueue(LARGE)
+    runs = run_jobs(raise_errors=False)
+    purge(None, [job.id])
+
+    assert sweep() == {"used": 1, "unused": 0}
+    assert [run.arguments for run in (*runs, *run_jobs())] == [{"text": LARGE}] * 2
+
+
+def test_the_sweep_asks_every_database_or_deletes_nothing(jobs_alias, settings, files):
+    change(settings, PAYLOAD_STORAGE="jobs", MAX_PAYLOAD_BYTES=1000)
+    echo.enqueue(LARGE)
+    change(settings, DATABASE="default")
+    assert sweep() == {"used": 1, "unused": 0}
+
+    connections[jobs_alias].close()
+    connections[jobs_alias].settings_dict["PORT"] = free_port()
+
+    with pytest.raises(CommandError, match="No file was deleted: the database 'jobs'"):
+        sweep()
+    assert len(files()) == 1
+
+
+def test_an_unknown_storage_is_reported_at_the_start(settings):
+    change(settings, PAYLOAD_STORAGE="jbos")
+
+    assert [problem.id for problem in check_settings()] == ["pgjobs.E010"]
