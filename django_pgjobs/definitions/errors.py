@@ -19,7 +19,7 @@ MAX_MESSAGE: Final = 10_000
 #: Longest traceback, in characters; the middle is left out.
 MAX_TRACEBACK: Final = 50_000
 
-#: Fingerprint of attempts that ended because this process lacks the code for their job.
+#: Fingerprint of attempts that ended because this process lacks their code, key or files.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
 #: Between a worker and a handler. They differ by the kind of pool, and from release to release.

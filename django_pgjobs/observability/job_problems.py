@@ -10,6 +10,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..administration.actors import shown
+from ..exceptions import StorageUnavailable
 from ..store.observe import DeadJobs, QueueState, RefusedJobs, Vitals
 from .durations import duration
 from .findings import grouped
@@ -132,7 +133,9 @@ def refusals_of(jobs: RefusedJobs) -> Problem:
     return describe(
         text % {"jobs": grouped(jobs.jobs), "name": jobs.job_name},
         jobs.reason,
-        _("Restart workers with the code that enqueues it, or cancel what nobody needs."),
+        _("Mend the storage of large arguments. The jobs then go on by themselves.")
+        if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
+        else _("Restart workers with the code that enqueues it, or cancel what nobody needs."),
         subject=Subject.JOB,
         name=jobs.job_name,
         is_error=True,

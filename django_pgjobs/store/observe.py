@@ -91,6 +91,7 @@ class RefusedJobs:
 
     job_name: str
     reason: str
+    error_class: str | None
     jobs: int
     tenants: int
     age: timedelta

@@ -21,6 +21,7 @@ from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.operations import purge, redrive
 from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.checks import check_settings
+from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.encryption import new_key
 from django_pgjobs.exceptions import (
     OperationError,
@@ -29,6 +30,8 @@ from django_pgjobs.exceptions import (
     StorageUnavailable,
 )
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.job_problems import refusals_of
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import advance, assert_enqueued, enqueued, run_jobs
@@ -180,7 +183,7 @@ def test_a_storage_that_is_down_costs_no_attempt(storage, settings, declared):
     assert job.result == LARGE
 
 
-def test_a_volume_that_is_not_mounted_costs_no_attempt(tmp_path):
+def test_a_volume_that_is_not_mounted_costs_no_attempt_and_is_reported(tmp_path):
     echo.enqueue(LARGE)
     (tmp_path / "pgjobs").rename(tmp_path / "elsewhere")
 
@@ -188,6 +191,8 @@ def test_a_volume_that_is_not_mounted_costs_no_attempt(tmp_path):
         run_jobs()
 
     assert ActiveJob.objects.get().attempt == 0
+    (refused,) = read_health(connections["default"], get_settings()).refused
+    assert "Mend the storage" in str(refusals_of(refused))
 
 
 def test_the_small_jobs_of_a_chunk_run_and_the_others_ask_once(declare, storage):

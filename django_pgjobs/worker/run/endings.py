@@ -79,7 +79,7 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
             log(logging.WARNING, "%s The job is released. id=%s", error, job_id)
-            return _postponed(attempt, class_path(error), str(error), fingerprint_of(error))
+            return _postponed(attempt, class_path(error), str(error))
     if isinstance(error, TypeError):
         refusal = definition.refusal_of(attempt.context.arguments)
         if refusal is not None:
@@ -155,16 +155,16 @@ def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
         problem,
         attempt.job.id,
     )
-    return _postponed(attempt, error_class, problem, NEEDS_NEWER_CODE)
+    return _postponed(attempt, error_class, problem)
 
 
-def _postponed(attempt: Attempt, error_class: str, problem: str, fingerprint: str) -> Ending:
+def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
     delay = min(_RELEASE_DELAY * attempt.job.claims, _RELEASE_DELAY_AT_MOST)
     return replace(
         released(attempt, delay=delay),
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
-        fingerprint=fingerprint,
+        fingerprint=NEEDS_NEWER_CODE,
     )
 
 
