@@ -11,6 +11,7 @@ from django.core.checks import CheckMessage, Error, Warning, register
 from django.core.exceptions import ImproperlyConfigured
 from django.core.files.storage import storages
 from django.db import connections, router
+from django.utils.module_loading import import_string
 
 from .conf import get_settings
 from .definitions.encryption import key_problem
@@ -26,7 +27,7 @@ def check_settings(
 
     E001 its keys and values, E002 and E003 its databases, E004 its middleware and functions,
     E007 a missing package, E008 its keys for encryption, E009 its targets of events, E010 its
-    storage, W001 a missing router.
+    storage, E011 its app of Celery, W001 a missing router.
     """
     try:
         settings = get_settings()
@@ -52,6 +53,7 @@ def check_settings(
         problems.append(Error(f"PGJOBS['ENCRYPTION_KEYS']: {problem}", id="pgjobs.E008"))
     problems += _problems_of_outbox(settings.outbox)
     problems += _problems_of_storage(settings.payload_storage)
+    problems += _problems_of_celery(settings.celery_app)
     problems += _problems_of_database("DATABASE", settings.database)
     if settings.listen_database is not None:
         problems += _problems_of_database("LISTEN_DATABASE", settings.listen_database)
@@ -80,6 +82,16 @@ def _problems_of_storage(alias: str | None) -> list[CheckMessage]:
     except ImproperlyConfigured as error:
         return [Error(f"PGJOBS['PAYLOAD_STORAGE']: {error}", id="pgjobs.E010")]
     return []
+
+
+def _problems_of_celery(path: str | None) -> list[CheckMessage]:
+    try:
+        if path is None or hasattr(import_string(path), "send_task"):
+            return []
+        problem = "is no app of Celery"
+    except ImportError as error:
+        problem = f"cannot be imported: {error}"
+    return [Error(f"PGJOBS['CELERY_APP'] names {path!r}, which {problem}.", id="pgjobs.E011")]
 
 
 def _problems_of_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:

@@ -44,6 +44,7 @@ _RELEASE_VARIABLES: Final = (
 )
 
 _TRACING: Final = "django_pgjobs.definitions.tracing.trace_attempts"
+_HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
 
 #: Limits of single columns; other numbers must fit PostgreSQL's integer.
 _MOST: Final = {"default_max_attempts": MAX_ATTEMPTS, "default_quota_weight": 1000}
@@ -140,6 +141,10 @@ class PgJobsSettings:
     schedule_owner: str = "project"
     #: Targets of events, by name: see docs/how-to/publish-events.md.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
+    #: Dotted path of an app of Celery: see docs/how-to/hand-a-queue-to-a-broker.md.
+    celery_app: str | None = None
+    #: Queues whose jobs go to its broker.
+    celery_queues: tuple[str, ...] = ()
     #: Version of the code, such as its commit: workers and errors tell it. Empty for that of the
     #: environment.
     release: str = ""
@@ -162,15 +167,17 @@ class PgJobsSettings:
     @property
     def whole_middleware(self) -> tuple[str, ...]:
         """Dotted paths of the project's middleware, with our own around it."""
-        return self.middleware if self.tracing is None else (_TRACING, *self.middleware)
+        own = {_TRACING: self.tracing, _HAND_OVER: self.celery_queues}
+        return (*(path for path, is_on in own.items() if is_on), *self.middleware)
 
     def __post_init__(self) -> None:
         _check_types(self)
         _check_positive(self)
         _check_limits(self)
-        _check_paths("MIDDLEWARE", self.middleware)
-        _check_paths("META_PROCESSORS", self.meta_processors)
+        _check_list("MIDDLEWARE", self.middleware)
+        _check_list("META_PROCESSORS", self.meta_processors)
         _check_protection(self)
+        _check_celery(self)
         if self.tracing not in {None, "parent", "link"}:
             raise ImproperlyConfigured(
                 f"PGJOBS['TRACING'] must be 'parent', 'link' or None, not {self.tracing!r}."
@@ -222,7 +229,7 @@ class PgJobsSettings:
                     f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
                 )
         values: dict[str, Any] = {known[key]: value for key, value in mapping.items()}
-        for name in ("middleware", "meta_processors", "encryption_keys"):
+        for name in ("middleware", "meta_processors", "encryption_keys", "celery_queues"):
             if isinstance(values.get(name), list):
                 values[name] = tuple(values[name])
         return cls(**values)
@@ -266,12 +273,18 @@ def _check_protection(values: PgJobsSettings) -> None:
         )
 
 
-def _check_paths(key: str, paths: object) -> None:
-    if not (isinstance(paths, tuple) and all(isinstance(path, str) for path in paths)):
-        given = list(paths) if isinstance(paths, tuple) else paths
+def _check_celery(values: PgJobsSettings) -> None:
+    _check_list("CELERY_QUEUES", values.celery_queues, of="names")
+    if values.celery_queues and values.celery_app is None:
         raise ImproperlyConfigured(
-            f"PGJOBS[{key!r}] must be a list of dotted paths, not {given!r}."
+            "PGJOBS['CELERY_QUEUES'] needs PGJOBS['CELERY_APP'], such as 'shop.celery.app'."
         )
+
+
+def _check_list(key: str, texts: object, *, of: str = "dotted paths") -> None:
+    if not (isinstance(texts, tuple) and all(isinstance(text, str) for text in texts)):
+        given = list(texts) if isinstance(texts, tuple) else texts
+        raise ImproperlyConfigured(f"PGJOBS[{key!r}] must be a list of {of}, not {given!r}.")
 
 
 def _check_positive(values: PgJobsSettings) -> None:

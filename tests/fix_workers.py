@@ -141,6 +141,7 @@ class Processes:
         *command: str,
         durations: dict[str, float] | None = None,
         under: Sequence[str] = (),
+        module: str = "django",
     ) -> Process:
         """Start a management command.
 
@@ -148,6 +149,7 @@ class Processes:
             command: its name and options.
             durations: other values of PGJOBS, in seconds.
             under: a program that runs it, with its arguments.
+            module: whose command it is.
         """
         log = self.folder / f"{len(self.started)}-{command[0]}.log"
         environment = {
@@ -161,7 +163,7 @@ class Processes:
         }
         with log.open("wb") as stream:
             popen = subprocess.Popen(
-                [*under, sys.executable, "-m", "django", *command],
+                [*under, sys.executable, "-m", module, *command],
                 cwd=self.code,
                 env=environment,
                 stdin=subprocess.DEVNULL,

@@ -93,7 +93,8 @@ def test_a_value_of_the_wrong_type_is_refused(key, value):
     if FIELDS[key].type == "bool" and value is True:
         value = 1
     expected = "timedelta" if key in DURATIONS else FIELDS[key].type.removesuffix(" | None")
-    expected = expected.replace("tuple[str, ...]", "list of dotted paths")
+    items = "names" if key == "CELERY_QUEUES" else "dotted paths"
+    expected = expected.replace("tuple[str, ...]", f"list of {items}")
     # What is no list of keys may be a key, and URLs of targets have passwords.
     private = {"ENCRYPTION_KEYS": "list of keys", "OUTBOX": "dict of targets"}
     shown = private.get(key, f"{expected}, not {value!r}")

@@ -33,7 +33,10 @@ TARGET: Final = PACKAGE / "management" / "grants.sql"
 #: What each role is for, and the packages that its processes run.
 ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "producer": ("enqueues jobs", ("producer",)),
-    "worker": ("runs jobs, which may enqueue others", ("worker", "producer", "definitions")),
+    "worker": (
+        "runs jobs, which may enqueue others",
+        ("worker", "celery", "producer", "definitions"),
+    ),
     "admin": (
         "the site with its admin, and the commands of operators",
         ("admin", "administration", "observability", "producer", "definitions"),

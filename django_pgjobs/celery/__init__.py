@@ -1,7 +1,8 @@
-"""Migration from Celery: its calls on our jobs, and its periodic tasks as schedules."""
+"""Celery: its calls and periodic tasks for those who come, and its broker as the way out."""
 
 from __future__ import annotations
 
 from .calls import CeleryJob, with_delay
+from .lane import send
 
-__all__ = ["CeleryJob", "with_delay"]
+__all__ = ["CeleryJob", "send", "with_delay"]

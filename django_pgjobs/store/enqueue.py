@@ -140,13 +140,13 @@ STRICT: Final = 2**46
 
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
     """Write one job; None when its key is taken. See sql/enqueue/enqueue_job.sql."""
-    rows = _insert(connection, statement("enqueue/enqueue_job"), _params(job))
+    rows = _insert(connection, statement("enqueue/enqueue_job"), params_of(job))
     return InsertedJob(*rows[0]) if rows else None
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write one job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
-    (row,) = _insert(connection, statement("enqueue/enqueue_plain_job"), _params(job))
+    (row,) = _insert(connection, statement("enqueue/enqueue_plain_job"), params_of(job))
     return InsertedJob(*row)
 
 
@@ -158,7 +158,7 @@ def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob
     """
     insert = "enqueue/enqueue_plain_job" if job.is_plain else "enqueue/enqueue_job"
     sql = _returning_also(insert, "enqueue/wake_workers")
-    rows = _insert(connection, sql, {**_params(job), "count": 1})
+    rows = _insert(connection, sql, {**params_of(job), "count": 1})
     if not rows:
         return None
     ((job_id, created_at, notified),) = rows
@@ -181,7 +181,8 @@ def _returning_also(insert: str, query: str) -> str:
     return f"{statement(insert)},\n({statement(query)})"
 
 
-def _params(job: NewJob) -> dict[str, Any]:
+def params_of(job: NewJob) -> dict[str, Any]:
+    """Return a job as the parameters of a statement that writes it."""
     return {
         "job_name": job.job_name,
         "queue": job.queue,

@@ -9,7 +9,8 @@ from itertools import starmap
 
 from ..states import JobStatus, Outcome
 from .arrays import bigints
-from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values, run
+from .enqueue import NewJob, params_of
+from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 
 
 # Not frozen: creating one would take three times as long, and there is one for each job.
@@ -122,6 +123,29 @@ def complete_jobs(
         "now": now,
     }
     return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
+
+
+def record_job(
+    connection: Executor, job: NewJob, success: Success, *, worker_id: WorkerId, began_at: datetime
+) -> None:
+    """Write a success that had no row into the history. See sql/finish/record_job.sql."""
+    params = {
+        "id": success.id,
+        "worker_id": worker_id,
+        "began_at": began_at,
+        "result": success.result,
+        "log": success.log,
+    }
+    execute(connection, "finish/record_job", params_of(job) | params)
+
+
+def adopt_job(
+    connection: Executor, job_id: JobId, *, worker_id: WorkerId, began_at: datetime
+) -> FenceToken:
+    """Mark a job as claimed whose attempt has run elsewhere. See sql/finish/adopt_job.sql."""
+    params = {"id": job_id, "worker_id": worker_id, "began_at": began_at}
+    (token,) = fetch_values(connection, "finish/adopt_job", params)
+    return FenceToken(token)
 
 
 def end_attempts(

@@ -745,3 +745,14 @@ def break_thread(context: JobContext, name: str, error: str) -> None:
         kind = ctypes.py_object(getattr(builtins, error, Hang))
         ctypes.pythonapi.PyThreadState_SetAsyncExc(number, kind)
     note(context, "end")
+
+
+@job(timeout=timedelta(seconds=30), encrypt="secret")
+def misbehave_in_celery(how: str, secret: str = "") -> str:
+    """Fail, or kill the process, but only in a worker of Celery."""
+    if "pgjobs_worker" not in sys.argv:
+        if how == "kill":
+            os.kill(os.getpid(), signal.SIGKILL)
+        logging.getLogger(__name__).warning("About to fail.")
+        raise RuntimeError("Not here.")
+    return secret

@@ -1,0 +1,124 @@
+"""Celery task of the fast lane: run a job's first attempt, and record it in PostgreSQL.
+
+A success is one row of the history. After any other outcome the job is one like all others: our
+workers retry it, and it can die and be redriven. See lane.py.
+"""
+
+from __future__ import annotations
+
+import json
+import threading
+from dataclasses import replace
+from datetime import datetime
+from functools import cache
+from typing import Any
+
+from celery import shared_task
+from django.db import Error, connections, transaction
+
+from ..conf import get_settings
+from ..definitions.payloads import encode
+from ..definitions.pools import THREADS
+from ..definitions.registry import registry
+from ..producer.enqueueing import insert_one
+from ..store.claim import ClaimedJob
+from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
+from ..store.execute import FenceToken, JobId, WorkerId
+from ..store.finish import Ending, Success, adopt_job, end_attempts, record_job
+from ..worker.attempts import Attempt, context_of
+from ..worker.capacity import RunTime
+from ..worker.run.deadlines import DeadlineWatch
+from ..worker.run.execution import Execution
+from ..worker.run.log_capture import LogCapture
+from .lane import TASK, belongs_to_lane
+
+
+@shared_task(  # type: ignore[untyped-decorator]
+    name=TASK,
+    bind=True,
+    ignore_result=True,
+    acks_late=True,
+    reject_on_worker_lost=True,
+    max_retries=None,
+    default_retry_delay=5,
+)
+def run(task: Any, **fields: Any) -> None:
+    """Run the job of a message, or give it back to PostgreSQL."""
+    job = NewJob(**fields)
+    # With a key it needs a row, and so is never handed over a second time.
+    keyed = replace(job, idempotency_key=task.request.id)
+    # It may be what has killed the last process. Our workers count that, and Celery's do not.
+    is_suspect = task.request.delivery_info.get("redelivered")
+    try:
+        if belongs_to_lane(job) and not is_suspect:
+            _run(keyed, WorkerId(task.request.hostname))
+        else:
+            insert_one(keyed)
+    except Error as error:
+        # The message is all there is of the job, until the database has taken it.
+        connections.close_all()
+        raise task.retry(exc=error, kwargsrepr=task.request.kwargsrepr) from None
+
+
+def _run(job: NewJob, worker_id: WorkerId) -> None:
+    connection = connections[get_settings().database]
+    reserved = reserve_ids(connection, count=1)
+    claimed = _as_claimed(job, reserved.ids[0], reserved.now)
+    attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
+    match _execution(worker_id).run(attempt):
+        case Success() as success:
+            record_job(connection, job, success, worker_id=worker_id, began_at=reserved.now)
+        case Ending() as ending:
+            _adopt(job, ending, worker_id, reserved.now)
+
+
+def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> None:
+    """Write a job with its first attempt, unless another delivery of its message has done so."""
+    settings = get_settings()
+    connection = connections[settings.database]
+    with transaction.atomic(using=connection.alias):
+        if enqueue_jobs(connection, [job], [ending.id]):
+            token = adopt_job(connection, ending.id, worker_id=worker_id, began_at=began_at)
+            end_attempts(
+                connection,
+                [replace(ending, fence_token=token)],
+                worker_id=worker_id,
+                backoff_base=settings.backoff_base,
+                backoff_cap=settings.backoff_cap,
+            )
+
+
+def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
+    times = dict.fromkeys(("enqueued_at", "began_at"), now.isoformat())
+    return ClaimedJob(
+        id=job_id,
+        job_name=job.job_name,
+        tenant_id=job.tenant_id,
+        queue_name=job.queue,
+        priority=job.priority,
+        claim_order=0,
+        fence_token=FenceToken(0),
+        attempt=1,
+        max_attempts=job.max_attempts,
+        claims=1,
+        payload=job.payload,
+        payload_version=job.payload_version,
+        meta=job.meta and encode(json.loads(job.meta) | times),
+    )
+
+
+# With the first job, and so after Celery's fork, which the thread of timeouts would not survive.
+@cache
+def _execution(worker_id: WorkerId) -> Execution:
+    # Without the middleware that hands jobs over.
+    settings = replace(get_settings(), celery_queues=())
+    LogCapture.start(settings, registry)
+    return Execution.from_settings(
+        settings,
+        registry=registry,
+        run_time=RunTime(),
+        watch=DeadlineWatch(),
+        # Only Celery can replace its process, at its task_time_limit.
+        on_overdue=lambda attempt: None,
+        worker_id=worker_id,
+    )

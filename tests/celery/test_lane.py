@@ -1,0 +1,244 @@
+"""The way out, with the guide's app, real brokers and real workers of Celery."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from datetime import timedelta
+from uuid import uuid4
+
+import pytest
+from django.db import transaction
+from django.utils.module_loading import import_string
+
+from django_pgjobs import JobContext, enqueue_many
+from django_pgjobs.celery import send
+from django_pgjobs.checks import check_settings
+from django_pgjobs.definitions.encryption import new_key
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.testing import run_jobs
+from tests.acceptance.jobs import misbehave_in_celery
+from tests.app.jobs import echo, echo_async, pay
+from tests.docs.blocks import DOCS, blocks_of
+from tests.fix_workers import wait_until
+from tests.invariants import check_invariants
+from tests.outbox.conftest import broker  # noqa: F401
+
+pytestmark = pytest.mark.django_db(transaction=True)
+
+with_redis = pytest.mark.parametrize("broker", ["redis"], indirect=True)
+with_each = pytest.mark.parametrize("broker", ["redis", "rabbitmq"], indirect=True)
+
+
+class Lane:
+    """A project whose default queue is handed over."""
+
+    def __init__(self, name, server, processes, settings):
+        self.name, self.server, self.processes, self.settings = name, server, processes, settings
+        self.app = import_string(f"{name}.app")
+        self.consumers = []
+        self.configure(
+            CELERY_APP=f"{name}.app",
+            CELERY_QUEUES=[name],
+            DEFAULT_QUEUE=name,
+            ENCRYPTION_KEYS=[new_key()],
+        )
+
+    def configure(self, **values):
+        self.settings.PGJOBS = getattr(self.settings, "PGJOBS", {}) | values
+        self.processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(self.settings.PGJOBS)
+
+    def start_celery(self):
+        options = [
+            "--queues",
+            self.name,
+            "--concurrency=1",
+            "--without-mingle",
+            "--without-gossip",
+        ]
+        process = self.processes.start("--app", self.name, "worker", *options, module="celery")
+        self.consumers.append(process)
+        return process
+
+    def waiting(self):
+        with self.app.connection() as connection:
+            queue = self.app.amqp.queues[self.name](connection.default_channel)
+            return queue.queue_declare().message_count
+
+    def wait_for_history(self, jobs):
+        wait_until(lambda: CompletedJob.objects.count() >= jobs, f"{jobs} jobs have ended")
+        assert check_invariants(self.processes.connection, quiet=True) == []
+
+
+@pytest.fixture
+def lane(broker, processes, settings, tmp_path, monkeypatch):  # noqa: F811
+    name = f"shop_{uuid4().hex}"
+    blocks = blocks_of(DOCS / "how-to" / "hand-a-queue-to-a-broker.md")
+    (code,) = [block.code for block in blocks if "app = Celery" in block.code]
+    (tmp_path / f"{name}.py").write_text(code)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setenv("PYTHONPATH", str(tmp_path), prepend=os.pathsep)
+    monkeypatch.setenv("BROKER_URL", broker.server.url)
+    lane = Lane(name, broker.server, processes, settings)
+    yield lane
+    for process in lane.consumers:
+        # So that it takes its children along.
+        process.send(signal.SIGTERM)
+        process.wait()
+    lane.app.pool.resize(lane.app.pool.limit, reset=True)
+
+
+def results(**conditions):
+    return sorted(CompletedJob.objects.filter(**conditions).values_list("result", flat=True))
+
+
+@with_redis
+def test_the_fast_lane_sends_at_the_commit_and_writes_no_row(lane):
+    with transaction.atomic():
+        send(echo.prepare(1))
+        with transaction.atomic():
+            send(echo.prepare(2))
+            transaction.set_rollback(True)
+        assert lane.waiting() == 0
+
+    assert (lane.waiting(), ActiveJob.objects.count()) == (1, 0)
+
+
+@with_redis
+def test_the_broker_gets_arguments_as_they_are_stored(lane):
+    job = pay.enqueue(7, iban="DE89370400440532013000")
+
+    run_jobs()
+
+    with lane.app.connection() as connection:
+        message = connection.default_channel.basic_get(lane.name, no_ack=True)
+    assert job.result == {"handed_over_as": message.headers["id"]}
+    assert json.loads(message.payload[1]["payload"])["iban"].keys() == {"$encrypted"}
+    assert "employee" not in str(message.headers)
+
+
+@with_redis
+def test_what_needs_its_row_stays(lane, declare):
+    def plain():
+        return "here"
+
+    def with_context(context: JobContext):
+        return "here"
+
+    declared = {
+        "atomic": True,
+        "at_a_time": 1,
+        "breaker": "b",
+        "debounce": timedelta(microseconds=1),
+    }
+    for option, value in declared.items():
+        send(declare(name=f"tests.{option}", **{option: value})(plain).prepare())
+    send(declare(with_context).prepare())
+    given = {
+        "queue": "other",
+        "group": "g",
+        "idempotency_key": "k",
+        "max_attempts": 1,
+        "expires": timedelta(hours=1),
+    }
+    for option, value in given.items():
+        send(echo.using(**{option: value}).prepare("here"))
+    echo.using(after=echo.enqueue("here"), queue="other").enqueue("here")
+
+    run_jobs()
+
+    assert (results(), lane.waiting()) == (["here"] * 12, 0)
+
+
+@pytest.mark.parametrize(
+    ("given", "check"),
+    [
+        ({"CELERY_QUEUES": ["previews"]}, "pgjobs.E001"),
+        ({"CELERY_QUEUES": "previews", "CELERY_APP": "shop.app"}, "pgjobs.E001"),
+        ({"CELERY_APP": "nowhere.app"}, "pgjobs.E011"),
+        ({"CELERY_APP": "os.path"}, "pgjobs.E011"),
+    ],
+)
+def test_wrong_settings_are_reported_at_the_start(settings, given, check):
+    settings.PGJOBS = given
+
+    assert [problem.id for problem in check_settings()] == [check]
+
+
+@with_each
+@pytest.mark.thorough
+def test_a_queue_is_handed_over_whole_and_taken_back(lane, processes):
+    def produce(first):
+        enqueue_many(echo.prepare(number) for number in range(first, first + 10))
+        enqueue_many(echo_async.prepare(number) for number in range(first + 10, first + 20))
+        for number in range(first + 20, first + 30):
+            send(echo.prepare(number))
+
+    produce(0)
+    processes.worker("--maintain", durations={"LEASE_DURATION": 45})
+    celery = lane.start_celery()
+    lane.wait_for_history(20 + 30)
+    celery.send(signal.SIGTERM)
+    celery.wait()
+    produce(30)
+    wait_until(lambda: lane.waiting() == 30, "the broker has a backlog")
+
+    # Our worker keeps the old settings, as in the middle of a deploy.
+    lane.configure(CELERY_QUEUES=[])
+    lane.start_celery()
+    lane.wait_for_history(2 * (20 + 30))
+
+    assert results(locked_by__startswith="celery@") == list(range(30))
+    assert results(idempotency_key__startswith="celery-") == list(range(60))
+    assert lane.waiting() == 0
+
+
+@with_each
+@pytest.mark.thorough
+def test_what_fails_in_celery_goes_on_in_postgresql(lane, processes):
+    for how in ("raise", "kill"):
+        send(misbehave_in_celery.using(tenant=7, tags=["vip"]).prepare(how, secret=how))
+
+    processes.worker("--maintain", durations={"LEASE_DURATION": 45})
+    lane.start_celery()
+    lane.wait_for_history(2)
+
+    assert results(tenant_id=7, meta__tags=["vip"]) == ["kill", "raise"]
+    failure = JobAttempt.objects.get(outcome="failed")
+    assert "Not here." in failure.traceback
+    assert "About to fail." in failure.log
+    assert CompletedJob.objects.get(pk=failure.job_id).attempt == 2
+
+
+@with_redis
+@pytest.mark.thorough
+def test_a_job_outlasts_the_loss_of_the_database_connection(lane, processes):
+    processes.environment |= {"PGJOBS_TEST_DEBUG": "1", "PGAPPNAME": lane.name}
+    lane.start_celery()
+    send(echo.prepare(1))
+    lane.wait_for_history(1)
+    assert processes.value(
+        "SELECT count(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity "
+        "WHERE application_name = %s",
+        lane.name,
+    )
+
+    send(echo.prepare(2))
+    lane.wait_for_history(2)
+
+    assert results() == [1, 2]
+
+
+@with_redis
+@pytest.mark.thorough
+def test_jobs_stay_while_the_broker_is_down(lane, caplog):
+    lane.server.kill()
+
+    send(echo.prepare(1))
+    echo.enqueue(2)
+    run_jobs()
+
+    lane.server.start()
+    assert results() == [1, 2]
+    assert caplog.text.count("The broker has not taken") == 1
