@@ -6,9 +6,19 @@ import os
 from datetime import timedelta
 
 from tests.settings import *  # noqa: F403
-from tests.settings import DATABASES, INSTALLED_APPS
+from tests.settings import DATABASES
 
-INSTALLED_APPS = [*INSTALLED_APPS, "tests.chaos.apps.ChaosConfig"]
+# No pages and no tasks: a process starts every second, and that is most of what a run costs.
+INSTALLED_APPS = [
+    "django.contrib.auth",
+    "django.contrib.contenttypes",
+    "django_pgjobs",
+    "tests.chaos.apps.ChaosConfig",
+]
+ROOT_URLCONF = None
+MIDDLEWARE = []
+TEMPLATES = []
+TASKS = {}
 
 DATABASES["default"]["OPTIONS"] = {"connect_timeout": 5}
 
@@ -24,6 +34,8 @@ PGJOBS = {
     "CONCURRENCY": 8,
     "ASYNC_CONCURRENCY": 20,
     "PROCESS_CONCURRENCY": 1,
+    # The tokens of the ledger are none.
+    "SECRETS": "allow",
 }
 
 #: The mutant of this process, if any; see tests.chaos.mutants.
