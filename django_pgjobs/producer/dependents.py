@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Sequence
-from functools import partial
 from typing import Any, Final
 
 from django.db import connections, transaction
@@ -78,7 +77,9 @@ def watch(connection: Executor, gates: set[str]) -> set[str]:
 def unblock_after_commit(gates: Iterable[str]) -> None:
     """Look at the parents of new jobs when the open transaction has committed."""
     alias = get_settings().database
-    transaction.on_commit(partial(_unblock, alias, set(gates)), using=alias, robust=True)
+    wanted = set(gates)
+    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
+    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
 
 
 def _unblock(alias: str, gates: set[str]) -> None:

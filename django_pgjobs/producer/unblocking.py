@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Final
 
 from django.db import connections, transaction
@@ -64,7 +63,9 @@ def unblock_waiting_after_commit(gates: Iterable[str]) -> None:
     After a change of jobs in line: unblocking passes over rows that are locked, as these are now.
     """
     alias = get_settings().database
-    transaction.on_commit(partial(_unblock, alias, set(gates)), using=alias, robust=True)
+    wanted = set(gates)
+    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
+    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
 
 
 def _unblock(alias: str, gates: set[str]) -> None:

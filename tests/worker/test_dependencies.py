@@ -15,6 +15,8 @@ from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
+from django_pgjobs.producer.dependents import unblock_after_commit
+from django_pgjobs.producer.unblocking import unblock_waiting_after_commit
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.maintain import read_clock
 from django_pgjobs.store.partitions import create_partition
@@ -562,3 +564,17 @@ class TestRedrive:
         operations.redrive(None, [second.id])
 
         assert ids(worker.begin()) == [second.id]
+
+
+@pytest.mark.parametrize("look", [unblock_after_commit, unblock_waiting_after_commit])
+def test_a_connection_that_is_lost_after_the_commit_is_no_error_of_the_caller(connection, look):
+    with transaction.atomic():
+        job = noop.enqueue()
+        pid = django_connection.connection.info.backend_pid
+        transaction.on_commit(
+            lambda: connection.execute("SELECT pg_terminate_backend(%s, 60000)", [pid])
+        )
+        look([f"job {job.id}"])
+    django_connection.close()
+
+    assert ActiveJob.objects.get().id == job.id
