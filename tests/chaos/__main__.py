@@ -7,6 +7,7 @@ import signal
 import sys
 import tempfile
 from collections.abc import Sequence
+from dataclasses import replace
 from pathlib import Path
 
 from tests.chaos.faults import schedule
@@ -26,7 +27,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--upgrade-from", default="", metavar="REVISION", help="with a rolling upgrade"
     )
     options = parser.parse_args(arguments)
-    faults = schedule(options.seed, options.seconds)
+    # At the full pace workers mostly start or stand still, and get few jobs done.
+    slower = 4 if options.flood else 1
+    faults = [
+        replace(fault, at=fault.at * slower)
+        for fault in schedule(options.seed, options.seconds / slower)
+    ]
     if options.show:
         print(*faults, sep="\n")
         return 0

@@ -37,7 +37,7 @@ KEYS = 5
 COMMITTING = 7_202
 
 #: A flood keeps so many jobs waiting, of tenants that have no others.
-BACKLOG = 10_000
+BACKLOG = 20_000
 FLOODED = range(10, 30)
 
 #: How often each thing is enqueued, of a thousand.
@@ -105,9 +105,13 @@ class Producer:
             self._stopping.wait(self._random.uniform(0, 2 * PAUSE))
 
     def flood(self) -> None:
-        """Enqueue quick jobs as fast as they are done."""
-        while not self._stopping.wait(0.5):
+        """Enqueue quick jobs as fast as they are done, and some with gates or effects."""
+        from tests.chaos import jobs
+
+        while not self._stopping.wait(1.0):
             self.enqueue(self._top_up, self._misbehave)
+            self.enqueue(self._gated_jobs, self._misbehave)
+            self.enqueue(lambda token: [jobs.transfer.enqueue(token=token)], self._misbehave)
 
     def run_plainly(self, kinds: Iterable[str]) -> None:
         """Enqueue a job of each kind that is given."""

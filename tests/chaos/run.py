@@ -12,7 +12,7 @@ from time import monotonic
 
 from tests.chaos.acts import Chaos
 from tests.chaos.faults import Fault, rolling_upgrade
-from tests.chaos.site import Place, Site, site
+from tests.chaos.site import Site, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
 from tests.fix_workers import ROOT, wait_until
 from tests.ledger import read_ledger
@@ -102,16 +102,14 @@ def run_chaos(
         faults: to inject.
         seed: of the producers.
         seconds: from the first job to the end of the faults.
-        flood: one more producer enqueues as many jobs as the workers can do.
+        flood: producers enqueue as many jobs as the workers can do, and none that harms them.
         upgrade_from: a revision of git. All processes begin with its package, on today's schema,
             and are replaced one by one.
     """
-    with site(folder, workers=2, supervisors=1, producer=("{name}", str(seed))) as made:
+    producer = ("{name}", str(seed), "flood" if flood else "")
+    with site(folder, workers=2, supervisors=1, producer=producer) as made:
         with made.connect() as connection:
             connection.execute(SCHEDULES)
-        if flood:
-            command = (*made.named("producer")[0].command, "flood")
-            made.places.append(Place("producer_flood", command, proxy=None))
         if upgrade_from:
             previous = _check_out(upgrade_from, folder / "previous")
             for place in made.places:
