@@ -175,3 +175,18 @@ def test_getting_ready_needs_no_database(run):
     """
 
     assert run(program, jobs=JOBS) == ["0"]
+
+
+def test_a_site_without_the_admin_has_templates_and_commands(run):
+    program = """
+        import django
+        from django.core.management import get_commands, load_command_class
+        from django.template.backends.django import get_installed_libraries
+
+        django.setup()
+        for name, app in get_commands().items():
+            load_command_class(app, name)
+        print(*get_installed_libraries())
+    """
+
+    assert "pgjobs" in run(program)

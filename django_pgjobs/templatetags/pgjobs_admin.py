@@ -1,75 +1,11 @@
-"""Template tags and filters of the admin pages."""
+"""Template library of the admin pages, where the admin is installed."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from django.apps import apps
 
-import django
-from django import template
+# Django imports every module here for a site's first template, also if the site has no admin.
+if apps.is_installed("django.contrib.admin"):
+    from ..admin.tags import register
 
-from ..admin import markup
-from ..admin.act_words import sentence_of
-from ..admin.addresses import overview_address
-from ..admin.overview import overview
-from ..admin.tabs import tabs_of
-from ..administration.actors import shown
-from ..observability.durations import duration
-
-register = template.Library()
-
-register.filter("actor", shown)
-register.filter("breakable", markup.breakable)
-register.filter("clock", markup.clock)
-register.filter("distance", markup.distance)
-register.filter("duration", duration)
-register.filter("exact", markup.exact)
-register.filter("figure", markup.figure)
-register.filter("sentence", sentence_of)
-
-_OVERVIEW: Final = "pgjobs_overview"
-
-
-@register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)
-def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
-    """Show the tabs that the user may see."""
-    return {"tabs": tabs_of(context["request"])}
-
-
-@register.inclusion_tag("pgjobs/includes/breadcrumbs.html", takes_context=True)
-def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
-    """Show the way to the page: the overview, the ``parents`` of the context, and the page itself.
-
-    That is its ``crumb``, if the view gives one, or else its title.
-    """
-    request = context["request"]
-    overview = overview_address(request)
-    return {
-        "request": request,
-        "overview": overview,
-        "is_overview": request.path == overview,
-        "parents": context.get("parents", ()),
-        "title": context.get("crumb") or context.get("title"),
-        # The markup that the style sheets of the admin know.
-        "are_list": django.VERSION >= (6, 1),
-    }
-
-
-@register.inclusion_tag("pgjobs/overview.html", takes_context=True)
-def pgjobs_overview(context: Any) -> dict[str, Any]:
-    """Show the problems, queues, errors, workers and next schedules that the user may see."""
-    return _overview_of(context)
-
-
-@register.simple_tag(takes_context=True)
-def pgjobs_overview_title(context: Any) -> str:
-    """Return the title of the overview, such as "5 problems"."""
-    return str(_overview_of(context)["title"])
-
-
-def _overview_of(context: Any) -> dict[str, Any]:
-    # Read once, whichever part of the page asks first.
-    page = context.render_context
-    if _OVERVIEW not in page:
-        page[_OVERVIEW] = overview(context["request"])
-    found: dict[str, Any] = page[_OVERVIEW]
-    return found
+    __all__ = ["register"]
