@@ -4,18 +4,24 @@ from __future__ import annotations
 
 import inspect
 import json
+import re
 from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from decimal import Decimal
 from hashlib import sha256
 from typing import Any, Final
+from uuid import UUID
 
-from ..exceptions import InvalidPayload
-from .payloads import encode_value
+from ..exceptions import InvalidPayload, UndecodablePayload
+from .payloads import decode_stored, encode_value
 
 #: Longest key, in bytes of UTF-8; a hash stands for a longer one.
 LONGEST: Final = 200
 
 # jsonb does not keep the order of keys.
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
+
+_ID: Final = re.compile("0|[1-9][0-9]{0,18}")
 
 
 def names_of(value: Any) -> Any:
@@ -32,7 +38,35 @@ def key_of(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
         arguments: encoded, as ``payloads.encode_payload`` does.
         names: of the arguments.
     """
-    return shortened(",".join(_ENCODER.encode(arguments[name]) for name in names))
+    return shortened(",".join(_ENCODER.encode(canonical(arguments[name])) for name in names))
+
+
+def canonical(encoded: Any) -> Any:
+    """Return the one form in which an encoded argument is compared.
+
+    The same id comes as text from a request, and as a number or a UUID from a model. Numbers and
+    instants that are equal can be written in several ways.
+    """
+    match value := decoded(encoded):
+        case str() if _ID.fullmatch(value):
+            return int(value)
+        case UUID():
+            return str(value)
+        case float() if value.is_integer():
+            return int(value)
+        case Decimal() if value.is_finite() and Decimal(repr(float(value))) == value:
+            return canonical(float(value))
+        case datetime() if value.tzinfo and datetime.min.year < value.year < datetime.max.year:
+            return value.astimezone(UTC).isoformat()
+    return encoded
+
+
+def decoded(encoded: Any) -> Any:
+    """Return the value of an argument; None if it has none, for which its job fails later."""
+    try:
+        return decode_stored(encoded)
+    except UndecodablePayload:
+        return None
 
 
 def named_key(arguments: Mapping[str, Any], names: Sequence[str]) -> str:

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
+from decimal import Decimal, InvalidOperation
+from math import ceil
 from typing import Any, Final
 
 from ..exceptions import InvalidHandler
 from ..store.gate_names import LIMIT
 from ..store.gates import DeclaredLimit
-from .keys import names_of, shared_key
+from .keys import decoded, names_of, shared_key
 
 _MOST: Final = 2**31 - 1
 _LONGEST_NAME: Final = 255
@@ -86,9 +88,14 @@ class Limit:
         return f"{LIMIT}{self.name}/{key}" if key else f"{LIMIT}{self.name}"
 
     def cost_of(self, arguments: Mapping[str, Any]) -> int:
-        """Return how much of the limit a job takes. What is no number counts as 1."""
-        cost = arguments[self.cost] if isinstance(self.cost, str) else self.cost
-        return min(max(cost, 0), _MOST) if type(cost) is int else 1
+        """Return how much of the limit a job takes, rounded up. What is no number counts as 1."""
+        if not isinstance(self.cost, str):
+            return self.cost
+        try:
+            cost = Decimal(str(decoded(arguments[self.cost])))
+            return ceil(min(max(cost, Decimal(0)), Decimal(_MOST)))
+        except InvalidOperation:
+            return 1
 
 
 def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:

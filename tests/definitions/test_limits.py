@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
+from decimal import Decimal
+from uuid import UUID
 
 import pytest
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.limits import Limit
+from django_pgjobs.definitions.payloads import encode_payload
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
 
@@ -102,7 +105,8 @@ def test_a_registry_knows_each_limit_once():
         ({}, "{}", "limit x"),
         ({"by": "customer"}, '{"customer": 7}', "limit x/7"),
         ({"by": "customer"}, "{}", "limit x/0"),
-        ({"by": "customer"}, '{"customer": "7"}', 'limit x/"7"'),
+        ({"by": "customer"}, '{"customer": "7"}', "limit x/7"),
+        ({"by": "customer"}, '{"customer": "007"}', 'limit x/"007"'),
         ({"by": ["customer", "size"]}, '{"customer": 7}', "limit x/7,1"),
         ({"by": "customer"}, '{"customer": {"b": 1, "aa": 2}}', 'limit x/{"aa":2,"b":1}'),
         ({"per_tenant": True}, "{}", "limit x/tenant 5"),
@@ -131,6 +135,11 @@ def test_a_long_key_is_told_from_others_by_a_hash():
         ("size", "{}", 1),
         ("size", '{"size": 9}', 9),
         ("size", '{"size": 0}', 0),
+        ("size", '{"size": 900.25}', 901),
+        ("size", '{"size": "900"}', 900),
+        ("size", '{"size": {"$decimal": "900"}}', 900),
+        ("size", '{"size": "NaN"}', 1),
+        ("size", '{"size": {"$what": 9}}', 1),
         ("size", '{"size": -9}', 0),
         ("size", '{"size": 99999999999}', 2**31 - 1),
         ("size", '{"size": "many"}', 1),
@@ -152,3 +161,21 @@ def test_a_group_is_named_by_its_arguments():
     assert declare(group_by="customer").group_of('{"customer": 7}') == "customer=7"
     assert declare(group_by=["customer", "size"]).group_of("{}") == "customer,size=0,1"
     assert len(declare(group_by="customer").group_of(f'{{"customer": "{"x" * 999}"}}')) <= 255
+
+
+@pytest.mark.parametrize(
+    ("values", "keys"),
+    [
+        ([7, "7", 7.0, Decimal("7.00")], 1),
+        ([Decimal("1.1"), Decimal("1.10")], 1),
+        ([UUID(int=7), str(UUID(int=7))], 1),
+        ([datetime.fromisoformat(f"2026-03-01T{time}") for time in ("12:00Z", "13:00+01")], 1),
+        ([1, True, "01", "1.0", Decimal("1.00000000000000000001"), Decimal("1e999")], 6),
+    ],
+)
+def test_a_value_has_one_key_however_it_is_written(values, keys):
+    definition = declare(group_by="customer", unique_by="customer")
+    payloads = [encode_payload({"customer": value}, max_bytes=999) for value in values]
+
+    assert len(set(map(definition.group_of, payloads))) == keys
+    assert len(set(map(definition.unique_key_of, payloads))) == keys
