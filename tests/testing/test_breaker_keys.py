@@ -127,3 +127,32 @@ def test_a_breaker_needs_arguments_that_there_are(declare):
 
     with pytest.raises(InvalidHandler, match="has no argument 'hots'"):
         declare(breaker=Breaker("webhooks", by="hots"))(post)
+
+
+def test_the_probe_of_a_group_is_its_next_job(post, down):
+    ordered = post.using(group="events", max_attempts=5)
+    jobs = [ordered.enqueue(host="down.example")]
+    post.using(max_attempts=1).enqueue(host="down.example")
+    run_jobs(raise_errors=False)
+    jobs += [ordered.enqueue(host="down.example") for _ in range(5)]
+    advance("5s")
+    assert run_jobs() == []
+
+    down.clear()
+    advance("1m")
+
+    assert [run.id for run in run_jobs()] == [job.id for job in jobs]
+
+
+def test_a_job_of_a_suspended_tenant_is_no_probe(post, down):
+    for _ in range(5):
+        post.using(tenant=1).enqueue(host="down.example")
+    run_jobs(raise_errors=False)
+    other = post.using(tenant=2).enqueue(host="down.example")
+    assert run_jobs() == []
+    models.TenantConfig.objects.create(tenant_id=1, max_concurrent_jobs=0)
+
+    down.clear()
+    advance("1m")
+
+    assert [run.id for run in run_jobs()] == [other.id]

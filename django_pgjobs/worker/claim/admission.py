@@ -2,7 +2,7 @@
 
 ::
 
-    claim ──> breaker closed? ──> next of its group? ──> room at all its limits? ──> begins
+    claim ──> next of its group? ──> breaker closed? ──> room at all its limits? ──> begins
                      │ no                 │ no                     │ no
                      └────────────────────┴──> steps aside <───────┘
 
@@ -168,10 +168,11 @@ class Admission:
         self._load(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
+        # Also behind an open breaker: only the next of a group could be its probe.
         groups = [
             Entry(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
             for job in jobs
-            if job.group_key is not None and job.id not in refusals
+            if job.group_key is not None
         ]
         limits = [
             entry
