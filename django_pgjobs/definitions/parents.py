@@ -21,7 +21,8 @@ def parents_of(job_id: int) -> list[EndedParent]:
     for parent in parents:
         if parent.status is None:
             raise LookupError(
-                f"Job {job_id} has waited for job {parent.id}, which is in the history no more."
+                f"Job {job_id} has waited for job {parent.id}, which is in the history no more: "
+                "it was redriven, or its row was deleted."
             )
     return [
         parent if parent.result is None else replace(parent, result=decode_value(parent.result))

@@ -572,6 +572,8 @@ STATE_OPERATIONS = [
             ),
             ("name", models.TextField(blank=True, default="", verbose_name="name")),
             ("created_at", models.DateTimeField(db_default=Now(), verbose_name="created at")),
+            ("outsiders", models.JSONField(default=list, editable=False)),
+            ("purged", models.IntegerField(default=0, editable=False)),
         ],
         options={
             "verbose_name": "batch",

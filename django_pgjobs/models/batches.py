@@ -15,6 +15,8 @@ class JobBatch(models.Model):
     id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
     name = models.TextField(_("name"), default="", blank=True)
     created_at = models.DateTimeField(_("created at"), db_default=Now())
+    outsiders = models.JSONField(default=list, editable=False)
+    purged = models.IntegerField(default=0, editable=False)
 
     objects = AliasManager()
 

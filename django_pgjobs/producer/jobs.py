@@ -22,7 +22,7 @@ from ..definitions.payloads import other_than_names
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 from ..exceptions import InvalidHandler, InvalidOption, InvalidPayload, InvalidSchedule
-from ..store.dependencies import Dependency, make_batch
+from ..store.dependencies import Dependency, keep_outsiders, make_batch
 from ..store.enqueue import NewJob
 from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
@@ -355,34 +355,14 @@ def enqueue_batch(
         members = enqueue_or_find([replace(row, batch_id=batch.id) for row in rows])
         # Those that hold the idempotency keys of members are in no batch, or in another.
         others = {member.id for member in members if not member.created}
+        if outsiders := others - {member.id for member in members if member.created}:
+            keep_outsiders(connections[alias], batch.id, outsiders)
         for row, wants in callbacks:
-            parents = [
-                Dependency(batch.id, True, wants),
-                *(Dependency(other, False, wants) for other in others),
-            ]
+            parents = (*row.dependencies, Dependency(batch.id, True, wants))
             # Without a key, which an older job may hold: that would run too early.
             keyless = replace(row, idempotency_key=None, key_policy=None)
-            enqueue_one(replace(keyless, dependencies=_merged(row.dependencies, parents)))
+            enqueue_one(replace(keyless, dependencies=parents))
     return batch
-
-
-def _merged(own: Iterable[Dependency], parents: Iterable[Dependency]) -> tuple[Dependency, ...]:
-    """Return what a callback waits for, each parent once and with the stricter condition.
-
-    Raises:
-        InvalidOption: a parent would have to succeed and to fail.
-    """
-    merged = {parent.parent_id: parent for parent in parents}
-    for one in own:
-        other = merged.get(one.parent_id, one)
-        if (one.wants, other.wants) == ("failure", "success"):
-            raise InvalidOption(
-                f"on_success waits for the failure of job {one.parent_id}, which has the key of a "
-                "job of the batch and so has to succeed."
-            )
-        # One that has to succeed is no failure after which another job runs.
-        merged[one.parent_id] = other if one.wants == "end" else one
-    return tuple(merged.values())
 
 
 def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:

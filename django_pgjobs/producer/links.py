@@ -3,11 +3,17 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
-from ..exceptions import EnqueueError
-from ..store.dependencies import Dependency, add_dependencies, find_outsiders, join_batch
+from ..exceptions import EnqueueError, InvalidOption
+from ..store.dependencies import (
+    Dependency,
+    add_dependencies,
+    find_outsiders,
+    join_batch,
+    read_outsiders,
+)
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.gates import place_jobs
@@ -33,8 +39,10 @@ def link_jobs(connection: Any, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
     groups = [job_id for job_id, job in jobs if job.group_key is not None]
     if groups:
         place_jobs(connection, groups)
-    wanted = [(job_id, one) for job_id, job in jobs for one in job.dependencies]
-    if wanted:
+    parent_ids = {one.parent_id for _, job in jobs for one in job.dependencies}
+    if parent_ids:
+        outsiders = {one.batch_id: one.job_ids for one in read_outsiders(connection, parent_ids)}
+        wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
         _have_wait(connection, wanted)
     for batch_id, ids in _by_batch(jobs).items():
         problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
@@ -64,6 +72,26 @@ def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
         if job.batch_id is not None:
             batches[job.batch_id].append(job_id)
     return batches
+
+
+def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[Dependency]:
+    """Return what a job waits for, with the outsiders of batches: each by its stricter condition.
+
+    Raises:
+        InvalidOption: a parent would have to succeed and to fail.
+    """
+    parents = {one.parent_id: one for one in job.dependencies}
+    for batch in job.dependencies:
+        for job_id in outsiders.get(batch.parent_id, ()):
+            wants = parents[job_id].wants if job_id in parents else "end"
+            if (wants, batch.wants) == ("failure", "success"):
+                raise InvalidOption(
+                    f"{job.job_name} waits for the failure of job {job_id}, which has the key of "
+                    f"a job of batch {batch.parent_id} and so has to succeed."
+                )
+            if wants == "end":
+                parents[job_id] = Dependency(job_id, False, batch.wants)
+    return list(parents.values())
 
 
 def _have_wait(connection: Any, wanted: Sequence[tuple[JobId, Dependency]]) -> None:

@@ -119,6 +119,14 @@ class Membership:
     problem: str | None
 
 
+@dataclass(frozen=True, slots=True)
+class Outsiders:
+    """The jobs that count for a batch, because they held the keys of its members."""
+
+    batch_id: int
+    job_ids: list[JobId]
+
+
 def gates_of(job_id: JobId, batch_id: int) -> list[str]:
     """Return for what others may have waited that ends with a job.
 
@@ -194,7 +202,8 @@ def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
     See sql/gates/read_parents.sql.
     """
     parents = fetch_rows(connection, "gates/read_parents", {"job_id": job_id}, EndedParent)
-    return sorted(parents, key=attrgetter("id"))
+    # One may be waited for by itself, and with its batch.
+    return sorted({parent.id: parent for parent in parents}.values(), key=attrgetter("id"))
 
 
 def list_relatives(connection: Executor, job_id: int, *, limit: int) -> list[Relative]:
@@ -219,6 +228,16 @@ def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) ->
     """Return the unfinished jobs that are not in a batch. See sql/gates/find_outsiders.sql."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     return fetch_values(connection, "gates/find_outsiders", params)
+
+
+def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) -> None:
+    """Have other jobs count for a new batch. See sql/gates/keep_outsiders.sql."""
+    execute(connection, "gates/keep_outsiders", {"batch_id": batch_id, "ids": bigints(ids)})
+
+
+def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
+    """Return which other jobs count for some batches. See sql/gates/read_outsiders.sql."""
+    return fetch_rows(connection, "gates/read_outsiders", {"ids": bigints(ids)}, Outsiders)
 
 
 def count_batch(connection: Executor, batch_id: int) -> BatchProgress:

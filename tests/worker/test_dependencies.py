@@ -498,6 +498,54 @@ class TestBatches:
         assert self.tags(worker.drain()) == {"failure", "always"}
 
 
+class TestOutsiders:
+    """Jobs that hold the keys of members."""
+
+    def test_they_count_wherever_the_batch_does(self, worker):
+        keyed = noop.using(idempotency_key="k")
+        holder = keyed.enqueue()
+        batch = enqueue_batch([keyed.prepare()])
+        child = noop.using(after=batch.id).enqueue()
+
+        assert held() == {child.id: f"job {holder.id}"}
+        assert batch.progress().unfinished == 1
+        die(worker, *worker.begin())
+        assert (fate(child)[0], batch.progress().dead) == ("cancelled", 1)
+
+    def test_a_member_that_was_given_twice_is_one_parent(self, worker):
+        twice = [noop.using(idempotency_key="k").prepare()] * 2
+        batch = enqueue_batch(twice, always=noop.prepare())
+
+        member, callback = worker.drain()
+
+        assert ids(parents_of(callback.id)) == [member.id]
+        assert batch.progress().total == 1
+
+
+class TestPurge:
+    @pytest.mark.parametrize("ends", [Turns.end, die, Turns.fail])
+    def test_it_does_not_turn_a_batch_into_a_success(self, worker, ends):
+        batch = enqueue_batch([noop.prepare(), noop.prepare()])
+        pay = noop.using(after=batch).enqueue()
+        first, second = worker.begin()
+        ends(worker, first)
+
+        operations.purge(None, [first.id])
+        alert = noop.using(after_failed=batch).enqueue()
+        worker.end(second)
+
+        assert ids(worker.drain()) == [pay.id if ends is Turns.end else alert.id]
+        assert batch.progress().cancelled == (ends is not Turns.end)
+
+    def test_an_unfinished_parent_counts_as_cancelled(self, worker):
+        parent = noop.enqueue()
+        child = noop.using(after_ended=parent).enqueue()
+
+        operations.purge(None, [parent.id])
+
+        assert [one.status for one in parents_of(child.id)] == ["cancelled"]
+
+
 class TestRedrive:
     def test_what_was_not_run_comes_back_and_waits(self, worker):
         first = noop.enqueue()

@@ -930,6 +930,10 @@ CREATE TABLE job_batches (
     id          bigint      NOT NULL DEFAULT nextval('jobs_id'),
     name        text        NOT NULL DEFAULT '',
     created_at  timestamptz NOT NULL DEFAULT statement_timestamp(),
+    -- Jobs that count as members, though their rows do not say so: they held the keys of members.
+    outsiders   jsonb       NOT NULL DEFAULT '[]',
+    -- Members that were deleted without having succeeded.
+    purged      integer     NOT NULL DEFAULT 0,
 
     CONSTRAINT job_batches_pkey PRIMARY KEY (id)
 );

@@ -2,19 +2,21 @@
 --
 -- ids  bigint[]
 --
--- What waits for an unfinished one is not run: it has not succeeded. How a finished one has ended is noted
--- for those that wait or have waited for it. Seats, places and cursors are pruned by maintenance.
+-- How each has ended is noted for those that wait or have waited for it, and for its batch: an unfinished
+-- one counts as cancelled. Seats, places and cursors are pruned by maintenance.
 --
 -- Returns `id` and `tenant_id` of each.
--- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, until commit.
+-- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, and job_batches rows, ascending, until commit.
 -- Index   jobs_active_pkey; jobs_completed_pkey and job_attempts_pkey, in every partition
 WITH unfinished AS MATERIALIZED (
     SELECT job.id,
-        job.tenant_id
+        job.tenant_id,
+        job.batch_id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
-            jobs_active.tenant_id
+            jobs_active.tenant_id,
+            jobs_active.batch_id
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
@@ -26,6 +28,7 @@ finished AS MATERIALIZED (
     SELECT job.id,
         job.completed_at,
         job.tenant_id,
+        job.batch_id,
         job.status,
         job.result
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
@@ -33,6 +36,7 @@ finished AS MATERIALIZED (
         SELECT jobs_completed.id,
             jobs_completed.completed_at,
             jobs_completed.tenant_id,
+            jobs_completed.batch_id,
             jobs_completed.status,
             jobs_completed.result
         FROM jobs_completed
@@ -42,9 +46,11 @@ finished AS MATERIALIZED (
     ) AS job
 ),
 purged AS MATERIALIZED (
-    SELECT unfinished.id, unfinished.tenant_id FROM unfinished
+    SELECT unfinished.id, unfinished.tenant_id, unfinished.batch_id, 'cancelled' AS status, NULL AS result
+    FROM unfinished
     UNION ALL
-    SELECT finished.id, finished.tenant_id FROM finished
+    SELECT finished.id, finished.tenant_id, finished.batch_id, finished.status, finished.result
+    FROM finished
 ),
 gone_unfinished AS (
     DELETE FROM jobs_active
@@ -67,12 +73,26 @@ gone_dependencies AS (
     DELETE FROM job_dependencies
     WHERE job_dependencies.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
 ),
+batches AS MATERIALIZED (
+    SELECT job_batches.id
+    FROM job_batches
+    WHERE job_batches.id = ANY (ARRAY(SELECT purged.batch_id FROM purged WHERE purged.status > 'completed'))
+    ORDER BY job_batches.id
+    FOR NO KEY UPDATE
+),
+counted AS (
+    UPDATE job_batches
+    SET purged = job_batches.purged + (
+        SELECT count(*) FROM purged WHERE purged.batch_id = job_batches.id AND purged.status > 'completed'
+    )
+    WHERE job_batches.id = ANY (ARRAY(SELECT batches.id FROM batches))
+),
 noted AS (
     UPDATE job_dependencies
-    SET status = finished.status,
-        result = finished.result
-    FROM finished
-    WHERE job_dependencies.parent_id = finished.id
+    SET status = purged.status,
+        result = purged.result
+    FROM purged
+    WHERE job_dependencies.parent_id = purged.id
         AND job_dependencies.status IS NULL
         AND job_dependencies.job_id <> ALL (ARRAY(SELECT purged.id FROM purged))
 )

@@ -18,6 +18,8 @@ WHERE job_batches.id = ANY (
                     ORDER BY jobs_active.id DESC
                     LIMIT 1
                 ) IS NULL
+                -- Only its row tells those who still wait, or may be redriven, that it has failed.
+                AND (old.purged = 0 OR NOT EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = old.id))
             ORDER BY old.id
             LIMIT %(limit)s::integer
         )

@@ -76,6 +76,12 @@ parents AS MATERIALIZED (
                         AND jobs_completed.status > 'completed'
                     LIMIT 1
                 ),
+                (
+                    SELECT 'cancelled'::job_status
+                    FROM job_batches
+                    WHERE job_batches.id = named.parent_id
+                        AND job_batches.purged > 0
+                ),
                 'completed'
             )
             ELSE coalesce(

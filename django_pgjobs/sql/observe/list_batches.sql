@@ -13,7 +13,7 @@ SELECT batch.id,
     unfinished.jobs AS unfinished,
     finished.completed,
     finished.dead,
-    finished.cancelled,
+    finished.cancelled + batch.purged AS cancelled,
     ARRAY(
         SELECT DISTINCT member.job_name
         FROM (

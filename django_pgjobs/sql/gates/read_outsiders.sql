@@ -1,0 +1,9 @@
+-- read_outsiders: the jobs that held the keys of members of some batches.
+--
+-- ids  bigint[]  those of jobs among them are left out
+--
+-- Returns `batch_id` and `job_ids` of each batch.
+SELECT job_batches.id AS batch_id,
+    ARRAY(SELECT jsonb_array_elements(job_batches.outsiders)::bigint) AS job_ids
+FROM job_batches
+WHERE job_batches.id = ANY (%(ids)s::bigint[])
