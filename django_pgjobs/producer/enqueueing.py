@@ -28,6 +28,7 @@ from ..store.enqueue import (
     reserve_ids,
 )
 from ..store.execute import JobId
+from ..store.gates import place_jobs
 from .enqueued import EnqueuedJob
 from .links import check_members, link_jobs
 from .meta import encode_meta
@@ -205,8 +206,13 @@ def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
     alias = get_settings().database
     with transaction.atomic(using=alias):
         if any(job.key_policy for job in prepared):
-            return enqueue_unique(connections[alias], prepared, _write)
-        return _write(connections[alias], prepared)
+            enqueued = enqueue_unique(connections[alias], prepared, _write)
+        else:
+            enqueued = _write(connections[alias], prepared)
+        # At the end: jobs with key policies are not written in the order in which they were given.
+        if any(job.group_key for job in prepared):
+            place_jobs(connections[alias], [one.id for one in enqueued if one.created])
+        return enqueued
 
 
 def _write(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:

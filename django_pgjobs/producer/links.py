@@ -1,4 +1,4 @@
-"""Connect new jobs with others: their group, their batch and what they wait for."""
+"""Connect new jobs with others: their batch and what they wait for."""
 
 from __future__ import annotations
 
@@ -16,7 +16,6 @@ from ..store.dependencies import (
 )
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from ..store.gates import place_jobs
 from .dependents import unblock_after_commit
 
 _PROBLEMS: Final = {
@@ -36,9 +35,6 @@ def link_jobs(connection: Any, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
         EnqueueError: a job cannot be in its batch, or waits for one that does not exist. The
             caller rolls back.
     """
-    groups = [job_id for job_id, job in jobs if job.group_key is not None]
-    if groups:
-        place_jobs(connection, groups)
     parent_ids = {one.parent_id for _, job in jobs for one in job.dependencies}
     if parent_ids:
         outsiders = {one.batch_id: one.job_ids for one in read_outsiders(connection, parent_ids)}

@@ -165,7 +165,7 @@ def fire_slots(
     }
     fired = fetch_rows(connection, "maintain/fire_slots", params, FiredSlot)
     if any(params["group_keys"]):
-        place_jobs(connection, [slot.job_id for slot in fired])
+        place_jobs(connection, sorted(slot.job_id for slot in fired))
     return fired
 
 

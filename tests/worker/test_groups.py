@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 from django.db import transaction
 
+from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
 from django_pgjobs.administration.rescheduling import reschedule
 from django_pgjobs.maintenance.gates import GateKeeper, GatePruner
@@ -142,8 +143,6 @@ def test_the_order_is_that_of_the_commits_and_not_of_the_ids(connection, connect
 
 
 def test_many_of_one_call_keep_their_order(worker):
-    from django_pgjobs import enqueue_many
-
     enqueued = enqueue_many([noop.using(group="k").prepare() for _ in range(5)])
 
     assert ids(worker.drain()) == ids(enqueued)
@@ -209,3 +208,12 @@ def test_nothing_is_left_of_a_group_when_its_jobs_have_ended(connection, worker)
     GatePruner().run_once(connection, batch_size=10)
 
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (0,)
+
+
+def test_a_bulk_keeps_its_order_where_some_are_unique(worker, declare):
+    @declare(unique_for=HOUR)
+    def open_day() -> None: ...
+
+    jobs = enqueue_many(job.using(group="k").prepare() for job in (open_day, noop))
+
+    assert [job.id for job in worker.drain()] == [job.id for job in jobs]

@@ -85,7 +85,7 @@ def redrive(actor: Any, ids: Iterable[int], *, reason: str = "") -> Redrive:
         dependents = _redrive_dependents(redriven)
         returned = [job.id for job in redriven + dependents]
         forget_places(connection(), returned)
-        place_jobs(connection(), returned)
+        place_jobs(connection(), sorted(returned))
         unblock_after_commit(hold_jobs(connection(), returned))
         wake_queues(connection(), Counter(job.queue_name for job in redriven))
         if returned:
