@@ -35,7 +35,7 @@ class Replaced:
         is_alone: nobody else is enqueueing a job with this key.
         job_id: that was changed; None if none has waited.
         queue_name: where it is pending.
-        held_by: what it waits for.
+        held_by: the line that it has left.
     """
 
     position: int
@@ -53,6 +53,9 @@ def replace_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[Replaced]
         "payload_versions": [job.payload_version for job in jobs],
         "scheduled_at": [job.scheduled_at for job in jobs],
         "delays": [job.delay for job in jobs],
+        "expires_at": [job.expires_at for job in jobs],
+        "expires_in": [job.expires_in for job in jobs],
+        "group_keys": [job.group_key for job in jobs],
         "postpones": [policy.postpones for policy in _policies(jobs)],
         "at_most": [policy.at_most for policy in _policies(jobs)],
     }

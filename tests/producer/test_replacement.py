@@ -9,7 +9,7 @@ from threading import Barrier
 import pytest
 from django.db import connections, transaction
 
-from django_pgjobs import enqueue_batch, enqueue_many
+from django_pgjobs import Limit, enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.maintenance.gates import GatePruner
 from django_pgjobs.models import ActiveJob
@@ -233,6 +233,49 @@ class TestReplace:
             warn.using(replace=True).enqueue()
         with pytest.raises(InvalidOption, match="give either replace or after"):
             remind.using(replace=True, after=1)
+
+
+@pytest.mark.django_db
+class TestWhatFollows:
+    def test_the_expiry_is_pushed_back_with_the_job(self, index):
+        for version in range(3):
+            index.using(expires=6 * SECOND).enqueue(7, version=version)
+            advance("4s")
+        advance("1s")
+
+        assert [run.arguments["version"] for run in run_jobs()] == [2]
+
+    def test_an_expired_job_takes_no_new_arguments_with_it(self, remind):
+        remind.using(expires=SECOND).enqueue(7)
+        advance("1m")
+
+        remind.using(replace=True).enqueue(7, text="new")
+
+        assert [run.arguments["text"] for run in run_jobs()] == ["new"]
+
+    def test_the_group_follows_the_arguments(self, declare):
+        @declare(unique_by="entry", group_by="account")
+        def book(entry: int, account: str) -> None: ...
+
+        for entry, account in enumerate("aba"):
+            book.enqueue(entry, account)
+
+        book.using(replace=True).enqueue(0, "b")
+
+        order = [run.arguments["entry"] for run in run_jobs()]
+        assert sorted(order) == [0, 1, 2]
+        assert order.index(1) < order.index(0)
+
+    def test_the_limit_follows_the_arguments(self, declare):
+        @declare(unique_by="order", limits=[Limit("calls", per_day=1, by="phone")])
+        def call(order: int, phone: str) -> None: ...
+
+        enqueue_many(call.prepare(order, "a") for order in (1, 2))
+        assert len(run_jobs()) == 1
+
+        call.using(replace=True).enqueue(2, "b")
+
+        assert len(run_jobs()) == 1
 
 
 def test_who_changed_a_job_in_line_looks_whether_it_may_go(tables, declare):

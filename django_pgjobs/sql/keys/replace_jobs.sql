@@ -7,7 +7,10 @@
 -- payload_versions  smallint[]
 -- scheduled_at      timestamptz[]  null for the delay from now
 -- delays            interval[]     null for none
--- postpones         boolean[]      whether the time changes too
+-- expires_at        timestamptz[]  null for expires_in
+-- expires_in        interval[]     null for never; counted from the scheduled time
+-- group_keys        text[]         null: the job stays where it is
+-- postpones         boolean[]      whether the time and the expiry change too
 -- at_most           interval[]     so long after its enqueue a job begins, however often it is postponed;
 --                                  null for no bound
 --
@@ -16,10 +19,11 @@
 -- transaction ends, may have others find its job (keep_keys).
 --
 -- A job that waits for others to end is left alone: the new one does not. One that is put off loses its turn
--- in its group, as in reschedule_jobs.
+-- in its group, as in reschedule_jobs. New arguments may lead to other gates: so a job leaves its line and
+-- asks again, and one with another group goes to the end of that.
 --
 -- Returns for each key `position` (from 1), `is_alone`, and the job that was changed: `job_id`, its
--- `queue_name` if it is pending, and `held_by`.
+-- `queue_name` if it is pending, and `held_by` (the line that it has left).
 -- Locks   jobs_active rows, SKIP LOCKED, the places of those that lose their turn, and advisory locks of the
 --         class 1785162612 ('jkey' in ASCII), until commit.
 -- Index   job_keys_pkey, jobs_active_idempotency, jobs_active_pkey, job_places_pkey
@@ -32,6 +36,9 @@ WITH given AS MATERIALIZED (
         wanted.payload,
         wanted.payload_version,
         coalesce(wanted.scheduled_at, statement_timestamp() + wanted.delay, statement_timestamp()) AS scheduled_at,
+        wanted.expires_at,
+        wanted.expires_in,
+        wanted.group_key,
         wanted.postpones,
         wanted.at_most,
         wanted.position,
@@ -47,6 +54,9 @@ WITH given AS MATERIALIZED (
         %(payload_versions)s::smallint[],
         %(scheduled_at)s::timestamptz[],
         %(delays)s::interval[],
+        %(expires_at)s::timestamptz[],
+        %(expires_in)s::interval[],
+        %(group_keys)s::text[],
         %(postpones)s::boolean[],
         %(at_most)s::interval[]
     ) WITH ORDINALITY AS wanted (
@@ -57,6 +67,9 @@ WITH given AS MATERIALIZED (
         payload_version,
         scheduled_at,
         delay,
+        expires_at,
+        expires_in,
+        group_key,
         postpones,
         at_most,
         position
@@ -72,12 +85,19 @@ waiting AS MATERIALIZED (
             WHEN given.at_most IS NULL THEN given.scheduled_at
             ELSE least(given.scheduled_at, greatest(job.created_at + given.at_most, job.scheduled_at))
         END AS scheduled_at,
-        given.postpones
+        given.expires_at,
+        given.expires_in,
+        given.postpones,
+        coalesce(given.group_key, job.group_key) AS group_key,
+        job.group_key AS old_group_key,
+        job.held_by
     FROM given
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.created_at,
-            jobs_active.scheduled_at
+            jobs_active.scheduled_at,
+            jobs_active.group_key,
+            jobs_active.held_by
         FROM jobs_active
         WHERE jobs_active.id = ANY (
                 ARRAY(
@@ -95,6 +115,7 @@ waiting AS MATERIALIZED (
                 )
             )
             AND jobs_active.claims = 0
+            AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
             AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
         LIMIT 1
         FOR NO KEY UPDATE SKIP LOCKED
@@ -105,22 +126,41 @@ changed AS (
     SET payload = waiting.payload,
         payload_version = waiting.payload_version,
         scheduled_at = waiting.scheduled_at,
-        -- One that is postponed leaves its line, and asks again when it is due.
+        expires_at = CASE
+            WHEN waiting.postpones THEN coalesce(waiting.expires_at, waiting.scheduled_at + waiting.expires_in)
+            ELSE job.expires_at
+        END,
+        group_key = waiting.group_key,
         status = CASE
             WHEN waiting.postpones AND waiting.scheduled_at > statement_timestamp() THEN 'scheduled'
+            WHEN job.status = 'blocked' THEN 'pending'
             ELSE job.status
         END,
-        held_by = CASE
-            WHEN NOT waiting.postpones OR waiting.scheduled_at <= statement_timestamp() THEN job.held_by
-        END
+        epoch = CASE WHEN job.status = 'blocked' THEN (SELECT jobs_epoch.last_value FROM jobs_epoch) ELSE job.epoch END,
+        held_by = NULL,
+        held_cost = NULL
     FROM waiting
     WHERE job.id = waiting.id
     RETURNING job.id,
         job.status,
         job.queue_name,
-        job.held_by,
         job.tenant_id,
-        job.group_key
+        job.group_key,
+        waiting.old_group_key
+),
+left_groups AS (
+    DELETE FROM job_places
+    USING changed
+    WHERE changed.group_key <> changed.old_group_key
+        AND job_places.gate = 'group ' || changed.tenant_id || '/' || changed.old_group_key
+        AND job_places.job_id = changed.id
+),
+joined_groups AS (
+    INSERT INTO job_places (gate, job_id)
+    SELECT 'group ' || changed.tenant_id || '/' || changed.group_key,
+        changed.id
+    FROM changed
+    WHERE changed.group_key IS DISTINCT FROM changed.old_group_key
 ),
 passed_over AS (
     UPDATE job_places
@@ -135,7 +175,7 @@ SELECT given.position,
     given.is_alone,
     changed.id AS job_id,
     CASE WHEN changed.status = 'pending' THEN changed.queue_name END AS queue_name,
-    changed.held_by
+    waiting.held_by
 FROM given
 LEFT JOIN waiting ON waiting.position = given.position
 LEFT JOIN changed ON changed.id = waiting.id
