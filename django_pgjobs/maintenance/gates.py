@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any
@@ -11,7 +12,15 @@ import psycopg
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.cursors import prune_cursors
 from ..store.enqueue import wake_workers
-from ..store.gates import list_lines, prune_places, prune_seats, prune_uses
+from ..store.execute import JobId
+from ..store.gates import (
+    find_unclaimed,
+    list_lines,
+    prune_places,
+    prune_seats,
+    prune_uses,
+    recall_lines,
+)
 from ..store.keys import prune_keys
 from .service import Report
 
@@ -32,12 +41,16 @@ class GateKeeper:
     interval: timedelta = timedelta(seconds=1)
     name: str = "gates"
     _after: str = field(default="", init=False)
+    _called: dict[JobId, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock jobs that may begin, in the next lines."""
         lines = list_lines(connection, after=self._after, limit=GATES_AT_MOST)
         self._after = lines[-1] if len(lines) >= GATES_AT_MOST else ""
-        unblocked = unblock_waiting(connection, dict.fromkeys(lines, 0)).queues
+        unblocked = Counter(self._recall_stalled(connection, batch_size))
+        called = unblock_waiting(connection, dict.fromkeys(lines, 0))
+        self._called = {one.job_id: one.gate for one in called.limits if one.job_id}
+        unblocked += called.queues
         if self.listen:
             for queue, count in unblocked.items():
                 wake_workers(connection, queue=queue, count=count)
@@ -46,6 +59,16 @@ class GateKeeper:
             notes={"unblocked": unblocked.total()} if unblocked else None,
             is_full=forgotten >= batch_size,
         )
+
+    def _recall_stalled(self, connection: psycopg.Connection[Any], batch_size: int) -> list[str]:
+        """Unblock many jobs where nobody has claimed the one that the last run unblocked.
+
+        Its queue is paused or has no worker, or its tenant is at its cap. Thousands like it may be
+        in line, and would keep the others from a limit that has room.
+        """
+        unclaimed = find_unclaimed(connection, self._called) if self._called else []
+        stalled = {self._called[job.id]: job.tenant_id for job in unclaimed}
+        return recall_lines(connection, stalled, limit=batch_size) if stalled else []
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

@@ -66,14 +66,34 @@ class UnblockedLimit:
 
     Attributes:
         queues: of each job unblocked.
+        job_id: one of them.
         last_tenant: whose turn it was last.
         opens_in: until a rate limit may have more room.
     """
 
     gate: str
     queues: list[str]
+    job_id: JobId | None
     last_tenant: int
     opens_in: timedelta | None
+
+
+@dataclass(frozen=True, slots=True)
+class UnclaimedJob:
+    """A job that was unblocked, and is still pending."""
+
+    id: JobId
+    tenant_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class Head:
+    """The first job in the line at a gate."""
+
+    gate: str
+    tenant_id: int
+    job_name: str
+    payload: str
 
 
 def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> list[str]:
@@ -174,6 +194,22 @@ def unblock_limits(
 def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
     """Unblock the next jobs of groups; return their queues. See sql/gates/unblock_groups.sql."""
     return fetch_values(connection, "gates/unblock_groups", {"gates": list(gates)})
+
+
+def recall_lines(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
+    """Unblock jobs with or without room; return their queues. See sql/gates/recall_lines.sql."""
+    params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
+    return fetch_values(connection, "gates/recall_lines", params)
+
+
+def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[UnclaimedJob]:
+    """Return the jobs that are still pending. See sql/gates/find_unclaimed.sql."""
+    return fetch_rows(connection, "gates/find_unclaimed", {"ids": bigints(ids)}, UnclaimedJob)
+
+
+def read_heads(connection: Executor, gates: Iterable[str]) -> list[Head]:
+    """Return the first job of some lines. See sql/gates/read_heads.sql."""
+    return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, Head)
 
 
 def may_unblock(connection: Executor) -> bool:

@@ -5,14 +5,24 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable, Iterable, Mapping
 from time import monotonic
-from typing import Any
+from typing import Any, Final
 
 import psycopg
 
+from ..definitions.registry import Registry
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
-from ..store.gates import UnblockedLimit, list_lines
+from ..store.gate_names import LIMIT
+from ..store.gates import Head, UnblockedLimit, list_lines, read_heads, recall_lines
+
+#: Seconds between two looks for jobs at limits that they have no longer, and after a find.
+_STRAYS_EVERY: Final = 30.0
+_MORE_STRAYS_AFTER: Final = 1.0
+
+#: Lines of one such look, and jobs that it unblocks.
+_STRAY_LINES: Final = 100
+_STRAY_JOBS: Final = 1_000
 
 
 class Unblocker:
@@ -82,3 +92,41 @@ class Unblocker:
                 if limit.opens_in is not None:
                     at = monotonic() + limit.opens_in.total_seconds()
                     self._due[limit.gate] = (at, limit.last_tenant)
+
+
+class StrayFinder:
+    """Unblocks jobs that wait at a limit which a deployment has removed, or given another key.
+
+    Only a worker can tell, by its code. It looks again and again, since workers with the old code
+    may block more of them.
+
+    Args:
+        registry: names the limits of each job.
+    """
+
+    def __init__(self, registry: Registry) -> None:
+        self._registry = registry
+        self._after = LIMIT
+        self._due_at = 0.0
+
+    def look(self, connection: psycopg.Connection[Any]) -> None:
+        """Judge the next lines by their first jobs, if that is due."""
+        if monotonic() < self._due_at:
+            return
+        # The names of limits sort behind those of all other gates.
+        lines = list_lines(connection, after=self._after, limit=_STRAY_LINES)
+        heads = read_heads(connection, lines) if lines else []
+        strays = {head.gate: head.tenant_id for head in heads if self._is_stray(head)}
+        if strays and recall_lines(connection, strays, limit=_STRAY_JOBS):
+            self._due_at = monotonic() + _MORE_STRAYS_AFTER
+        else:
+            self._after = lines[-1] if len(lines) >= _STRAY_LINES else LIMIT
+            self._due_at = monotonic() + _STRAYS_EVERY
+
+    def _is_stray(self, head: Head) -> bool:
+        definition = self._registry.find(head.job_name)
+        if definition is None:
+            return False
+        arguments = definition.encoded_arguments(head.payload)
+        gates = [limit.gate_of(head.tenant_id, arguments) for limit in definition.limits]
+        return head.gate not in gates

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs import Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.gates import GateKeeper
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, TenantConfig
 from django_pgjobs.models import Limit as LimitRow
 from django_pgjobs.store.claim import stage_jobs
 from tests import factories
@@ -389,7 +389,39 @@ class TestLateDefinitions:
         assert len(worker.begin()) == 1
 
 
+@pytest.mark.parametrize(
+    ("limits", "begin"),
+    [([], 3), ([Limit("daily", per_day=1, by="shop")], 3), ([Limit("daily", per_day=1)], 0)],
+    ids=["removed", "with a key", "unchanged"],
+)
+def test_nobody_waits_at_a_limit_that_the_code_has_no_longer(connection, limits, begin):
+    for shop in range(4):
+        factories.pending_job(payload={"shop": shop})
+    Turns(connection, registry_of(limits=[Limit("daily", per_day=1)])).begin()
+
+    assert len(Turns(connection, registry_of(limits=limits)).begin()) == begin
+
+
 class TestSweep:
+    @pytest.mark.parametrize("obstacle", ["cap", "queue"])
+    def test_jobs_that_nobody_claims_do_not_hold_up_a_line(self, connection, obstacle):
+        worker = Turns(connection, registry_of(**ONE))
+        factories.pending_jobs(20, tenant_id=1)
+        (running,) = worker.begin(room=20)
+        if obstacle == "cap":
+            TenantConfig.objects.create(tenant_id=1, max_concurrent_jobs=0)
+        else:
+            ActiveJob.objects.filter(status="blocked").update(queue_name="unserved")
+        other = factories.pending_job(tenant_id=2)
+        assert worker.begin() == []
+        calls.complete(connection, running)
+
+        keeper = GateKeeper(listen=False)
+        for _ in range(2):
+            keeper.run_once(connection, batch_size=100)
+
+        assert [job.id for job in worker.begin()] == [other.id]
+
     """What a worker leaves undone that dies."""
 
     def test_a_line_that_nobody_called_is_called_by_maintenance(self, connection):

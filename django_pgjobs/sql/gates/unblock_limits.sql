@@ -13,8 +13,8 @@
 -- last, and unblocks the first jobs of each in equal numbers. A job that needs more than there is
 -- room for keeps back those behind it, so that its turn comes.
 --
--- Returns for each limit `gate`, `queues` (of the jobs unblocked), `last_tenant` (whose turn was last)
--- and `opens_in` (until a use is over that still counts; null where there is none).
+-- Returns for each limit `gate`, `queues` (of the jobs unblocked), `job_id` (one of them, or null),
+-- `last_tenant` (whose turn was last) and `opens_in` (until a use is over that still counts, or null).
 -- Locks   jobs_active rows, SKIP LOCKED, and job_seats rows of attempts that are over, likewise,
 --         until commit.
 -- Index   jobs_active_lines
@@ -133,6 +133,7 @@ unblocked AS (
         AND jobs_active.status = 'blocked'
         AND next.upto <= next.size
     RETURNING next.gate,
+        next.id,
         jobs_active.queue_name
 ),
 gone AS MATERIALIZED (
@@ -156,6 +157,7 @@ swept AS (
 )
 SELECT rooms.gate,
     ARRAY(SELECT unblocked.queue_name FROM unblocked WHERE unblocked.gate = rooms.gate) AS queues,
+    (SELECT unblocked.id FROM unblocked WHERE unblocked.gate = rooms.gate LIMIT 1) AS job_id,
     coalesce(
         (
             SELECT next.tenant_id

@@ -33,7 +33,7 @@ from ...store.gates import (
     step_aside,
 )
 from ...store.hooks import DeclaredHook, declare_hooks
-from ..unblocker import Unblocker
+from ..unblocker import StrayFinder, Unblocker
 
 #: Seconds between two tries to write what the code declares.
 _DECLARE_EVERY: Final = 5.0
@@ -67,6 +67,7 @@ class Admission:
     ) -> None:
         self._worker_id = worker_id
         self._unblocker = unblocker
+        self._strays = StrayFinder(registry)
         self._room = room
         self._release = release
         self._registry = registry
@@ -86,11 +87,12 @@ class Admission:
         self._declare_at = 0.0
 
     def prepare(self, connection: psycopg.Connection[Any]) -> None:
-        """Write what the code declares of limits and hooks, once; unblock jobs at rate limits."""
+        """Write what the code declares of limits and hooks, once; unblock jobs at limits."""
         if (self._limits or self._hooks) and monotonic() >= self._declare_at:
             self._declare_at = monotonic() + _DECLARE_EVERY
             self._declare(connection)
         self._unblocker.unblock_due(connection)
+        self._strays.look(connection)
 
     def _declare(self, connection: psycopg.Connection[Any]) -> None:
         # Somebody may have locked a row: until it can be written, what is there holds.

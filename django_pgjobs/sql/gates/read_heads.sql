@@ -1,0 +1,20 @@
+-- read_heads: the first job in each of some lines.
+--
+-- gates  text[]
+--
+-- Returns `gate`, `tenant_id`, `job_name` and `payload` (JSON text) of each.
+-- Index   jobs_active_lines
+SELECT named.gate,
+    job.tenant_id,
+    job.job_name,
+    job.payload::text AS payload
+FROM unnest(%(gates)s::text[]) AS named (gate)
+CROSS JOIN LATERAL (
+    SELECT jobs_active.tenant_id,
+        jobs_active.job_name,
+        jobs_active.payload
+    FROM jobs_active
+    WHERE jobs_active.held_by = named.gate
+    ORDER BY jobs_active.tenant_id, jobs_active.claim_order, jobs_active.id
+    LIMIT 1
+) AS job
