@@ -54,12 +54,12 @@ BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDA
 CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     "room_under_cap": ("SELECT room_under_cap(1)",),
     "pgjobs_enqueue": (
-        "SELECT pgjobs_enqueue('x', idempotency_key => 'x')",
+        "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x')",
     ),
     "enqueue_hook": (
         "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",
-        "SELECT enqueue_hook(1, 'dead', 'x', 0, '{}')",
+        "SELECT enqueue_hook(1, 'dead', 'x', 0, '{}', 1)",
     ),
 }
 TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {

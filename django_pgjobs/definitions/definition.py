@@ -111,6 +111,7 @@ class JobDefinition:
         _refuse(self, _problems(self))
         _refuse(self, encrypt_problems(self, signature))
         object.__setattr__(self, "signature", signature)
+        _refuse(self, _hook_argument_problems(self))
         object.__setattr__(self, "_defaults", self._key_defaults())
         object.__setattr__(self, "_keywords", keywords_of(signature))
         object.__setattr__(self, "context_parameter", context_parameter)
@@ -333,6 +334,26 @@ def _hook_problems(hook: Any) -> list[str]:
     if hook.group_by or hook.unique_by is not None:
         return [f"on_failure cannot be {hook.name!r}, which has group_by or is unique."]
     return []
+
+
+def _hook_argument_problems(definition: JobDefinition) -> list[str]:
+    """Return what the hook needs and may not get: it would die just when it is wanted."""
+    hook = definition.on_failure
+    if hook is None or definition.schema is not None or definition.parameters is None:
+        return []
+    return [
+        f"on_failure needs the argument {name!r}, which a job may be enqueued without. "
+        f"Give it a default in {hook.name!r}."
+        for name in sorted(_required(hook.signature) - _required(definition.signature))
+    ]
+
+
+def _required(signature: inspect.Signature) -> set[str]:
+    return {
+        one.name
+        for one in signature.parameters.values()
+        if one.default is one.empty and one.kind is not one.VAR_KEYWORD
+    }
 
 
 def _timeout_problems(definition: JobDefinition) -> list[str]:

@@ -171,6 +171,7 @@ class Registry:
                 queue=job.on_failure.queue or queue,
                 priority=job.on_failure.priority,
                 max_attempts=job.on_failure.max_attempts or max_attempts,
+                version=job.on_failure.payload_version,
             )
             for job in self
         ]

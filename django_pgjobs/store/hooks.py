@@ -19,6 +19,7 @@ class DeclaredHook:
         queue: of the hook.
         priority: of the hook.
         max_attempts: of the hook.
+        version: of the hook's arguments.
     """
 
     job_name: str
@@ -27,6 +28,7 @@ class DeclaredHook:
     queue: str = ""
     priority: int = 0
     max_attempts: int = 1
+    version: int = 1
 
 
 def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
@@ -41,5 +43,6 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
         "queues": [hook.queue for hook in ordered],
         "priorities": [hook.priority for hook in ordered],
         "max_attempts": [hook.max_attempts for hook in ordered],
+        "versions": [hook.version for hook in ordered],
     }
     execute(connection, "finish/declare_hooks", params)

@@ -921,7 +921,14 @@ MUTANTS = [
     *(
         Mutant(
             f"end a job without its hook in {statement}",
-            {statement: [("enqueue_hook(id, status, job_name, tenant_id, payload)", "NULL")]},
+            {
+                statement: [
+                    (
+                        "enqueue_hook(id, status, job_name, tenant_id, payload, payload_version)",
+                        "NULL",
+                    )
+                ]
+            },
             oracle=a_hook_follows(end),
         )
         for statement, end in ENDS.items()

@@ -67,3 +67,15 @@ def test_a_taken_key_returns_its_holder(connection):
 def test_arguments_are_an_object(connection):
     with pytest.raises(psycopg.errors.InvalidParameterValue, match="names of parameters"):
         enqueue(connection, "'tests.noop', '[1]'")
+
+
+def test_it_joins_the_group_of_jobs_from_python(connection, declare):
+    @declare(name="book", group_by="account", payload_version=2, upcast=lambda old, version: {})
+    def book(account: int) -> None: ...
+
+    first = enqueue(
+        connection, """'book', '{"account": 7}', group_key => 'account=7', payload_version => 2"""
+    )
+    second = book.using(priority=9).enqueue(7)
+
+    assert [run.id for run in run_jobs()] == [first, second.id]

@@ -9,6 +9,7 @@ import pytest
 from django_pgjobs import JobContext, signals
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import InvalidHandler
+from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 
 pytestmark = pytest.mark.usefixtures("both_kinds")
@@ -100,3 +101,32 @@ def test_what_cannot_be_a_hook(declare):
 
             @declare(on_failure=hook)
             def other() -> None: ...
+
+
+def test_it_cannot_need_an_argument_that_a_job_may_lack(declare):
+    @declare
+    def refund(*, currency: str) -> None: ...
+
+    with pytest.raises(InvalidHandler, match="on_failure needs the argument 'currency'"):
+
+        @declare(on_failure=refund)
+        def pay(*, currency: str = "EUR") -> None: ...
+
+
+def test_it_gets_the_version_with_the_arguments(declare, calls):
+    in_cents = {"payload_version": 2, "upcast": lambda old, _: {"amount": old["amount"] * 100}}
+
+    @declare(**in_cents)
+    def refund(*, amount: int) -> None:
+        calls.append(amount)
+
+    @declare(on_failure=refund, max_attempts=1, **in_cents)
+    def pay(*, amount: int) -> None:
+        raise ConnectionError
+
+    ActiveJob.objects.filter(pk=pay.enqueue(amount=5).id).update(payload_version=1)
+    pay.enqueue(amount=500)
+
+    run_jobs(raise_errors=False)
+
+    assert calls == [500, 500]

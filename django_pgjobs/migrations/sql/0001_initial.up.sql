@@ -1031,8 +1031,8 @@ CREATE UNLOGGED TABLE maintenance_leader (
 
 -- Enqueue a job without Python, from a trigger or another language, in the caller's transaction:
 -- SELECT pgjobs_enqueue('shop.jobs.send_receipt', '{"order_id": 7}');
--- Returns its id, or that of the unfinished job that holds the key. What @job declares of queue and
--- attempts is not known here.
+-- Returns its id, or that of the unfinished job that holds the key. What @job declares of queue,
+-- attempts, keys and version is not known here.
 CREATE FUNCTION pgjobs_enqueue(
     job_name         text,
     arguments        jsonb     DEFAULT '{}',
@@ -1041,7 +1041,9 @@ CREATE FUNCTION pgjobs_enqueue(
     max_attempts     integer   DEFAULT 3,
     delay            interval  DEFAULT '0',
     tenant           bigint    DEFAULT 0,
-    idempotency_key  text      DEFAULT NULL
+    idempotency_key  text      DEFAULT NULL,
+    group_key        text      DEFAULT NULL,
+    payload_version  integer   DEFAULT 1
 )
 RETURNS bigint
 LANGUAGE plpgsql SET search_path FROM CURRENT AS $$
@@ -1057,7 +1059,7 @@ BEGIN
     LOOP
         INSERT INTO jobs_active AS job (
             epoch, tenant_id, created_at, scheduled_at, status, max_attempts, priority, priority_worth,
-            job_name, queue_name, idempotency_key, payload
+            job_name, queue_name, idempotency_key, group_key, payload, payload_version
         )
         SELECT jobs_epoch.last_value, tenant, statement_timestamp(), due,
             CASE WHEN due > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
@@ -1070,11 +1072,14 @@ BEGIN
                 ),
                 70368744177664
             )::bigint,
-            job_name, queue, idempotency_key, arguments
+            job_name, queue, idempotency_key, group_key, arguments, payload_version
         FROM jobs_epoch
         ON CONFLICT DO NOTHING
         RETURNING job.id INTO job_id;
         IF job_id IS NOT NULL THEN
+            IF group_key IS NOT NULL THEN
+                INSERT INTO job_places (gate, job_id) VALUES ('group ' || tenant || '/' || group_key, job_id);
+            END IF;
             RETURN job_id;
         END IF;
         SELECT job.id
@@ -1101,6 +1106,8 @@ CREATE TABLE job_hooks (
     queue_name    text      NOT NULL,
     priority      smallint  NOT NULL,
     max_attempts  integer   NOT NULL,
+    -- The newest version of the job's arguments that the hook knows.
+    version       smallint  NOT NULL DEFAULT 1,
 
     CONSTRAINT job_hooks_pkey PRIMARY KEY (job_name)
 );
@@ -1112,7 +1119,8 @@ CREATE FUNCTION enqueue_hook(
     ended_status     job_status,
     ended_name       text,
     tenant           bigint,
-    ended_arguments  jsonb
+    ended_arguments  jsonb,
+    ended_version    integer
 )
 RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -1134,7 +1142,8 @@ BEGIN
         queue => hook.queue_name,
         priority => hook.priority,
         max_attempts => hook.max_attempts,
-        tenant => tenant
+        tenant => tenant,
+        payload_version => least(ended_version, hook.version)
     );
     -- For context.parents.
     INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status)
