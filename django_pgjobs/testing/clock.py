@@ -14,8 +14,9 @@ from typing import Any, Final
 from django.db import connections, models
 
 from ..conf import get_settings
-from ..models import ActiveJob, Breaker, CompletedJob, JobAttempt
+from ..models import ActiveJob, Breaker, CompletedJob, JobAttempt, QueueConfig, Quota
 from ..producer.jobs import JobRequest
+from ..store.quotas import count_pending_jobs
 from .schedules import fire_schedules
 
 _PART: Final = re.compile(
@@ -41,12 +42,13 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
         LookupError: there is no such schedule.
     """
     passed = parse_duration(duration)
-    for model in (ActiveJob, CompletedJob, JobAttempt, Breaker):
+    for model in (ActiveJob, CompletedJob, JobAttempt, Breaker, QueueConfig):
         make_older(model.objects.all(), passed)
     with connections[get_settings().database].cursor() as cursor:
         # They have no model.
         older: list[Any] = [passed]
         cursor.execute("UPDATE outcome_counts SET counted_at = counted_at - %s", older)
+        cursor.execute("UPDATE enqueue_counts SET counted_at = counted_at - %s", older)
         # A period of a limit is counted a little longer than declared.
         cursor.execute("UPDATE limit_uses SET used_at = used_at - 1.02 * %s::interval", older)
         cursor.execute(
@@ -57,6 +59,14 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
         fired, ahead = fire_schedules(schedules, passed)
         # Their slots are to come, and for the test they have passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
+    count_for_quotas()
+
+
+def count_for_quotas() -> None:
+    """Count the pending jobs of all quotas, as maintenance does every second."""
+    settings = get_settings()
+    if settings.quotas and (quotas := Quota.objects.update(counted_at=None)):
+        count_pending_jobs(connections[settings.database], limit=quotas)
 
 
 def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:

@@ -30,7 +30,7 @@ from ..states import Outcome
 from ..store.breakers import list_holders
 from ..store.claim import list_queues, stage_jobs
 from ..store.finish import AttemptOutcome, Ending
-from ..store.maintain import expire_jobs, read_clock, reap_leases
+from ..store.maintain import end_pauses, expire_jobs, read_clock, reap_leases
 from ..store.sessions import Session
 from ..worker.attempts import Attempt
 from ..worker.claim.queue_order import QueueOrder
@@ -42,6 +42,7 @@ from ..worker.run.deadlines import DeadlineWatch
 from ..worker.run.execution import AsyncExecution, Execution
 from ..worker.run.log_capture import LogCapture
 from ..worker.worker import Worker
+from .clock import count_for_quotas
 from .connections import worker_connections
 from .session import CallersSession
 
@@ -99,6 +100,7 @@ class InlineWorker(Worker):
         for attempt in lost:
             signals.attempt_lost.send_robust(Reaper, attempt=attempt)
         Expirer.report(expire_jobs(connection, limit=_ALL, now=now))
+        end_pauses(connection)
         stage_jobs(connection, limit=_ALL, now=now)
 
     def claim(self) -> Attempt | None:
@@ -114,6 +116,7 @@ class InlineWorker(Worker):
             if self._pools.attempts:
                 return self._pools.attempts.pop()
             if self._is_empty and not self._release_held():
+                count_for_quotas()
                 return None
 
     def execute(self, attempt: Attempt) -> Sequence[Ended]:

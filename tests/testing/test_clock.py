@@ -5,10 +5,14 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from django.utils import timezone
 
+from django_pgjobs.administration.operations import pause
 from django_pgjobs.models import ActiveJob, CompletedJob
-from django_pgjobs.testing.clock import advance, parse_duration
+from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.testing.clock import parse_duration
 from tests import factories
+from tests.app.jobs import noop
 
 pytestmark = pytest.mark.django_db
 
@@ -56,3 +60,13 @@ def test_a_duration_may_be_text(text, duration):
 def test_anything_else_is_refused(value):
     with pytest.raises(ValueError, match="such as '90s'"):
         parse_duration(value)
+
+
+def test_a_pause_runs_out(db):
+    pause(None, "default", until=timezone.now() + timedelta(hours=1))
+    noop.enqueue()
+    assert run_jobs() == []
+
+    advance("2h")
+
+    assert len(run_jobs()) == 1
