@@ -146,3 +146,13 @@ def test_a_project_without_the_addresses_learns_what_to_do(settings, running):
 
     with pytest.raises(ImproperlyConfigured, match=r"include\('django_pgjobs.urls'\)"):
         progress_url(running)
+
+
+def test_an_id_may_be_text_or_missing(running):
+    assert "<progress" in rendered(str(running.id))
+    assert rendered(None).strip() == rendered("").strip() == ""
+
+
+@pytest.mark.parametrize("batch_id", [2**63, "x"])
+def test_a_batch_that_cannot_exist_is_empty(batch_id):
+    assert Batch(batch_id).progress().total == 0

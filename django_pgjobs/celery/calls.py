@@ -50,7 +50,7 @@ class CeleryJob(Job[P, R]):
         Raises:
             InvalidPayload: as for ``enqueue``.
         """
-        return self.enqueue(*args, **kwargs)
+        return self.apply_async(args, kwargs)
 
     def apply_async(
         self,
@@ -85,6 +85,9 @@ class CeleryJob(Job[P, R]):
             raise InvalidOption(
                 f"apply_async() of {self.name} has no option {option!r}. {instead}"
             )
+        if isinstance(countdown, int | float) and countdown < 0:
+            # Computed from an instant that has just passed.
+            countdown = 0
         request = self.using(
             delay=None if countdown is None else _duration("countdown", countdown),
             at=eta,
@@ -92,7 +95,7 @@ class CeleryJob(Job[P, R]):
             queue=queue,
             priority=priority,
         )
-        return request.enqueue(*(args or ()), **(kwargs or {}))
+        return request.enqueue(*_listed([*(args or ())]), **_listed({**(kwargs or {})}))
 
 
 def with_delay(job: Job[P, R]) -> CeleryJob[P, R]:
@@ -108,6 +111,15 @@ def with_delay(job: Job[P, R]) -> CeleryJob[P, R]:
             f"@with_delay goes above @job, and takes what that returns, not {job!r}."
         )
     return CeleryJob(job.definition)
+
+
+def _listed(value: Any) -> Any:
+    """Return arguments with lists for tuples, as a task gets them from Celery's JSON."""
+    if isinstance(value, list | tuple):
+        return [_listed(one) for one in value]
+    if isinstance(value, dict):
+        return {key: _listed(one) for key, one in value.items()}
+    return value
 
 
 def _latest_start(expires: Any, *, countdown: float | None, eta: datetime | None) -> Any:

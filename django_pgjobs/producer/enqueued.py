@@ -5,6 +5,7 @@ A handle is an id and reads nothing until it is asked, so that an enqueue costs 
 
 from __future__ import annotations
 
+import re
 import time
 from asyncio import sleep
 from collections.abc import Iterator
@@ -182,6 +183,9 @@ class Batch:
 
         Counted are those in the history, so after its retention none is left.
         """
+        # From an address, perhaps: the server would abort the caller's transaction.
+        if not re.fullmatch("[0-9]{1,19}", str(self.id)) or int(self.id) >= 2**63:
+            return BatchProgress(0, 0, 0, 0)
         return count_batch(connections[get_settings().database], self.id)
 
     async def aprogress(self) -> BatchProgress:

@@ -14,18 +14,20 @@ register = template.Library()
 
 
 @register.inclusion_tag("pgjobs/progress_bar.html", takes_context=True)
-def job_progress(context: Any, job: EnqueuedJob | Batch | int) -> dict[str, Any]:
+def job_progress(context: Any, job: EnqueuedJob | Batch | int | str | None) -> dict[str, Any]:
     """Show a progress bar that moves: ``{% job_progress job %}``.
 
     When the work has ended, the page is loaded again. Shows nothing of a job that is not there any
-    more.
+    more, or not yet: an empty field of a model.
 
     Args:
         context: of the template.
         job: what ``enqueue`` or ``enqueue_batch`` has returned, or the id of a job.
     """
+    if not job:
+        return {}
     try:
-        found = get_job(job) if isinstance(job, int) else job
+        found = get_job(int(job)) if isinstance(job, int | str) else job
         shown = progress_shown(found)
     except JobNotFound:
         return {}

@@ -33,6 +33,7 @@ def test_a_job_is_enqueued_as_a_task():
     ("options", "start", "latest"),
     [
         ({"countdown": 60}, MINUTE, None),
+        ({"countdown": -0.5}, 0 * MINUTE, None),
         ({"expires": 60}, 0 * MINUTE, MINUTE),
         ({"expires": 2 * MINUTE, "countdown": 60}, MINUTE, 2 * MINUTE),
     ],
@@ -43,6 +44,12 @@ def test_seconds_count_from_now(options, start, latest):
     row = ActiveJob.objects.get(id=enqueued.id)
     assert row.scheduled_at - row.created_at == start
     assert row.expires_at == (latest and row.created_at + latest)
+
+
+def test_tuples_become_lists():
+    with_delay(add).delay((1, 2), right=[{"pair": (3, 4)}])
+
+    assert ActiveJob.objects.get().payload == {"left": [1, 2], "right": [{"pair": [3, 4]}]}
 
 
 def test_instants_are_kept():
