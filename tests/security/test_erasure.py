@@ -60,7 +60,7 @@ NAMES = re.findall(
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options outcome overlap owner "
     "paused_by problem queue_name queues release state stopped tenants timezone wanted wants "
-    "watched worker_id",
+    "job_batches.outsiders watched worker_id",
 )
 
 
