@@ -20,7 +20,8 @@ def fill(connection, jobs: int, *, analyze: bool = True) -> None:
         [jobs],
     )
     if analyze:
-        connection.execute("ANALYZE jobs_active")
+        # Else the planner takes the dead rows that other tests have left for a thousand limits.
+        connection.execute("ANALYZE jobs_active, limits")
 
 
 def test_every_statement_is_planned_well(connection):
