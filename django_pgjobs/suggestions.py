@@ -8,5 +8,10 @@ from difflib import get_close_matches
 
 def suggest(name: str, known: Collection[str]) -> str:
     """Return a sentence that ends the report of an unknown name: the nearest, or all known."""
-    close = get_close_matches(name, known, n=1)
-    return f"Did you mean {close[0]!r}?" if close else f"Known: {', '.join(known)}."
+    close = nearest(name, known)
+    return f"Did you mean {close!r}?" if close else f"Known: {', '.join(known)}."
+
+
+def nearest(name: str, known: Collection[str]) -> str | None:
+    """Return the known name that was probably meant, if there is one."""
+    return next(iter(get_close_matches(name, known, n=1)), None)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import difflib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 
@@ -10,6 +9,7 @@ from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, Unkn
 from ..store.breakers import DeclaredBreaker
 from ..store.gates import DeclaredLimit
 from ..store.hooks import DeclaredHook
+from ..suggestions import nearest
 from .breakers import Breaker
 from .definition import JobDefinition
 from .schedules import Schedule
@@ -178,8 +178,8 @@ class Registry:
 
     def explain_missing(self, name: str) -> str:
         """Return a sentence that helps to find out why ``name`` is not registered."""
-        close = difflib.get_close_matches(str(name), self._definitions, n=1)
-        guess = f" Did you mean {close[0]!r}?" if close else ""
+        close = nearest(str(name), self._definitions)
+        guess = f" Did you mean {close!r}?" if close else ""
         known = ", ".join(sorted(self._definitions)) or "none"
         return (
             f"No job named {name!r} is registered.{guess} Is the app that declares it in "

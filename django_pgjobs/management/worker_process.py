@@ -20,7 +20,7 @@ from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
 from ..terminal import log_to_stderr
 from ..worker.options import WorkerOptions, connections_needed
-from ..worker.pools.interpreter import start_interpreter
+from ..worker.pools.process import start_interpreter
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.supervisor import Supervisor

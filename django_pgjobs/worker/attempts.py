@@ -59,8 +59,8 @@ class Attempt:
         return not self.chunk or self.chunk[0] is self
 
     @property
-    def is_alone(self) -> bool:
-        """True for a suspect: it runs alone, in a fresh process that ends with it."""
+    def is_suspect(self) -> bool:
+        """True when the job may be a poison pill: it runs alone, in a process of its own."""
         return self.job.losses >= SUSPECT_AFTER
 
 

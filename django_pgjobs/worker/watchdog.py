@@ -5,17 +5,21 @@ as a lack of memory or a fault of ours, the rest of the worker would go on for e
 of jobs that nobody runs, or sit beside a full queue. A thread that hangs, in a receiver of the
 project's or in a log handler whose reader is gone, does the same harm and raises nothing. In both
 cases the process ends, for its manager to start another.
+
+Also here is what a process can report about its own health: stacks of threads, and its memory.
 """
 
 from __future__ import annotations
 
 import logging
+import os
 import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from datetime import timedelta
+from pathlib import Path
 from typing import Any, Final
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -106,3 +110,15 @@ def stack_of_thread(ident: int | None) -> str:
     """Return the current stack of a thread as text; empty if it has ended or not begun."""
     frame = sys._current_frames().get(ident or 0)
     return "".join(traceback.format_stack(frame)) if frame is not None else ""
+
+
+def resident_bytes() -> int:
+    """Return the resident memory of this process, or its peak where only that is known."""
+    try:
+        pages = int(Path("/proc/self/statm").read_bytes().split()[1])
+    except OSError:
+        import resource  # noqa: PLC0415 - not on every system
+
+        peak = resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+        return peak if sys.platform == "darwin" else peak * 1024
+    return pages * os.sysconf("SC_PAGE_SIZE")

@@ -3,7 +3,7 @@
 -- queue           text      one queue; claims of several queues are several statements
 -- worker_id       text      unique for each start of a worker process
 -- limit           int       at least 1
--- walked          int       at most so many tenants
+-- walked          int       most tenants that this claim looks at
 -- lease           interval  how long the attempt is believed alive without a renewal
 -- after_tenant    bigint    the walk begins behind this tenant; any number at first
 -- carry           int       jobs that the tenant numbered after_tenant + 1 may still take from the
@@ -18,15 +18,16 @@
 -- In four steps, numbered below: find the tenants with pending jobs, share out `limit` among them,
 -- lock the most urgent jobs of each, make these running. An epoch is the first column of the claim
 -- index, which changes now and then so that claims skip dead entries; there is usually one.
--- See docs/explanation/claim-protocol.md and fairness.md.
+-- The functions tenants_with_jobs (a loose index scan) and room_under_cap are in
+-- migrations/sql/0001_initial.up.sql. See docs/explanation/claim-protocol.md and fairness.md.
 --
 -- Returns a row for each claimed job, and one with a null id, in no order. That says what the walk
 -- saw: `last_tenant` (that took part) and `carry` (what it may still take), `reach` (the sum of the
 -- shares, up to where the next claim goes on), `mean_weight` (of those with room, or null),
 -- `sole_tenant` (the only one with work, or null), `is_truncated` (perhaps more tenants than were
 -- walked) and `capped` (the tenants that have a cap).
--- A job with `refused_by`, a circuit breaker, may not begin: its worker has to let it step aside. Its `meta`, where it has
--- one, comes with `enqueued_at` and `began_at`.
+-- A job with `refused_by`, a circuit breaker, may not begin: its worker makes it blocked.
+-- A job's `meta`, where it has one, comes with `enqueued_at` and `began_at`.
 -- Locks   jobs_active rows while picking, and tenant_config rows of tenants with a cap, SKIP LOCKED,
 --         until commit.
 -- Index   jobs_active_claim, jobs_active_running (plans asserted in tests/sql/test_plans.py)
@@ -53,6 +54,7 @@ clock AS MATERIALIZED (
         (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
     FROM (SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now) AS read
 ),
+-- Running jobs have an index and epochs of their own: they are counted in all, and begin in the newest.
 running_epochs AS MATERIALIZED (
     SELECT newest.last_value AS newest,
         ARRAY(SELECT generate_series(oldest.last_value, newest.last_value)) AS all_of_them
@@ -117,7 +119,7 @@ needs AS (
     CROSS JOIN totals
     WHERE entitled.room > 0
 ),
--- The jobs, divided in proportion to the needs and laid end to end on a line.
+-- The jobs, divided in proportion to the needs and laid end to end on a line: `reach` is where a share ends.
 shares AS (
     SELECT tenant_id,
         step,
@@ -237,6 +239,7 @@ SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, clai
     claimed.refused_by, claimed.waited_ms, seen.last_tenant, seen.carry, seen.reach,
     seen.mean_weight, seen.sole_tenant, seen.is_truncated, seen.capped
 FROM claimed
+-- Joined ON false, which adds the one row about the walk, also when nothing was claimed.
 FULL JOIN (
     SELECT coalesce(last.tenant_id, totals.last_tenant, %(after_tenant)s::bigint) AS last_tenant,
         coalesce(last.carry, 0) AS carry,

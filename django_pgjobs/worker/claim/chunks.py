@@ -103,7 +103,7 @@ class Chunks:
             return
         groups: defaultdict[Kind, list[Attempt]] = defaultdict(list)
         for attempt in attempts:
-            if self.size_of(attempt.job.job_name) and not attempt.is_alone:
+            if self.size_of(attempt.job.job_name) and not attempt.is_suspect:
                 groups[_kind_of(attempt.job)].append(attempt)
         for kind, group in groups.items():
             size = self.size_of(kind.job_name) or 1

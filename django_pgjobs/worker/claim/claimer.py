@@ -61,8 +61,8 @@ class Claimer(ServiceThread):
         capacity: how many jobs there is room for.
         in_hand: the attempts whose outcome is not written yet.
         admission: which of the claimed jobs may begin.
-        chunks: which of them bring further ones with them.
-        begin: called with those.
+        chunks: claims further jobs for handlers that take many at once.
+        begin: called with the admitted jobs, to run them.
         release_stalled: called now and then, to release jobs that were claimed ahead and wait for
             too long.
         tally: written to the tables between two claims.
@@ -155,6 +155,7 @@ class Claimer(ServiceThread):
         self.prefer(queue)
 
     def _step(self) -> None:
+        """Wait for room and claim once; if there is no job, sleep until there may be one."""
         self._do_chores()
         timeout = FULL_AFTER if self._idle.is_advertised else CHECK_AHEAD_EVERY
         has_room = self._in_hand.wait_for(self._has_room, timeout=timeout)
@@ -164,7 +165,7 @@ class Claimer(ServiceThread):
             return
         # Read before the claim: what ended handlers have enqueued is committed, and the claim
         # sees it.
-        is_free = not self._in_hand
+        was_empty_handed = not self._in_hand
         below_caps = self._in_hand.take_below_caps()
         jobs = self._claim() if has_room else []
         self._wake_for_tenants(below_caps - {job.tenant_id for job in jobs})
@@ -172,9 +173,9 @@ class Claimer(ServiceThread):
             self._withdraw()
             self._stage_if_due()
         elif jobs:
-            self._go_on()
+            self._after_claim()
         elif not (self._stage() or self._discover_if_due()):
-            self._end_or_rest(is_free=is_free)
+            self._end_or_rest(was_empty_handed=was_empty_handed)
 
     def _do_chores(self) -> None:
         self._release_orphans()
@@ -197,20 +198,20 @@ class Claimer(ServiceThread):
             if self._idle.should_withdraw():
                 self._withdraw()
             if self._idle.is_advertised:
-                # They would wait for this thread to let go of the interpreter's lock.
+                # Yield the GIL, or the handlers would begin only after the next claim.
                 self._stopping.wait(_BEGIN_FIRST)
         return jobs
 
-    def _go_on(self) -> None:
-        """Do after a claim what could wait for it: a worker that was woken has a job by now."""
+    def _after_claim(self) -> None:
+        """Do the chores that were put off so that the claimed jobs could begin first."""
         self._stage_if_due()
         self._discover_if_due()
         # Every queue may be exhausted though there were jobs: their tenant is at its cap now.
         if self._order.is_empty and self._on_empty is None:
             self._rest()
 
-    def _end_or_rest(self, *, is_free: bool) -> None:
-        if not is_free or self._on_empty is None:
+    def _end_or_rest(self, *, was_empty_handed: bool) -> None:
+        if not was_empty_handed or self._on_empty is None:
             self._rest()
         # Jobs that waited for the last ones may not have been unblocked yet.
         elif not self._admission.unblock_all(self._session.connection):

@@ -1,4 +1,10 @@
-"""Fair queuing: claim jobs tenant by tenant, in a walk that each claim continues."""
+"""Fair queuing: claim jobs tenant by tenant, in a walk that each claim continues.
+
+The tenants of a queue stand in a circle, ordered by their numbers. One claim *walks* over a
+bounded part of it; a *round* is as many walks as it takes to pass all of them. The shares are
+computed by sql/claim/claim_jobs.sql, which remembers nothing: this module keeps the position and
+the rounding from one claim to the next. See docs/explanation/fairness.md.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +24,18 @@ from ...store.claim import (
 )
 from ...store.execute import WorkerId
 from .queue_order import QueueOrder
+
+#: Tenants are numbered by a bigint, and the walk goes round in a circle.
+_LOWEST_TENANT: Final = -(2**63)
+_HIGHEST_TENANT: Final = 2**63 - 1
+_TENANTS: Final = 2**64
+
+#: Low-discrepancy sequence: multiples of the golden ratio fill [0, 1) more evenly than chance.
+_GOLDEN: Final = (5**0.5 - 1) / 2
+
+#: Walks of one queue without a job, each over `limit` tenants, before other queues get
+#: their turn.
+_MOST_WALKS: Final = 50
 
 
 @dataclass(slots=True)
@@ -41,12 +59,12 @@ class TenantWalk:
     carry: int = 0
     sole_tenant: int | None = None
     is_at_cap: bool = False
-    _gone: int = 0
+    _distance: int = 0
     _weights: float = 0.0
     _walks: int = 0
     has_come_round: bool = False
 
-    def go_on(self, claim: Claim, limit: int, random: Random) -> None:
+    def advance(self, claim: Claim, limit: int, random: Random) -> None:
         """Note where the walk of a claim of up to ``limit`` jobs ended, and what it saw."""
         begun = self.after_tenant
         # Nothing more is expected of a tenant of whom nothing could be taken.
@@ -58,40 +76,31 @@ class TenantWalk:
             self._weights += claim.mean_weight
             self._walks += 1
         if claim.is_truncated:
-            # The marks lie at a distance of one from each other along the whole round.
+            # More tenants follow. Passing on the fraction of a job that is left rounds their
+            # shares as if one claim had seen all of them.
             self.offset = (self.offset + max(0.0, claim.reach)) % 1.0
-            gone = (self.after_tenant - begun) % _TENANTS
-            self._gone += gone if gone or self.carry else _TENANTS
+            distance = (self.after_tenant - begun) % _TENANTS
+            self._distance += distance if distance or self.carry else _TENANTS
         else:
             self.offset = (self.offset + _GOLDEN) % 1.0
         if self._walks and not self.has_come_round:
             self.mean_weight = self._weights / self._walks
-        if self._gone >= _TENANTS:
+        if self._distance >= _TENANTS:
             self._come_round(random)
 
     def _come_round(self, random: Random) -> None:
-        # The mean stays the same on a round: else who is walked over with light tenants
-        # would get more than who is with heavy ones.
+        # The mean stays the same on a round: else a tenant with light neighbours would get more
+        # than one with heavy neighbours.
         if self._walks:
             self.mean_weight = self._weights / self._walks
             self.has_come_round = True
-        self._gone, self._weights, self._walks = 0, 0.0, 0
-        # Not the same tenants are to have the marks each time.
+        self._distance, self._weights, self._walks = 0, 0.0, 0
+        # So that the shares of other tenants are rounded up in the next round.
         self.offset = random.random()
-
-
-#: Tenants are numbered by a bigint, and the walk goes round in a circle.
-_LOWEST_TENANT: Final = -(2**63)
-_HIGHEST_TENANT: Final = 2**63 - 1
-_TENANTS: Final = 2**64
 
 
 def _before(tenant: int) -> int:
     return tenant - 1 if tenant > _LOWEST_TENANT else _HIGHEST_TENANT
-
-
-#: Multiples of it fill the interval from 0 to 1 more evenly than random numbers do.
-_GOLDEN: Final = (5**0.5 - 1) / 2
 
 
 @dataclass(slots=True, kw_only=True)
@@ -158,7 +167,7 @@ class TenantWalker:
                 mean_weight=self.default_weight,
                 offset=self.random.random(),
             )
-        gone, has_room, first_takes_all = 0, False, False
+        distance, has_room, first_takes_all = 0, False, False
         for _ in range(_MOST_WALKS):
             begun = walk.after_tenant
             claim = self._claim_once(
@@ -167,17 +176,18 @@ class TenantWalker:
             if claim.jobs:
                 return claim.jobs
             has_room = has_room or claim.has_room
-            gone += (walk.after_tenant - begun) % _TENANTS or _TENANTS
-            if claim.is_truncated and gone < _TENANTS:
+            distance += (walk.after_tenant - begun) % _TENANTS or _TENANTS
+            if claim.is_truncated and distance < _TENANTS:
                 # It has not come round to where it began.
                 continue
             if first_takes_all or not has_room:
                 return []
             # Those with the largest parts have nothing that can be taken.
-            gone, first_takes_all = 0, True
+            distance, first_takes_all = 0, True
         if first_takes_all or not has_room:
             return []
-        # It is far to go round, and the mean is one that no longer holds.
+        # Tenants have room, but every share was rounded to zero or could not be taken, and the
+        # round is too long to finish: take any job rather than none.
         return self._claim_once(connection, queue, limit, walk, first_takes_all=True).jobs
 
     def _claim_once(
@@ -189,6 +199,7 @@ class TenantWalker:
         *,
         first_takes_all: bool,
     ) -> Claim:
+        # Fast path: with one tenant there is nothing to share out.
         if walk.sole_tenant is not None:
             claim = claim_jobs_of_tenant(
                 connection,
@@ -198,7 +209,7 @@ class TenantWalker:
                 limit=limit,
                 lease=self.lease,
             )
-            walk.go_on(claim, limit, self.random)
+            walk.advance(claim, limit, self.random)
             if claim.jobs or not claim.is_truncated:
                 return claim
             # Others have work, too.
@@ -215,10 +226,5 @@ class TenantWalker:
             default_weight=self.default_weight,
             first_takes_all=first_takes_all,
         )
-        walk.go_on(claim, limit, self.random)
+        walk.advance(claim, limit, self.random)
         return claim
-
-
-#: Walks of one queue without a job, each over `limit` tenants, before other queues get
-#: their turn.
-_MOST_WALKS = 50

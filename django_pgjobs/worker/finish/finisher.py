@@ -76,7 +76,7 @@ class Finisher(ServiceThread):
         random: source of jitter.
         tally: counts what was written; delays retries beyond a budget.
         measurements: notes what was written.
-        unblocker: calls jobs that have waited for those whose outcomes are written.
+        unblocker: makes jobs pending that waited for those whose outcomes are written.
 
     Attributes:
         deaths: jobs that are dead by an outcome that was written here.
@@ -108,12 +108,13 @@ class Finisher(ServiceThread):
         self._tally = tally
         self._measurements = measurements
         self._unblocker = unblocker
+        # None marks the end: see stop().
         self._submitted: SimpleQueue[Ended | None] = SimpleQueue()
         self._submitting = threading.Lock()
         self._batches: deque[Sequence[Ended]] = deque()
         self._locked: list[Ended] = []
         self._retry_locked_at = 0.0
-        self._is_last = False
+        self._stop_requested = False
         self.deaths = 0
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
@@ -145,7 +146,7 @@ class Finisher(ServiceThread):
     def _step(self) -> None:
         """Write the gathered outcomes. After a transient error, the next step retries."""
         if not self._batches:
-            if self._is_last and not self._locked:
+            if self._stop_requested and not self._locked:
                 self._stopping.set()
                 return
             self._batches.extend(parts_of(self._gather()))
@@ -192,7 +193,7 @@ class Finisher(ServiceThread):
                 if len(batch) >= BATCH:
                     return batch
                 item = self._submitted.get_nowait()
-            self._is_last = True
+            self._stop_requested = True
         return batch
 
     def _set_locked_aside(self, batch: Sequence[Ended]) -> Sequence[Ended]:
@@ -245,6 +246,7 @@ class Finisher(ServiceThread):
         """Write successes; return the jobs for which one is on record."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
+        # Atomic jobs have recorded their success themselves, in their own transaction.
         if len(successes) < len(batch):
             recorded = [
                 EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)
@@ -310,13 +312,16 @@ def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:
     statements return ids of jobs. And it has either successes or other endings: what one
     statement has recorded is noted before another one can fail.
     """
-    parts: list[list[Ended]] = [[], []]
+    successes: list[Ended] = []
+    endings: list[Ended] = []
+    parts = [successes, endings]
     seen: set[int] = set()
     for item in batch:
         job_id = item[0].job.id
         if job_id in seen:
-            parts += [[], []]
+            successes, endings = [], []
+            parts += [successes, endings]
             seen.clear()
         seen.add(job_id)
-        parts[-1 if isinstance(item[1], Ending) else -2].append(item)
+        (endings if isinstance(item[1], Ending) else successes).append(item)
     return [part for part in parts if part]

@@ -25,9 +25,9 @@ from ...store.finish import (
 from ...store.maintain import forget_worker, record_worker
 from ...store.sessions import Session
 from ..attempts import Attempt, AttemptsInHand
-from ..memory import resident_bytes
 from ..run.reporting import cancel_lost
 from ..service_thread import ServiceThread
+from ..watchdog import resident_bytes
 from .measurements import Measurements
 
 #: Seconds that a stopping worker waits for the current beat.

@@ -22,11 +22,11 @@ from ...store.execute import FenceToken, WorkerId, read_statements
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..capacity import RunTime
-from ..memory import resident_bytes
 from ..run.connection_cleanup import QueryMonitor
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.log_capture import LogCapture
+from ..watchdog import resident_bytes
 from .messages import Done, Message, ProgressMessage, Ready, decode, encode
 
 #: Commands of the worker.

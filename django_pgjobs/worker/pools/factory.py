@@ -15,11 +15,11 @@ from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import Load
 from ..finish.finisher import Finisher
-from ..run.chunks import Ended
 from ..run.deadlines import DeadlineWatch, Unkillable, WriteOffs
 from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain
+from ..run.steps import Ended
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions

@@ -114,7 +114,7 @@ class ProcessRunner:
 
     def run(self, attempt: Attempt) -> AttemptOutcome | None:
         """Run an attempt; return its outcome, or None if no process could be started for it."""
-        if attempt.is_alone and self._process is not None and self._process.jobs_run:
+        if attempt.is_suspect and self._process is not None and self._process.jobs_run:
             self.close()
         process = self.prepare()
         if process is None:
@@ -226,7 +226,7 @@ class ProcessRunner:
             logger.warning("process replaced, a handler has found no memory: pid=%s", process.pid)
             return True
         # Or it was killed after the handler had ended.
-        return attempt.is_alone or process.killed is not None
+        return attempt.is_suspect or process.killed is not None
 
     def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
         return self._after(seconds, lambda: self._kill_if_running(attempt, reason))

@@ -246,7 +246,7 @@ def lost(
         outcome=Outcome.LOST,
         traceback=storable(stack, MAX_TRACEBACK) if stack else None,
     )
-    if not attempt.is_alone:
+    if not attempt.is_suspect:
         return ending
     pill = PoisonPill(
         f"A poison pill: it has killed a third process, in which it ran alone. {error}"

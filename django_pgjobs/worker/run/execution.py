@@ -22,13 +22,12 @@ from ...store.finish import AttemptOutcome, Ending, Recorded, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
 from .atomic import record_success, transaction_of
-from .chunks import Chunk, Ended
 from .connection_cleanup import clean_connections
 from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .reporting import areport, asend, report, send
-from .steps import Steps
+from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
 
