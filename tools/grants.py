@@ -59,7 +59,7 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
     ),
     "enqueue_hook": (
         "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",
-        "SELECT enqueue_hook(1, 'dead', 'x', 0, '{}', 1)",
+        "SELECT enqueue_hook(1, 'dead', 'x', 0, '{}', 1, jsonb_build_object('language', 'de'))",
     ),
 }
 TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from django.db import transaction
+from django.utils import translation
 
 from ..conf import get_settings
 from ..definitions.encryption import stored_arguments
@@ -31,9 +32,11 @@ CLONE_JOB: Final = "django_pgjobs.clone_job"
 def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -> EnqueuedJob:
     """Enqueue a new job like another one, which stays as it is.
 
-    It has the queue, priority, tenant, tags, group and meta of that job, and starts at once. An
-    idempotency key is not taken over, but a job that its declaration makes unique stays so: if an
-    unfinished one has the same values, that one is returned.
+    It has the queue, priority, tenant, tags, group, meta and language of that job, and starts
+    at once.
+
+    An idempotency key is not taken over, but a job that its declaration makes unique stays so: if
+    an unfinished one has the same values, that one is returned.
 
     Args:
         actor: a user, or None.
@@ -52,7 +55,9 @@ def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -
     try:
         given = stored_arguments(job) if arguments is None else arguments
         with transaction.atomic(using=get_settings().database):
-            made = enqueue(job.job_name, given, **_options_of(job))
+            # Not the language of the operator.
+            with translation.override((job.meta or {}).get("language")):
+                made = enqueue(job.job_name, given, **_options_of(job))
             if made.created:
                 record(
                     actor,

@@ -924,7 +924,8 @@ MUTANTS = [
             {
                 statement: [
                     (
-                        "enqueue_hook(id, status, job_name, tenant_id, payload, payload_version)",
+                        "enqueue_hook(id, status, job_name, tenant_id, payload, "
+                        "payload_version, meta)",
                         "NULL",
                     )
                 ]

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from django.utils import translation
 
 from django_pgjobs import JobContext, signals
 from django_pgjobs.administration import operations
@@ -130,3 +131,31 @@ def test_it_gets_the_version_with_the_arguments(declare, calls):
     run_jobs(raise_errors=False)
 
     assert calls == [500, 500]
+
+
+@pytest.mark.parametrize("end", ["failed", "lost", "cancelled", "expired"])
+def test_it_has_the_meta_and_the_language_of_the_job(declare, settings, calls, end):
+    settings.PGJOBS = {"KEEP_LANGUAGE": True}
+
+    @declare
+    def apologise(context: JobContext) -> None:
+        calls.append((context.meta, translation.get_language()))
+
+    @declare(on_failure=apologise, max_attempts=1)
+    def pay() -> None:
+        raise ConnectionError
+
+    run_jobs()
+    with translation.override("de"):
+        job = pay.using(meta={"schema": "acme"}, expires=timedelta(hours=1)).enqueue()
+
+    match end:
+        case "lost":
+            run_jobs(crash_after="claim")
+        case "cancelled":
+            operations.cancel(None, [job.id])
+        case "expired":
+            advance("1 day")
+    run_jobs(raise_errors=False)
+
+    assert calls == [({"schema": "acme"}, "de")]

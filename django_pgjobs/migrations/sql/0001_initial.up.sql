@@ -1120,7 +1120,8 @@ CREATE FUNCTION enqueue_hook(
     ended_name       text,
     tenant           bigint,
     ended_arguments  jsonb,
-    ended_version    integer
+    ended_version    integer,
+    ended_meta       jsonb
 )
 RETURNS bigint
 LANGUAGE plpgsql AS $$
@@ -1145,6 +1146,16 @@ BEGIN
         tenant => tenant,
         payload_version => least(ended_version, hook.version)
     );
+    -- What the request knew, such as the schema of a tenant, holds for the hook too.
+    IF ended_meta ?| ARRAY['data', 'language'] THEN
+        UPDATE jobs_active AS job
+        SET meta = (
+            SELECT jsonb_object_agg(given.key, given.value)
+            FROM jsonb_each(ended_meta) AS given
+            WHERE given.key IN ('data', 'language')
+        )
+        WHERE job.id = hook_id;
+    END IF;
     -- For context.parents.
     INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants, status)
     VALUES (hook_id, ended_id, false, 'failure', ended_status);

@@ -122,7 +122,7 @@ buried AS (
     RETURNING id,
         tenant_id,
         status,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version) AS hook_id
+        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
 )
 SELECT requested.id,
     requested.tenant_id,

@@ -340,7 +340,7 @@ buried AS (
     RETURNING id,
         status,
         batch_id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version) AS hook_id
+        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
 )
 SELECT waiting.id,
     waiting.status,

@@ -103,7 +103,7 @@ buried AS (
         finished.meta
     FROM finished
     RETURNING id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version) AS hook_id
+        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
 )
 SELECT buried.id
 FROM buried

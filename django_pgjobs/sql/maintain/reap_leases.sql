@@ -266,7 +266,7 @@ buried AS (
         finished.meta
     FROM finished
     RETURNING id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version) AS hook_id
+        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
 )
 SELECT expired.id,
     expired.job_name,
