@@ -26,6 +26,7 @@ from ..definitions.registry import registry
 from ..exceptions import DeclarationError
 from ..producer.enqueueing import insert_one, new_job
 from ..producer.options import EnqueueOptions, as_stored
+from ..producer.quotas import check_quotas
 from ..store.enqueue import InsertedJob, NewJob
 from .jobs import define_job, run
 from .results import as_json, find_result, new_result
@@ -82,6 +83,9 @@ class PgJobsBackend(BaseTaskBackend):
         arguments = {"args": as_json(list(args)), "kwargs": as_json(kwargs)}
         job = self._row(task, arguments)
         connection = connections[get_settings().database]
+        # Outside the block, which has no savepoint: a refusal must not spoil the transaction.
+        if get_settings().quotas:
+            check_quotas([job])
         # One transaction with what receivers write. No worker begins before they have been called.
         with transaction.atomic(using=connection.alias, savepoint=False):
             # It has no key that could be taken.

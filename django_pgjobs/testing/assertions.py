@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from django.db import connections
 from django.db.models import F
+from django.db.models.expressions import RawSQL
 
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
@@ -141,7 +142,9 @@ def _unfinished(request: JobRequest[...]) -> JobQuerySet:
         "queue_name": options.queue,
         "priority": options.priority,
         "max_attempts": options.max_attempts,
-        "tenant_id": options.tenant or None,
+        "tenant_id": options.tenant,
+        "group_key": options.group,
+        "batch_id": options.batch,
         "idempotency_key": options.idempotency_key,
         "scheduled_at": _instant(options.at, options.delay, F("created_at")),
         "expires_at": _instant(expires, expires, F("scheduled_at")),
@@ -151,6 +154,13 @@ def _unfinished(request: JobRequest[...]) -> JobQuerySet:
     }
     named = {column: value for column, value in columns.items() if value is not None}
     jobs: JobQuerySet = ActiveJob.objects.of_job(request.definition.name).filter(**named)
+    for parent in options.dependencies:
+        # They have no model.
+        waiting = RawSQL(
+            "SELECT job_id FROM job_dependencies WHERE parent_id = %s AND wants = %s",
+            [parent.parent_id, parent.wants],
+        )
+        jobs = jobs.filter(pk__in=waiting)
     return jobs.order_by("id")
 
 
@@ -185,6 +195,8 @@ def _describe(row: ActiveJob) -> str:
         "tenant": row.tenant_id,
         "delay": row.scheduled_at - row.created_at,
         "idempotency_key": row.idempotency_key,
+        "group": row.group_key,
+        "batch": row.batch_id,
         "tags": (row.meta or {}).get("tags"),
         "meta": (row.meta or {}).get("data"),
     }

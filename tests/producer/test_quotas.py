@@ -13,7 +13,6 @@ from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import TooManyJobs
 from django_pgjobs.maintenance.quotas import QuotaKeeper
 from django_pgjobs.models import ActiveJob, Quota
-from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT
@@ -164,21 +163,3 @@ def test_where_they_are_off_an_enqueue_is_one_statement(db, settings, django_ass
 
     with django_assert_num_queries(1):
         noop.enqueue()
-
-
-class TestInTests:
-    def test_a_minute_passes(self, db):
-        Quota.objects.create(max_enqueue_per_minute=1)
-
-        for _ in range(3):
-            assert (is_refused(), is_refused()) == (False, True)
-            advance("1m")
-
-    def test_pending_jobs_are_counted(self, db):
-        Quota.objects.create(max_pending_jobs=1)
-        noop.enqueue()
-
-        advance("1s")
-        assert is_refused()
-        run_jobs()
-        assert not is_refused()

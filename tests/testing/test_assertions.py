@@ -9,7 +9,7 @@ import pytest
 from django.db import connection, transaction
 from django.utils import timezone
 
-from django_pgjobs import enqueue_many
+from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import InvalidPayload, UnknownJob
 from django_pgjobs.testing import assert_enqueued, assert_not_enqueued, enqueued
 from tests import factories
@@ -173,3 +173,17 @@ def test_a_job_whose_code_is_gone_is_listed():
     factories.pending_job(job_name="old.job", payload={"order_id": 1})
 
     assert message(noop).endswith("\n  old.job.using(queue='default').enqueue(order_id=1)")
+
+
+@pytest.mark.parametrize(
+    "option", ["tenant", "group", "batch", "after", "after_ended", "after_failed"]
+)
+def test_no_option_that_is_expected_is_passed_over(option):
+    batch = enqueue_batch([echo.prepare(1)])
+    wanted = noop.using(**{option: {"tenant": 0, "group": "ledger"}.get(option, batch)})
+
+    noop.using(tenant=7).enqueue()
+    assert_not_enqueued(wanted)
+
+    wanted.enqueue()
+    assert_enqueued(wanted)
