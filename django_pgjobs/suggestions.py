@@ -4,6 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from difflib import get_close_matches
+from typing import Final
+
+#: Our names for options of Celery and of Django's tasks, where the nearest spelling misleads.
+_SYNONYMS: Final = {
+    "autoretry_for": "retry_on",
+    "countdown": "delay",
+    "dont_autoretry_for": "discard_on",
+    "eta": "at",
+    "headers": "meta",
+    "rate_limit": "limits",
+    "run_after": "at",
+    "soft_time_limit": "timeout",
+    "time_limit": "timeout",
+}
 
 
 def suggest(name: str, known: Collection[str]) -> str:
@@ -14,4 +28,6 @@ def suggest(name: str, known: Collection[str]) -> str:
 
 def nearest(name: str, known: Collection[str]) -> str | None:
     """Return the known name that was probably meant, if there is one."""
+    if name in _SYNONYMS and _SYNONYMS[name] in known:
+        return _SYNONYMS[name]
     return next(iter(get_close_matches(name, known, n=1)), None)

@@ -44,7 +44,7 @@ _KNOWN: Final = "countdown, eta, expires, queue, priority"
 class CeleryJob(Job[P, R]):
     """A job that callers of a Celery task can enqueue without a change. Made by ``with_delay``."""
 
-    def delay(self, /, *args: Any, **kwargs: Any) -> EnqueuedJob:
+    def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue the job, in the transaction that is open: as ``enqueue``.
 
         Raises:
@@ -96,6 +96,10 @@ class CeleryJob(Job[P, R]):
             priority=priority,
         )
         return request.enqueue(*_listed([*(args or ())]), **_listed({**(kwargs or {})}))
+
+    # Every job waits for the commit of its transaction.
+    delay_on_commit = delay
+    apply_async_on_commit = apply_async
 
 
 def with_delay(job: Job[P, R]) -> CeleryJob[P, R]:

@@ -28,7 +28,8 @@ from typing import Any, Final
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
-from django.db.models import Model
+from django.db.models import Model, QuerySet
+from django.utils.functional import Promise
 
 from ..exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 
@@ -354,6 +355,10 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     if isinstance(value, Model):
         # Not its repr(), which may query the database.
         raise _refusal(path, f"is an instance of {value._meta.label}. Pass its primary key.")
+    if isinstance(value, QuerySet):
+        raise _refusal(path, "is a QuerySet. Pass a list of primary keys.")
+    if isinstance(value, Promise):
+        raise _refusal(path, "is lazy, as a translation is. Pass str() of it.")
     if isinstance(value, Enum):
         member = f"{type(value).__name__}.{value.name}"
         raise _refusal(path, f"is the enum member {member}. Pass its value.")

@@ -379,7 +379,7 @@ def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
 def _row_of(prepared: PreparedJob) -> NewJob:
     if isinstance(prepared, PreparedJob):
         return prepared.row
-    raise TypeError(f"enqueue_many takes what prepare() returns, not {prepared!r}.")
+    raise TypeError(f"Expected what prepare() returns, as in my_job.prepare(…), not {prepared!r}.")
 
 
 def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:

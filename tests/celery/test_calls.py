@@ -95,3 +95,16 @@ def test_what_does_not_exist_here_is_refused(options, message):
 def test_the_decorator_goes_above_that_of_the_job():
     with pytest.raises(InvalidHandler, match="@with_delay goes above @job"):
         with_delay(lambda: None)
+
+
+def test_calls_on_commit_enqueue_in_the_transaction():
+    with_delay(add).delay_on_commit(1, 2)
+    with_delay(add).apply_async_on_commit((1, 2), countdown=60)
+
+    assert ActiveJob.objects.count() == 2
+
+
+@pytest.mark.parametrize(("theirs", "ours"), [("countdown", "delay"), ("run_after", "at")])
+def test_the_option_of_another_queue_is_answered_with_ours(theirs, ours):
+    with pytest.raises(InvalidOption, match=f"Did you mean '{ours}'"):
+        add.using(**{theirs: 1})
