@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from importlib.util import find_spec
 from typing import Any
 
@@ -13,10 +14,9 @@ from django.core.files.storage import storages
 from django.db import connections, router
 from django.utils.module_loading import import_string
 
-from .conf import get_settings
+from .conf import find_function, get_settings
 from .definitions.encryption import key_problem
 from .definitions.middleware import find_factory
-from .producer.meta import find_processor
 
 
 @register()
@@ -34,12 +34,13 @@ def check_settings(
     except ImproperlyConfigured as error:
         return [Error(str(error), id="pgjobs.E001")]
     problems = _problems_of_paths(find_factory, settings.middleware)
-    problems += _problems_of_paths(find_processor, settings.meta_processors)
-    if settings.operator_tenants is not None:
-        # A process that only enqueues has no use for the administration.
-        from .administration.tenants import find_function  # noqa: PLC0415
-
-        problems += _problems_of_paths(find_function, [settings.operator_tenants])
+    for key, paths in (
+        ("META_PROCESSORS", settings.meta_processors),
+        ("OPERATOR_TENANTS", [settings.operator_tenants]),
+        ("CURRENT_TENANT", [settings.current_tenant]),
+    ):
+        named = [path for path in paths if path is not None]
+        problems += _problems_of_paths(partial(find_function, key), named)
     if settings.tracing is not None and find_spec("opentelemetry") is None:
         problems.append(
             Error(

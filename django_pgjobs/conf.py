@@ -5,7 +5,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from functools import cache
 from typing import Any, Final
@@ -13,6 +13,7 @@ from typing import Any, Final
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
+from django.utils.module_loading import import_string
 
 from .suggestions import suggest
 
@@ -150,6 +151,8 @@ class PgJobsSettings:
     release: str = ""
     #: Dotted path of a function that returns the tenants of a user, to whom the admin is limited.
     operator_tenants: str | None = None
+    #: Dotted path of a function that returns the tenant of an enqueue that names none.
+    current_tenant: str | None = None
     #: Days for which history partitions are created ahead.
     partitions_ahead: int = 7
 
@@ -246,6 +249,26 @@ def get_settings() -> PgJobsSettings:
 
 
 _TYPES: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (bool, int, str, timedelta)}
+
+
+@cache
+def find_function(key: str, path: str) -> Callable[..., Any]:
+    """Return the function at a dotted path that ``PGJOBS[key]`` names.
+
+    Raises:
+        ImproperlyConfigured: there is none.
+    """
+    try:
+        function: Callable[..., Any] = import_string(path)
+    except ImportError as error:
+        raise ImproperlyConfigured(
+            f"PGJOBS[{key!r}] names {path!r}, which cannot be imported: {error}"
+        ) from error
+    if not callable(function):
+        raise ImproperlyConfigured(
+            f"PGJOBS[{key!r}] names {path!r}, which is {function!r} and not callable."
+        )
+    return function
 
 
 def _check_types(values: PgJobsSettings) -> None:

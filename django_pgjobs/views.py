@@ -53,7 +53,9 @@ class ShownProgress:
         return self.state in {"done", "failed"}
 
 
-def progress_url(job: EnqueuedJob | Batch | int, *, expires: timedelta = timedelta(days=1)) -> str:
+def progress_url(
+    job: EnqueuedJob | Batch | int | str, *, expires: timedelta = timedelta(days=1)
+) -> str:
     """Return the address of a progress bar, for a page or for a script that reads JSON.
 
     Args:
@@ -63,7 +65,7 @@ def progress_url(job: EnqueuedJob | Batch | int, *, expires: timedelta = timedel
     Raises:
         ImproperlyConfigured: the project has no addresses of ``django_pgjobs.urls``.
     """
-    subject = [isinstance(job, Batch), job if isinstance(job, int) else job.id]
+    subject = [isinstance(job, Batch), int(job if isinstance(job, int | str) else job.id)]
     token = signing.dumps([*subject, int(expires.total_seconds())], salt=_SALT)
     try:
         return reverse("pgjobs:progress", args=[token])

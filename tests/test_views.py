@@ -14,7 +14,7 @@ from django_pgjobs import Batch, enqueue_batch, get_job
 from django_pgjobs.testing import run_jobs
 from django_pgjobs.views import progress_url
 from tests import factories
-from tests.app import jobs
+from tests.app import jobs, tasks
 
 pytestmark = pytest.mark.django_db
 
@@ -148,11 +148,26 @@ def test_a_project_without_the_addresses_learns_what_to_do(settings, running):
         progress_url(running)
 
 
-def test_an_id_may_be_text_or_missing(running):
-    assert "<progress" in rendered(str(running.id))
-    assert rendered(None).strip() == rendered("").strip() == ""
-
-
 @pytest.mark.parametrize("batch_id", [2**63, "x"])
 def test_a_batch_that_cannot_exist_is_empty(batch_id):
     assert Batch(batch_id).progress().total == 0
+
+
+def test_an_id_may_be_text_as_that_of_a_task_is(client, running):
+    text = str(running.id)
+
+    assert get_job(text) == running
+    assert "<progress" in rendered(text)
+    assert client.get(progress_url(text)).status_code == 200
+
+
+@pytest.mark.parametrize("missing", [None, "", "seven"])
+def test_there_is_no_bar_without_a_job(missing):
+    assert not rendered(missing).strip()
+
+
+def test_the_bar_of_a_task_ends():
+    result = tasks.echo.enqueue()
+    run_jobs()
+
+    assert 'data-state="done"' in rendered(result)

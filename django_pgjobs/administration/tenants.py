@@ -18,21 +18,15 @@ compares.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from functools import cache
 from typing import Any, Final, TypeVar
 
-from django.core.exceptions import ImproperlyConfigured
 from django.db import models
-from django.utils.module_loading import import_string
 
-from ..conf import get_settings
+from ..conf import find_function, get_settings
 from .deputies import Deputy
 
 Rows = TypeVar("Rows", bound=models.QuerySet[Any])
 
-#: Returns the tenants of a user, or None for all.
-TenantsOf = Callable[[Any], Iterable[int] | None]
 
 #: Kept with the user, as Django keeps permissions: a page asks many times.
 _CACHE: Final = "_pgjobs_tenants"
@@ -53,7 +47,7 @@ def tenants_of(actor: Any) -> frozenset[int] | None:
     if actor is None or path is None:
         return None
     if not hasattr(actor, _CACHE):
-        found = find_function(path)(actor)
+        found = find_function("OPERATOR_TENANTS", path)(actor)
         setattr(actor, _CACHE, None if found is None else frozenset(found))
     tenants: frozenset[int] | None = getattr(actor, _CACHE)
     return tenants
@@ -68,23 +62,3 @@ def is_own(actor: Any, tenant_id: int | None) -> bool:
 def within(rows: Rows, tenants: frozenset[int] | None) -> Rows:
     """Return those of ``rows`` that belong to ``tenants``; all of them for None."""
     return rows if tenants is None else rows.filter(tenant_id__in=sorted(tenants))
-
-
-@cache
-def find_function(path: str) -> TenantsOf:
-    """Return the function at a dotted path.
-
-    Raises:
-        ImproperlyConfigured: there is none.
-    """
-    try:
-        function: TenantsOf = import_string(path)
-    except ImportError as error:
-        raise ImproperlyConfigured(
-            f"PGJOBS['OPERATOR_TENANTS'] names {path!r}, which cannot be imported: {error}"
-        ) from error
-    if not callable(function):
-        raise ImproperlyConfigured(
-            f"PGJOBS['OPERATOR_TENANTS'] names {path!r}, which is {function!r} and not callable."
-        )
-    return function

@@ -21,7 +21,7 @@ def publish(
     to: str,
     key: str | None = None,
     address: str | None = None,
-    tenant: int = 0,
+    tenant: int | None = None,
 ) -> EnqueuedJob:
     """Publish an event, if the transaction commits that is open on ``PGJOBS["DATABASE"]``.
 
@@ -35,7 +35,7 @@ def publish(
             such as those of one order. Without one, they arrive in any order.
         address: where in the target it goes: a topic, a queue or a URL. By default the target's
             settings say it, or else the type of the event.
-        tenant: whose share of the workers it uses.
+        tenant: whose share of the workers it uses, as in ``using``.
 
     Returns:
         The job that sends it.
@@ -58,7 +58,7 @@ def new_event(
     to: str,
     key: str | None = None,
     address: str | None = None,
-    tenant: int = 0,
+    tenant: int | None = None,
 ) -> PreparedJob:
     """Return an event for ``enqueue_many``, which publishes many at once. Writes no row.
 

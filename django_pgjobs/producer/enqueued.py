@@ -36,6 +36,7 @@ class JobState:
     """A job as it was when it was read."""
 
     name: str
+    tenant_id: int
     status: JobStatus
     progress: JobProgress | None
     result: Any
@@ -70,6 +71,11 @@ class EnqueuedJob:
             JobNotFound: as for ``refresh``.
         """
         return self._read().status
+
+    @property
+    def tenant_id(self) -> int:
+        """Whose job it is; 0 for none."""
+        return self._read().tenant_id
 
     @property
     def is_finished(self) -> bool:
@@ -149,19 +155,25 @@ class EnqueuedJob:
         return self.is_finished
 
 
-def get_job(job_id: int) -> EnqueuedJob:
+def get_job(job_id: int | str) -> EnqueuedJob:
     """Return the handle of a job by its id, unfinished or finished.
+
+    The id may be text, as that of a task's result is.
 
     Raises:
         JobNotFound: there is none, or its history was dropped.
     """
+    try:
+        job_id = int(job_id)
+    except (TypeError, ValueError):
+        raise JobNotFound(f"There is no job {job_id!r}: ids are numbers.", job_id=0) from None
     state = _read_state(job_id)
     job = EnqueuedJob(JobId(job_id), state.name, created=False)
     job._state = state
     return job
 
 
-async def aget_job(job_id: int) -> EnqueuedJob:
+async def aget_job(job_id: int | str) -> EnqueuedJob:
     """Return the handle of a job to async code."""
     return await sync_to_async(get_job, thread_sensitive=True)(job_id)
 
@@ -206,6 +218,7 @@ def _read_state(job_id: int) -> JobState:
         )
     return JobState(
         name=job.job_name,
+        tenant_id=job.tenant_id,
         status=JobStatus(job.status),
         progress=progress_of(getattr(job, "progress", None)),
         result=decode_stored(getattr(job, "result", None)),

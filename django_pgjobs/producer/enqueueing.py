@@ -32,7 +32,7 @@ from ..store.gates import place_jobs
 from .enqueued import EnqueuedJob
 from .links import check_members, link_jobs
 from .meta import encode_meta
-from .options import EnqueueOptions, aware
+from .options import EnqueueOptions, aware, current_tenant
 from .quotas import check_quotas
 from .safeguards import safeguard
 from .unique import enqueue_unique, make_unique
@@ -77,10 +77,11 @@ def new_job(
         payload = encode_payload(
             arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
         )
+    tenant = current_tenant(conf.current_tenant) if options.tenant is None else options.tenant
     job = NewJob(
         job_name=definition.name,
         queue=options.queue or definition.queue or conf.default_queue,
-        tenant_id=options.tenant,
+        tenant_id=tenant,
         priority=definition.priority if options.priority is None else options.priority,
         payload=payload,
         payload_version=definition.payload_version,

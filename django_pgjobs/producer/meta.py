@@ -3,21 +3,14 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
-from functools import cache
+from collections.abc import Mapping
 from typing import Any
 
-from django.core.exceptions import ImproperlyConfigured
-from django.utils.module_loading import import_string
-
-from ..conf import PgJobsSettings, get_settings
+from ..conf import PgJobsSettings, find_function, get_settings
 from ..definitions.languages import current_language
 from ..definitions.payloads import encode, encode_payload
 from ..exceptions import InvalidOption, InvalidPayload
 from .options import EnqueueOptions
-
-#: Returns data for the meta of a job that is being enqueued.
-Processor = Callable[[], Mapping[str, Any] | None]
 
 
 def encode_meta(options: EnqueueOptions, own: Mapping[str, Any]) -> str | None:
@@ -46,35 +39,11 @@ def encode_meta(options: EnqueueOptions, own: Mapping[str, Any]) -> str | None:
     return encode(meta) if meta else None
 
 
-def find_processor(path: str) -> Processor:
-    """Return the function at a dotted path.
-
-    Raises:
-        ImproperlyConfigured: there is none.
-    """
-    try:
-        processor: Processor = import_string(path)
-    except ImportError as error:
-        raise ImproperlyConfigured(
-            f"PGJOBS['META_PROCESSORS'] names {path!r}, which cannot be imported: {error}"
-        ) from error
-    if not callable(processor):
-        raise ImproperlyConfigured(
-            f"PGJOBS['META_PROCESSORS'] names {path!r}, which is {processor!r} and not callable."
-        )
-    return processor
-
-
-@cache
-def _find_all(paths: tuple[str, ...]) -> list[Processor]:
-    return [find_processor(path) for path in paths]
-
-
 def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:
     """Return the data of all processors and, with the last word, that of the enqueue."""
     data: dict[str, Any] = {}
-    for processor in _find_all(conf.meta_processors):
-        data.update(processor() or {})
+    for path in conf.meta_processors:
+        data.update(find_function("META_PROCESSORS", path)() or {})
     data.update(options.meta or {})
     return data
 

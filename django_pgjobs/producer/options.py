@@ -11,7 +11,7 @@ from typing import Any, Final, TypeAlias, TypedDict
 from django.conf import settings
 from django.utils import timezone
 
-from ..conf import LONGEST_DURATION
+from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, overriding_problems
 from ..exceptions import InvalidOption
 from ..store.dependencies import Dependency
@@ -47,7 +47,7 @@ class EnqueueValues(TypedDict, total=False):
     max_attempts: int | None
     delay: timedelta | None
     at: datetime | None
-    tenant: int
+    tenant: int | None
     idempotency_key: str | None
     replace: bool
     group: str | None
@@ -71,7 +71,8 @@ class EnqueueOptions:
         delay: earliest start, from the time of the enqueue on the server's clock.
         at: earliest start, as an instant. A naive datetime is taken in the default time
             zone, as Django does.
-        tenant: whose share of the workers it uses; 0 for none.
+        tenant: whose share of the workers it uses; 0 for none. Unless given, the one that
+            ``PGJOBS["CURRENT_TENANT"]`` finds.
         idempotency_key: while a job of this tenant and name with the same key is
             unfinished, enqueueing returns that job.
         replace: if a job with the same key has not begun, it gets the arguments of this one, and
@@ -98,7 +99,7 @@ class EnqueueOptions:
     max_attempts: int | None = None
     delay: timedelta | None = None
     at: datetime | None = None
-    tenant: int = 0
+    tenant: int | None = None
     idempotency_key: str | None = None
     replace: bool = False
     group: str | None = None
@@ -136,6 +137,20 @@ class EnqueueOptions:
         for name in _WANTS.keys() & changes.keys():
             changes[name] = _dependencies(name, changes[name])
         return dataclasses.replace(self, **changes)
+
+
+def current_tenant(path: str | None) -> int:
+    """Return the tenant that the function at ``path`` finds; 0 for none.
+
+    Raises:
+        InvalidOption: what it has returned is no tenant.
+    """
+    if path is None:
+        return 0
+    tenant: int | None = find_function("CURRENT_TENANT", path)()
+    for problem in _tenant_problems(tenant):
+        raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] has returned a wrong value: {problem}")
+    return tenant or 0
 
 
 def as_stored(instant: datetime) -> datetime:
@@ -236,13 +251,17 @@ def _instant_problems(name: str, value: object, wanted: str) -> list[str]:
     return []
 
 
+def _tenant_problems(tenant: object) -> list[str]:
+    if tenant is None or (type(tenant) is int and tenant in _BIGINT):
+        return []
+    return [
+        f"tenant must be a whole number of at most 63 bits, not {tenant!r}. "
+        "tenant_number() makes one of text or a UUID."
+    ]
+
+
 def _key_problems(options: EnqueueOptions) -> list[str]:
-    problems = []
-    if type(options.tenant) is not int or options.tenant not in _BIGINT:
-        problems.append(
-            f"tenant must be a whole number of at most 63 bits, not {options.tenant!r}. "
-            "tenant_number() makes one of text or a UUID."
-        )
+    problems = _tenant_problems(options.tenant)
     problems += [
         f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {key!r}."
         for name in ("idempotency_key", "group")

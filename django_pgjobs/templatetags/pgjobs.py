@@ -22,12 +22,14 @@ def job_progress(context: Any, job: EnqueuedJob | Batch | int | str | None) -> d
 
     Args:
         context: of the template.
-        job: what ``enqueue`` or ``enqueue_batch`` has returned, or the id of a job.
+        job: what ``enqueue`` or ``enqueue_batch`` has returned, the result of a task, or the id
+            of a job.
     """
-    if not job:
+    if job is None:
         return {}
     try:
-        found = get_job(int(job)) if isinstance(job, int | str) else job
+        # The result of a task has the id of its job, but statuses of its own.
+        found = job if isinstance(job, EnqueuedJob | Batch) else get_job(getattr(job, "id", job))
         shown = progress_shown(found)
     except JobNotFound:
         return {}

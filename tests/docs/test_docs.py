@@ -74,7 +74,7 @@ def test_each_setting_is_described_with_its_default(field):
 
 
 def test_each_option_of_a_declaration_is_described_with_its_default():
-    _, declaring, _ = reference("options").split("\n## ")
+    _, declaring, *_ = reference("options").split("\n## ")
     described = rows(declaring)
     (signature,) = [
         signature
@@ -91,7 +91,7 @@ def test_each_option_of_a_declaration_is_described_with_its_default():
 
 
 def test_each_option_of_an_enqueue_is_described_with_its_default():
-    _, _, using = reference("options").split("\n## ")
+    _, _, using, _ = reference("options").split("\n## ")
     described = rows(using)
     fields = dataclasses.fields(EnqueueOptions)
 

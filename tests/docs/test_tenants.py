@@ -38,12 +38,17 @@ def name_session():
     with connection.cursor() as cursor:
         cursor.execute("SELECT current_schema(), pg_backend_pid()")
         return list(cursor.fetchone())
+
+@job(on_failure=name_session, max_attempts=1, unique_by=[])
+def fail():
+    from django_pgjobs import Cancel
+    raise Cancel("Not today.")
 """
 
 ENQUEUE = """
 from customers.models import Customer
 from django_tenants.utils import schema_context
-from shop.jobs import build_reports, name_session
+from shop.jobs import build_reports, fail, name_session
 
 build_reports.enqueue()
 for name in ("acme", "bolt"):
@@ -51,6 +56,7 @@ for name in ("acme", "bolt"):
 for name in ("acme", "bolt", "acme"):
     with schema_context(name):
         name_session.enqueue()
+        fail.enqueue()
 """
 
 RESULTS = """
@@ -88,7 +94,10 @@ def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
         developer.run("manage.py", "pgjobs_worker", "--until-empty", "--concurrency", "1")
 
         reports, sessions = map(ast.literal_eval, shell(RESULTS).splitlines())
-        assert reports == ["Report of acme", "Report of bolt"]
-        assert [schema for schema, _ in sessions] == ["acme", "bolt", "acme"]
+        assert sorted(reports) == ["Report of acme", "Report of bolt"]
+        schemas = [schema for schema, _ in sessions]
+        assert schemas[:3] == ["acme", "bolt", "acme"]
+        # The hooks of a job that is unique within each tenant.
+        assert sorted(schemas[3:]) == ["acme", "bolt"]
         # The path that django-tenants sets is no reason to connect anew.
         assert len({pid for _, pid in sessions}) == 1

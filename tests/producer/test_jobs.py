@@ -163,7 +163,7 @@ def test_attributes_of_a_function_do_not_hide_those_of_the_job(declare):
 
     assert declare(send).definition.function is send
     assert callable(declare(send).enqueue)
-    assert declare(send).options.tenant == 0
+    assert declare(send).options.tenant is None
 
 
 # Enqueueing
@@ -287,7 +287,7 @@ def test_arguments_may_have_the_names_of_parameters_of_ours():
         (
             lambda: enqueue_many([jobs.noop.prepare(), jobs.noop]),
             TypeError,
-            "enqueue_many takes what prepare() returns, not <Job tests.noop>.",
+            "Expected what prepare() returns, as in my_job.prepare(…), not <Job tests.noop>.",
         ),
     ],
     ids=["name", "option", "keys", "list", "arguments", "prepared"],

@@ -6,13 +6,17 @@ from contextvars import ContextVar
 from datetime import UTC, datetime
 
 import pytest
+from django.conf import settings as project_settings
 from django.utils import translation
 
-from django_pgjobs import JobContext, enqueue_many, job
+from django_pgjobs import JobContext, enqueue_many, get_job, job
+from django_pgjobs.administration.cloning import clone
+from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import assert_enqueued, run_jobs
+from tests.app import tasks
 from tests.app.jobs import echo, noop
 
 pytestmark = pytest.mark.django_db
@@ -124,3 +128,54 @@ def test_assertions_look_at_it():
     assert_enqueued(echo.using(meta={"user": 7}))
     with pytest.raises(AssertionError, match=r"meta=\{'user': 7, 'schema': 'acme'\}"):
         assert_enqueued(echo.using(meta={"user": 8}))
+
+
+def test_a_clone_has_the_language_of_the_job_and_not_of_the_operator(settings):
+    settings.PGJOBS = {"KEEP_LANGUAGE": True}
+    plain = noop.enqueue()
+    with translation.override("fr"):
+        french = noop.enqueue()
+
+    with translation.override("de"):
+        clone(None, plain.id)
+        clone(None, french.id)
+
+    metas = ActiveJob.objects.order_by("id").values_list("meta", flat=True)
+    assert list(metas) == [None, {"language": "fr"}] * 2
+
+
+def current_tenant():
+    """Be the function of a project that knows its tenant."""
+    return project_settings.TENANT
+
+
+class TestCurrentTenant:
+    @pytest.fixture(autouse=True)
+    def configured(self, settings):
+        settings.PGJOBS = {"CURRENT_TENANT": f"{__name__}.current_tenant"}
+        settings.TENANT = 7
+
+    def test_jobs_and_tasks_belong_to_it(self):
+        made = [noop.enqueue(), *enqueue_many([noop.prepare()]), tasks.echo.enqueue()]
+
+        assert [get_job(one.id).tenant_id for one in made] == [7, 7, 7]
+
+    @pytest.mark.parametrize("tenant", [0, 8])
+    def test_the_enqueue_has_the_last_word(self, tenant):
+        assert noop.using(tenant=tenant).enqueue().tenant_id == tenant
+
+    def test_there_may_be_none(self, settings):
+        settings.TENANT = None
+
+        assert noop.enqueue().tenant_id == 0
+
+    def test_it_must_be_a_number(self, settings):
+        settings.TENANT = "acme"
+
+        with pytest.raises(InvalidOption, match=r"CURRENT_TENANT.*not 'acme'"):
+            noop.enqueue()
+
+    def test_a_wrong_path_is_reported_by_the_checks(self, settings):
+        settings.PGJOBS = {"CURRENT_TENANT": "nowhere.tenant"}
+
+        assert [error.id for error in check_settings(None)] == ["pgjobs.E004"]

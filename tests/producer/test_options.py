@@ -73,7 +73,7 @@ def test_an_option_within_its_bounds_is_accepted(changes):
         ({"tenant": -(2**63)}, "tenant must be a whole number of at most 63 bits, not -922337203"),
         ({"tenant": "7"}, "tenant must be a whole number of at most 63 bits, not '7'."),
         ({"tenant": True}, "tenant must be a whole number of at most 63 bits, not True."),
-        ({"tenant": None}, "tenant must be a whole number of at most 63 bits, not None."),
+        ({"tenant": 1.0}, "tenant must be a whole number of at most 63 bits, not 1.0."),
         ({"idempotency_key": ""}, KEY_PROBLEM + "''."),
         ({"idempotency_key": "k" * 256}, KEY_PROBLEM + "'kkk"),
         ({"idempotency_key": "é" * 128}, KEY_PROBLEM + "'éé"),
