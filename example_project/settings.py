@@ -42,9 +42,11 @@ MIDDLEWARE = [
     "django.middleware.csrf.CsrfViewMiddleware",
     "django.contrib.auth.middleware.AuthenticationMiddleware",
     "django.contrib.messages.middleware.MessageMiddleware",
+    "example_project.shop.middleware.remember_request",
 ]
 
 ROOT_URLCONF = "example_project.urls"
+WSGI_APPLICATION = "example_project.wsgi.application"
 STATIC_URL = "static/"
 
 TEMPLATES = [
@@ -61,6 +63,7 @@ TEMPLATES = [
     },
 ]
 
+LANGUAGE_CODE = "en"
 USE_TZ = True
 TIME_ZONE = "UTC"
 
@@ -77,10 +80,16 @@ else:
     EMAIL_HOST, EMAIL_PORT, EMAIL_TIMEOUT = SMTP["host"], SMTP["port"], SMTP["timeout"]
 DEFAULT_FROM_EMAIL = "shop@shop.example"
 
+TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES": ["email"]}}
+
 # Times are short so that something can be seen of a lost worker within seconds. For a shop in
 # production the defaults are right.
 PGJOBS = {
     "RELEASE": env.str("RELEASE", default=""),
+    "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
+    "KEEP_LANGUAGE": True,
+    # "parent" where OpenTelemetry is set up, for instance by opentelemetry-instrument.
+    "TRACING": env.str("SHOP_TRACING", default=None),
     "LEASE_DURATION": timedelta(seconds=6),
     "HEARTBEAT_INTERVAL": timedelta(seconds=2),
     "REAPER_INTERVAL": timedelta(seconds=1),
@@ -95,3 +104,5 @@ SHOP_REVIEW_DELAY = timedelta(seconds=3)
 SHOP_EXPORT_DURATION = timedelta(seconds=env.int("SHOP_EXPORT_SECONDS", default=3))
 # Countries whose post does not answer.
 SHOP_SILENT_CARRIERS = env.list("SHOP_SILENT_CARRIERS", default=[])
+# Whether the website runs jobs itself, so that no worker has to be started.
+SHOP_EMBEDDED_WORKER = env.bool("SHOP_EMBEDDED_WORKER", default=False)

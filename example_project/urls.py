@@ -7,5 +7,6 @@ from django.urls import include, path
 
 urlpatterns = [
     path("admin/", admin.site.urls),
+    path("jobs/", include("django_pgjobs.urls")),
     path("", include("example_project.shop.urls")),
 ]

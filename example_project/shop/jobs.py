@@ -19,6 +19,7 @@ from django.template.loader import render_to_string
 from django.utils import timezone
 
 from django_pgjobs import Breaker, Cancel, ChunkedJob, JobContext, Snooze, job
+from django_pgjobs.celery import with_delay
 
 from .carriers import NotDeliverable, book
 from .models import Export, Import, Merchant, Order, OrderLine, Product
@@ -82,6 +83,7 @@ def ask_for_review(*, order_id: int) -> None:
     ).send()
 
 
+@with_delay
 @job
 def track_parcel(*, order_id: int) -> None:
     """Ask the carrier where a parcel is, every quarter of an hour until it has arrived."""

@@ -7,11 +7,13 @@ from smtplib import SMTPRecipientsRefused
 from unittest.mock import patch
 
 from django.conf import settings
+from django.contrib.auth.models import User
 from django.core import mail
 from django.core.mail import EmailMessage
 from django.db import connection
 from django.test import TestCase, override_settings
 from django.test.utils import CaptureQueriesContext
+from django.utils import translation
 
 from django_pgjobs import get_job
 from django_pgjobs.models import CompletedJob
@@ -20,6 +22,7 @@ from django_pgjobs.testing import (
     assert_enqueued,
     assert_not_enqueued,
     enqueued,
+    make_job,
     run_jobs,
 )
 
@@ -32,6 +35,7 @@ from .jobs import (
     daily_report,
     export_orders,
     send_receipt,
+    track_parcel,
 )
 from .models import Export, Merchant, Order, Product
 
@@ -177,3 +181,60 @@ class JobTests(ShopTestCase):
         run_jobs()
 
         self.assertEqual(Export.objects.get().content, f"{order.pk},INK,2,5.00\r\n")
+
+    def test_an_order_that_is_deleted_counts_no_more(self):
+        order = self.order()
+        run_jobs()
+
+        order.delete()
+        run_jobs()
+
+        self.ink.refresh_from_db()
+        self.assertEqual(self.ink.sold, 0)
+
+
+@override_settings(SHOP_EXPORT_DURATION=timedelta(0))
+class PageTests(ShopTestCase):
+    """Pages enqueue jobs, and show what becomes of them."""
+
+    def test_an_export_shows_a_bar_then_its_result_and_is_mailed_by_a_task(self):
+        self.order()
+        self.assertContains(self.client.post("/merchants/inks/export/", follow=True), "<progress")
+
+        run_jobs()
+        self.assertContains(self.client.get("/export/"), "It has 1 line.")
+
+        self.client.post("/export/")
+        run_jobs()
+        self.assertIn("Export of Inks", self.subjects())
+
+    def test_an_import_shows_a_bar(self):
+        started = start_import(self.merchant, "sku,name,price\nINK,Ink,6")
+
+        self.assertContains(self.client.get(started.get_absolute_url()), "<progress")
+
+    def test_an_order_shows_that_its_receipt_is_dead(self):
+        order = self.order()
+        order.receipt_job = make_job(send_receipt, "dead", order_id=order.pk).id
+        order.save()
+
+        self.assertContains(self.client.get(order.get_absolute_url()), 'class="state dead"')
+
+    def test_a_job_knows_the_user_the_request_and_its_language(self):
+        user = User.objects.create_user("ann")
+        self.client.force_login(user)
+        self.addCleanup(translation.deactivate)
+
+        headers = {"X-Request-ID": "r1", "Accept-Language": "de"}
+        self.client.post("/merchants/inks/export/", headers=headers)
+
+        assert_enqueued(export_orders.using(meta={"user": user.pk, "request_id": "r1"}))
+        (run,) = run_jobs()
+        self.assertEqual(run.job.meta["language"], "de")
+
+    def test_a_call_in_the_manner_of_celery_enqueues_a_job(self):
+        order = self.order()
+
+        self.client.post(f"/orders/{order.pk}/track/")
+
+        assert_enqueued(track_parcel.using(delay=timedelta(minutes=1)), order_id=order.pk)

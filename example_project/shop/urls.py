@@ -9,8 +9,10 @@ from . import views
 urlpatterns = [
     path("", views.list_orders, name="orders"),
     path("orders/<int:order_id>/", views.show_order, name="order"),
+    path("orders/<int:order_id>/track/", views.track, name="track"),
     path("merchants/<slug:slug>/", views.place_order, name="place-order"),
     path("merchants/<slug:slug>/import/", views.start, name="start-import"),
     path("imports/<int:import_id>/", views.show_import, name="import"),
     path("merchants/<slug:slug>/export/", views.export, name="export"),
+    path("export/", views.show_export, name="show-export"),
 ]

@@ -4,18 +4,20 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from django.http import HttpRequest, HttpResponse
+from django.http import Http404, HttpRequest, HttpResponse
 from django.shortcuts import get_object_or_404, redirect, render
 from django.views.decorators.http import require_GET, require_http_methods, require_POST
 
-from django_pgjobs import Batch
+from django_pgjobs import Batch, get_job
+from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.models import ActiveJob, CompletedJob
 
 from .checkout import check_out
 from .forms import ImportForm, OrderForm
 from .imports import start_import
-from .jobs import export_orders
+from .jobs import export_orders, track_parcel
 from .models import Import, Merchant, Order
+from .tasks import mail_export
 
 #: Orders on the page that lists them.
 SHOWN = 100
@@ -53,8 +55,31 @@ def place_order(request: HttpRequest, slug: str) -> HttpResponse:
 def export(request: HttpRequest, slug: str) -> HttpResponse:
     """Ask for a merchant's orders as CSV."""
     merchant = get_object_or_404(Merchant, slug=slug)
-    export_orders.using(tenant=merchant.pk).enqueue(merchant_id=merchant.pk)
-    return redirect("orders")
+    job = export_orders.using(tenant=merchant.pk).enqueue(merchant_id=merchant.pk)
+    # Not in the address, where anybody could put the id of another job.
+    request.session["export"] = job.id
+    return redirect("show-export")
+
+
+@require_http_methods(["GET", "POST"])
+def show_export(request: HttpRequest) -> HttpResponse:
+    """Show how far the visitor's export is, or have it mailed."""
+    try:
+        job = get_job(request.session["export"])
+    except (KeyError, JobNotFound) as error:
+        raise Http404("You have asked for no export.") from error
+    if request.method == "POST" and job.status == "completed":
+        mail_export.enqueue(job.id)
+        return redirect("orders")
+    return render(request, "shop/export.html", {"job": job})
+
+
+@require_POST
+def track(request: HttpRequest, order_id: int) -> HttpResponse:
+    """Have a parcel tracked. This view is as it would be halfway through a move from Celery."""
+    order = get_object_or_404(Order, pk=order_id)
+    track_parcel.apply_async(kwargs={"order_id": order.pk}, countdown=60)
+    return redirect(order)
 
 
 @require_http_methods(["GET", "POST"])
@@ -73,13 +98,14 @@ def start(request: HttpRequest, slug: str) -> HttpResponse:
 def show_import(request: HttpRequest, import_id: int) -> HttpResponse:
     """Show how far an import is, and which lines are wrong."""
     shown = get_object_or_404(Import.objects.select_related("merchant"), pk=import_id)
-    progress = Batch(shown.batch_id).progress()
+    batch = Batch(shown.batch_id)
+    progress = batch.progress()
     parts = CompletedJob.objects.filter(batch_id=shown.batch_id).order_by("id")
     errors = [error for part in parts for error in part.result or [part.error_message]]
     context = {
         "import": shown,
+        "batch": batch,
         "progress": progress,
-        "ended": progress.total - progress.unfinished,
         "errors": [error for error in errors if error],
     }
     return render(request, "shop/import.html", context)

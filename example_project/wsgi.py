@@ -1,0 +1,16 @@
+"""WSGI application of the shop. With ``SHOP_EMBEDDED_WORKER=on`` it runs its jobs itself."""
+
+from __future__ import annotations
+
+import os
+
+from django.conf import settings
+from django.core.wsgi import get_wsgi_application
+
+os.environ.setdefault("DJANGO_SETTINGS_MODULE", "example_project.settings")
+application = get_wsgi_application()
+
+if settings.SHOP_EMBEDDED_WORKER:
+    from django_pgjobs.embedded import run_worker_here
+
+    run_worker_here()
