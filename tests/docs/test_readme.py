@@ -39,7 +39,8 @@ class Newcomer(Stranger):
 
     def type(self, program, *arguments):
         match program, *arguments:
-            case "python", "-m", "pip", "install", "django-pgjobs", *others:
+            case "python", "-m", "pip", "install", ".", *others:
+                # The wheel that pip would build of the clone.
                 self.install(self.wheel, f"django=={self.django}.*", *others)
             case "createdb", _:
                 self.make_database()
