@@ -9,7 +9,7 @@ from django import forms
 from django.utils.translation import gettext as _
 
 from ..definitions.definition import JobDefinition
-from ..definitions.encryption import stored_arguments
+from ..definitions.encryption import upcast_arguments
 from ..definitions.payload_files import files_of
 from ..definitions.registry import registry
 from ..definitions.typed_text import kinds_of, text_of, value_of
@@ -59,7 +59,7 @@ class CloneForm(forms.Form):
     def _read_files(self) -> dict[str, Any]:
         """Return the arguments that are too large for a field: the clone has them as they are."""
         try:
-            stored = stored_arguments(self.job) if self.in_files else {}
+            stored = upcast_arguments(self.job) if self.in_files else {}
         except AttemptError as error:
             raise forms.ValidationError(str(error)) from None
         return {name: stored[name] for name in self.in_files}
@@ -81,7 +81,7 @@ class CloneForm(forms.Form):
 
 def _arguments_of(job: Any) -> dict[str, Any]:
     try:
-        return stored_arguments(job, with_files=False)
+        return upcast_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload):
         return {}
 

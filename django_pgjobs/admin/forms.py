@@ -14,10 +14,11 @@ from django.utils.translation import gettext_lazy
 from ..administration.schedule_columns import encrypted_columns, readable_payload
 from ..conf import get_settings
 from ..definitions.definition import MAX_NAME_BYTES
+from ..definitions.encryption import encrypt_arguments, encrypted_names, upcast_arguments
 from ..definitions.payloads import decode_payload, encode_payload
 from ..definitions.registry import registry
 from ..definitions.schedules import ScheduleOptions
-from ..exceptions import InvalidPayload, InvalidSchedule, UndecodablePayload
+from ..exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
 from ..models import CronSchedule
 
 #: Fields of the form, and the options of ScheduleOptions that they set.
@@ -85,9 +86,17 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        stored = self.instance.payload
+        self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
+        self._payload, self._problem = _present_payload(self.instance)
         # Those who have no field for it may not see it.
-        if "payload" in self.fields and self.instance.pk:
-            self.initial["payload"] = readable_payload(self.instance)
+        if "payload" in self.fields:
+            if self.instance.pk:
+                self.initial["payload"] = self._payload
+        elif self._encrypted:
+            # Nor may they have it decrypted for another job or tenant.
+            for name in self.fields.keys() & {"job_name", "tenant_id"}:
+                self.fields[name].disabled = True
 
     def clean_name(self) -> str:
         return _name(self.cleaned_data["name"])
@@ -122,10 +131,16 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
         # A user who may not see the payload has no field for it, but may choose another job.
-        payload = values.get("payload", readable_payload(self.instance))
+        payload = values.get("payload", self._payload)
+        if self._problem and payload == self._payload:
+            raise ValidationError(self._problem)
         definition = registry.find(values["job_name"])
         if definition is None:
-            self.instance.payload = payload
+            # No declaration says what to encrypt: what was encrypted stays so.
+            if names := self._encrypted - encrypted_names(payload):
+                owner = {name: values[name] for name in ("job_name", "tenant_id")}
+                payload = encrypt_arguments(payload, names, **owner)
+            self._keep(payload, values)
             return
         try:
             arguments = definition.bind((), decode_payload(json.dumps(payload)))
@@ -136,10 +151,24 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             written = encrypted_columns(columns, values["tenant_id"])["payload"]
         except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
             raise ValidationError(str(error)) from None
-        if "payload" in values:
-            values["payload"] = written
-        self.instance.payload = written
+        self._keep(written, values)
         self.instance.payload_version = definition.payload_version
+
+    def _keep(self, payload: dict[str, Any], values: dict[str, Any]) -> None:
+        if "payload" in values:
+            values["payload"] = payload
+        self.instance.payload = payload
+
+
+def _present_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
+    """Return a payload decrypted and upcast; or else as far as it can be read, and why."""
+    if not schedule.pk:
+        return schedule.payload, None
+    try:
+        limit = get_settings().max_payload_bytes
+        return json.loads(encode_payload(upcast_arguments(schedule), max_bytes=limit)), None
+    except (EncryptionKeyMissing, InvalidPayload, UndecodablePayload) as error:
+        return readable_payload(schedule), str(error)
 
 
 def _name(name: str) -> str:

@@ -9,7 +9,7 @@ from django.db import transaction
 from django.utils import translation
 
 from ..conf import get_settings
-from ..definitions.encryption import stored_arguments
+from ..definitions.encryption import upcast_arguments
 from ..definitions.payloads import decode_stored
 from ..definitions.registry import registry
 from ..exceptions import (
@@ -53,7 +53,7 @@ def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -
     if job is None or not is_own(actor, job.tenant_id):
         raise OperationError(f"There is no job {job_id}: its history was dropped, maybe.")
     try:
-        given = stored_arguments(job) if arguments is None else arguments
+        given = upcast_arguments(job) if arguments is None else arguments
         with transaction.atomic(using=get_settings().database):
             # Not the language of the operator.
             with translation.override((job.meta or {}).get("language")):

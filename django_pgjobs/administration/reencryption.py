@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from django.db import connections, models, transaction
@@ -32,7 +32,7 @@ from .visibility import require_all_rows
 #: Rows of one transaction. They are locked for some milliseconds, and heartbeats wait.
 _BATCH: Final = 200
 
-#: Passes over the table of unfinished jobs: rows that others lock are left for the next one.
+#: Most passes until one finds nothing to do: rows may be locked, or move to another table.
 _PASSES: Final = 5
 
 
@@ -43,7 +43,7 @@ class Reencryption:
     Attributes:
         changed: jobs and schedules.
         unreadable: those with a key that the settings do not have, or that were changed.
-        busy: jobs that others have locked at every pass.
+        busy: those that the last pass still had to encrypt: locked ones, or new ones.
     """
 
     changed: int = 0
@@ -62,19 +62,27 @@ def reencrypt() -> Reencryption:
             storage of large arguments has failed.
     """
     require_all_rows()
-    total = Reencryption()
-    for model in (ActiveJob, CompletedJob, CronSchedule):
-        done = Reencryption()
-        for _ in range(_PASSES):
-            done = Reencryption()
+    changed = 0
+    done = _Pass()
+    for _ in range(_PASSES):
+        done = _Pass()
+        # The way of a payload: a schedule fires, its job ends, and is redriven.
+        for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
             for ids in _ids(model):
                 _reencrypt(model, ids, done)
-            total.changed += done.changed
-            if not done.busy:
-                break
-        total.unreadable += done.unreadable
-        total.busy += done.busy
-    return total
+        changed += done.changed
+        if not done.outdated:
+            break
+    return Reencryption(changed, len(done.unreadable), done.outdated)
+
+
+@dataclass(slots=True)
+class _Pass:
+    """What one pass over the tables has met."""
+
+    changed: int = 0
+    unreadable: set[tuple[Any, int]] = field(default_factory=set)
+    outdated: int = 0
 
 
 def _ids(model: type[Any]) -> Iterator[list[int]]:
@@ -86,7 +94,7 @@ def _ids(model: type[Any]) -> Iterator[list[int]]:
         last = ids[-1]
 
 
-def _reencrypt(model: type[Any], ids: list[int], done: Reencryption) -> None:
+def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
     connection = connections[get_settings().database]
     columns = ("pk", "payload", "job_name", "tenant_id")
     rows = model.objects.filter(pk__in=ids).only(*columns)
@@ -98,7 +106,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: Reencryption) -> None:
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except (EncryptionKeyMissing, UndecodablePayload):
-            done.unreadable += 1
+            done.unreadable.add((model, row.pk))
             continue
         if payload is not None:
             wanted[row.pk] = (row.payload, payload)
@@ -108,7 +116,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: Reencryption) -> None:
         locked = rows.filter(pk__in=wanted).select_for_update(skip_locked=True)
         changed = _write(model, locked, wanted)
     done.changed += changed
-    done.busy += len(wanted) - changed
+    done.outdated += len(wanted)
 
 
 def _write(
@@ -129,7 +137,7 @@ def _encrypted(row: Any) -> dict[str, Any] | None:
         return None
     payload = read_files(row.payload)
     names = encrypted_names(payload)
-    definition = registry.find(row.job_name)
+    definition = registry.load(row.job_name)
     if definition is not None:
         by_default = get_settings().encrypt
         names |= set(names_to_encrypt(definition, payload, by_default=by_default))

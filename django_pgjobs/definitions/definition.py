@@ -333,6 +333,11 @@ def _hook_problems(hook: Any) -> list[str]:
         return [f"on_failure must be what @job returned, not {hook!r}."]
     if hook.group_by or hook.unique_by is not None:
         return [f"on_failure cannot be {hook.name!r}, which has group_by or is unique."]
+    if hook.upcast is not None:
+        return [
+            f"on_failure cannot be {hook.name!r}, which has upcast: it gets the arguments of the "
+            "failed job without their version."
+        ]
     return []
 
 

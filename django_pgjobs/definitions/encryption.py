@@ -33,6 +33,9 @@ _ENCRYPTED: Final = "$encrypted"
 #: In the text of every payload with an encrypted argument, and hardly in another.
 MARK: Final = f'"{_ENCRYPTED}"'
 
+#: Pattern of a key's id and a token, as PostgreSQL prints them.
+CIPHERTEXT: Final = '"[0-9a-f]{8}", "gAAAA[^"]*"'
+
 
 def encrypt_arguments(
     arguments: Mapping[str, Any], names: Iterable[str], *, job_name: str, tenant_id: int
@@ -123,6 +126,25 @@ def stored_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
             f"The payload is a {type(arguments).__name__}, not an object of arguments."
         )
     return arguments
+
+
+def upcast_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
+    """Return ``stored_arguments`` in this code's version, as a copy of them is marked.
+
+    Raises:
+        EncryptionKeyMissing, StorageUnavailable, UndecodablePayload: as there, or upcast fails.
+    """
+    arguments = stored_arguments(row, with_files=with_files)
+    definition = registry.load(row.job_name)
+    if definition is None:
+        return arguments
+    stored = f"The arguments of {row.job_name} have version {row.payload_version}"
+    if row.payload_version > definition.payload_version:
+        raise UndecodablePayload(f"{stored}, and this process knows {definition.payload_version}.")
+    try:
+        return definition.upcasted(arguments, row.payload_version)
+    except Exception as error:
+        raise UndecodablePayload(f"{stored}, and upcast raises {type(error).__name__}.") from error
 
 
 def needs_new_key(arguments: Mapping[str, Any]) -> bool:

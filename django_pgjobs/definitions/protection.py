@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Iterable, Sequence
 from typing import Any, Protocol
 
+from .breakers import Breaker
 from .keys import names_of
 from .limits import Limit
 
@@ -24,6 +25,9 @@ class ProtectedJob(Protocol):
 
     @property
     def limits(self) -> Sequence[Limit]: ...
+
+    @property
+    def breaker(self) -> Breaker | None: ...
 
 
 def encrypt_option(value: Any) -> Any:
@@ -71,4 +75,5 @@ def encrypt_problems(job: ProtectedJob, signature: inspect.Signature) -> list[st
 
 def _names_in_keys(job: ProtectedJob) -> set[str]:
     of_limits = [name for limit in job.limits for name in limit.arguments]
-    return {*job.group_by, *(job.unique_by or ()), *of_limits}
+    of_breaker = job.breaker.by if job.breaker else ()
+    return {*job.group_by, *(job.unique_by or ()), *of_limits, *of_breaker}

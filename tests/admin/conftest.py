@@ -38,6 +38,14 @@ def messages_of(response):
     return [str(message) for message in response.context["messages"]]
 
 
+def change_schedule(client, schedule, **changes):
+    """Open the form of a schedule, and send it with some fields changed."""
+    address = url("cronschedule", "change", schedule.pk)
+    form = client.get(address).context["adminform"].form
+    shown = {field.name: field.value() for field in form if field.value() is not None}
+    return client.post(address, shown | changes)
+
+
 def noop(number: int = 0) -> None:
     """Do nothing."""
 

@@ -7,18 +7,22 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 import pytest
-from django.contrib.auth.models import User
+from django.contrib.auth.models import Permission, User
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
+from django.db import connection
 from django.urls import reverse
 
-from django_pgjobs import ChunkedJob, enqueue_many
+from django_pgjobs import Breaker, ChunkedJob, enqueue_many
+from django_pgjobs.administration.operations import cancel, redrive
+from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.administration.schedules import put_schedule, run_schedule
 from django_pgjobs.definitions.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from django_pgjobs.producer.jobs import job
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
+from tests.admin.conftest import change_schedule
 from tests.app.jobs import echo, pay
 
 CANARY = "DE89370400440532013000"
@@ -266,3 +270,49 @@ def test_the_admin_says_which_key_it_does_not_have(client, django_user_model, ke
     page = client.get(reverse("admin:django_pgjobs_activejob_change", args=[enqueued.id]))
 
     assert "has no key with the id" in page.context["undecodable"]
+
+
+def test_a_job_that_is_redriven_during_a_rotation_gets_the_new_key_too(keys):
+    enqueued = pay.enqueue(7, iban=CANARY)
+    ids = cancel(None, [enqueued.id]).cancelled
+    keys(NEW, OLD)
+
+    def redrive_before_the_history_is_read(execute, sql, *rest):
+        if ids and 'FROM "jobs_completed"' in sql:
+            redrive(None, [ids.pop()])
+        return execute(sql, *rest)
+
+    with connection.execute_wrapper(redrive_before_the_history_is_read):
+        assert reencrypt().busy == 0
+    keys(NEW)
+    run_jobs()
+
+    assert enqueued.result == "22 characters"
+
+
+def test_the_key_of_a_breaker_stays_readable(declare):
+    """Each token differs, so that each job would have a breaker of its own."""
+
+    @declare(encrypt=True, breaker=Breaker("banks", by="bank"))
+    def transfer(bank: str, iban: str) -> None: ...
+
+    transfer.enqueue("north", CANARY)
+
+    assert ActiveJob.objects.get().payload["bank"] == "north"
+    assert CANARY not in stored()
+
+
+@pytest.mark.parametrize(
+    ("job_name", "denied"), [("tests.collect", "view_payload"), ("of.another.site", "")]
+)
+def test_the_form_of_a_schedule_writes_nothing_back_decrypted(client, job_name, denied):
+    arguments = {"employee": 9, "iban": CANARY}
+    schedule = put_schedule(None, pay, name="m", cron="@monthly", arguments=arguments)
+    user = User.objects.create_user("anna", is_staff=True)
+    user.user_permissions.set(Permission.objects.exclude(codename=denied))
+    client.force_login(user)
+
+    response = change_schedule(client, schedule, job_name=job_name)
+
+    assert response.status_code == 302
+    assert CANARY not in stored()
