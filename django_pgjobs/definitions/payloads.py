@@ -19,6 +19,7 @@ None.
 from __future__ import annotations
 
 import json
+import math
 from collections.abc import Callable, Mapping
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
@@ -230,6 +231,25 @@ def decode_stored(value: Any) -> Any:
         return _decode(value)
     except _UNDECODABLE as error:
         raise UndecodablePayload(f"The value cannot be decoded: {_kind_of(error)}.") from None
+
+
+def stored_forms(text: str) -> list[Any]:
+    """Return what a typed value may be as it is stored: a text, a number, a date."""
+    forms: list[Any] = [
+        text,
+        *({tag: text} for tag in ("$uuid", "$decimal", "$date", "$datetime")),
+    ]
+    try:
+        value = json.loads(text)
+    except (ValueError, RecursionError):
+        return forms
+    # Python also reads nan, which PostgreSQL does not.
+    is_plain = (
+        value is None
+        or isinstance(value, int)
+        or (isinstance(value, float) and math.isfinite(value))
+    )
+    return [*forms, value] if is_plain else forms
 
 
 def _kind_of(error: Exception) -> str:

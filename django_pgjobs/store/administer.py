@@ -107,14 +107,6 @@ class FoundJobs:
     examined: int
 
 
-@dataclass(frozen=True, slots=True)
-class ErasedText:
-    """How many attempts and entries of the audit log have lost a text."""
-
-    attempts: int
-    entries: int
-
-
 def cancel_jobs(
     connection: Executor, ids: Sequence[JobId], *, reason: str, error_class: str | None = None
 ) -> list[CancelledJob]:
@@ -273,7 +265,7 @@ def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
     return int(attempts)
 
 
-def erase_text(connection: Executor, text: str) -> ErasedText:
+def erase_text(connection: Executor, text: str) -> int:
     """Remove a text from what belongs to no job. See sql/administer/erase_text.sql."""
-    (erased,) = fetch_rows(connection, "administer/erase_text", {"text": text}, ErasedText)
-    return erased
+    (entries,) = fetch_values(connection, "administer/erase_text", {"text": text})
+    return int(entries)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from .execute import Executor, execute
+from .execute import Executor, JobId, execute, fetch_values
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -46,3 +46,8 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
         "versions": [hook.version for hook in ordered],
     }
     execute(connection, "finish/declare_hooks", params)
+
+
+def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the jobs that got the arguments of others. See sql/administer/find_hook_jobs.sql."""
+    return fetch_values(connection, "administer/find_hook_jobs", {"ids": list(ids)})

@@ -6,6 +6,7 @@ import json
 import logging
 import re
 from datetime import timedelta
+from uuid import UUID
 
 import pytest
 from django.core.management import CommandError, call_command
@@ -13,13 +14,16 @@ from django.core.management import CommandError, call_command
 from django_pgjobs import Breaker, Limit, enqueue_batch, get_job
 from django_pgjobs.administration.audit import record
 from django_pgjobs.administration.bulk import ask
+from django_pgjobs.administration.deputies import Deputy
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import ChosenJobs
-from django_pgjobs.administration.operations import pause, redrive
+from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.definitions.encryption import new_key
 from django_pgjobs.exceptions import OperationError
+from django_pgjobs.management.shell_user import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
+from django_pgjobs.models.cursors import JobCursor
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import collect, echo, fail, noop, pay
@@ -175,9 +179,109 @@ def test_an_erased_job_that_is_redriven_does_not_run_without_its_arguments():
 
 
 @pytest.mark.django_db
-def test_a_text_that_others_have_too_is_refused():
-    record(None, "pause queue", "email")
+@pytest.mark.parametrize(
+    "person",
+    [{}, {"text": "42"}, {"text": "jane\x00"}, {"tag": "\udcff"}, {"arguments": {"a": object}}],
+)
+def test_what_names_no_single_person_is_refused(person):
+    with pytest.raises(OperationError):
+        Person(**person)
 
-    for person in ({"text": "42"}, {}):
-        with pytest.raises(OperationError):
-            Person(**person)
+
+def test_without_a_key_it_does_not_say_that_all_is_erased(tables, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    enqueued = pay.enqueue(7, iban=CANARY)
+    settings.PGJOBS = {}
+
+    with pytest.raises(CommandError, match=f"cannot be decrypted.*job {enqueued.id}"):
+        call_command("pgjobs_erase", text=CANARY)
+
+    assert erase(None, Person(tag="jane")).unreadable == []
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+@pytest.mark.parametrize("value", [4711, "4711", "0815", "1e3", UUID(int=7)], ids=repr)
+def test_an_argument_is_found_whatever_its_type(tables, settings, value, is_encrypted):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()], "ENCRYPT": is_encrypted}
+    other = collect.enqueue(employee=47110)
+    collect.enqueue(employee=value)
+
+    call_command("pgjobs_erase", f"--argument=employee={value}")
+    collect.enqueue(employee=value)
+
+    assert erase(None, Person(arguments={"employee": value})).jobs == 1
+    assert ActiveJob.objects.get().pk == other.id
+
+
+def test_a_keyword_argument_of_a_task_is_found(tables):
+    factories.pending_job(payload={"args": [], "kwargs": {"employee": 7}})
+
+    assert erase(None, Person(arguments={"employee": 7})).jobs == 1
+
+
+def test_letters_that_a_ciphertext_has_by_chance_are_nobodys_name(tables, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    pay.enqueue(7, iban=CANARY)
+    _, token = ActiveJob.objects.get().payload["iban"]["$encrypted"]
+
+    assert erase(None, Person(text=token[40:50])).jobs == 0
+
+
+def test_of_two_values_of_an_argument_neither_is_ignored(tables):
+    with pytest.raises(CommandError, match="one value"):
+        call_command("pgjobs_erase", "--argument=employee=1", "--argument=employee=2")
+
+
+def test_a_text_is_found_in_any_case_and_in_what_jobs_leave_behind(tables, conninfo, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    parent = echo.enqueue(CANARY.title())
+    noop.using(after=parent).enqueue()
+    pay.enqueue(7, iban=CANARY.upper())
+    run_jobs()
+    purge(None, [parent.id])
+    echo.enqueue(CANARY.title())
+    JobCursor.objects.create(pk=factories.dead_job().pk, fence_token=1, cursor=CANARY)
+    record(None, "pause queue", "email", reason=CANARY.upper())
+
+    assert erase(None, Person(text=CANARY)).jobs == 3
+    assert CANARY not in dump(conninfo).lower()
+
+
+def test_a_tag_also_finds_the_jobs_that_got_the_arguments_of_failed_ones(
+    tables, conninfo, declare
+):
+    @declare(on_failure=collect, max_attempts=1)
+    def apologize(address: str) -> None:
+        raise ConnectionError
+
+    @declare(on_failure=apologize, max_attempts=1)
+    def write(address: str) -> None:
+        raise ConnectionError
+
+    failed = write.using(tags=["jane"]).enqueue(CANARY)
+    alarm = echo.using(after_failed=failed).enqueue("Something has failed.")
+    run_jobs(raise_errors=False)
+    write.using(tags=["jane"]).enqueue(CANARY)
+
+    assert erase(None, Person(tag="jane")).jobs == 6
+    assert CANARY not in dump(conninfo)
+    assert alarm.result == "Something has failed."
+
+
+def test_the_log_says_who_has_erased_for_which_tenant(tables):
+    factories.dead_job(tenant_id=7, meta={"tags": ["jane"]})
+
+    call_command("pgjobs_erase", tag="jane")
+
+    entry = AuditEntry.objects.get()
+    assert (entry.actor, entry.tenants) == (shell_user().name, [7])
+
+
+def test_an_operator_of_a_tenant_erases_what_only_an_earlier_attempt_says(tables):
+    for tenant in (7, 8):
+        factories.dead_job(tenant_id=tenant)
+    JobAttempt.objects.update(traceback=CANARY)
+
+    erase(Deputy(name="anna", tenants=frozenset({7})), Person(text=CANARY))
+
+    assert {row.tenant_id for row in JobAttempt.objects.filter(traceback=CANARY)} == {8}

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator
@@ -15,6 +14,7 @@ from ...conf import get_settings
 from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
+from ..shell_user import shell_user
 
 
 class Command(BaseCommand):
@@ -43,17 +43,25 @@ class Command(BaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         text = sys.stdin.readline().strip() if options["text"] == "-" else options["text"]
+        arguments = dict(options["argument"])
+        if len(arguments) < len(options["argument"]):
+            raise CommandError("Give one value for each argument, and erase once for each value.")
         require_schema(get_settings().database)
         try:
-            person = Person(tag=options["tag"], arguments=dict(options["argument"]), text=text)
+            person = Person(tag=options["tag"], arguments=arguments, text=text)
             if options["dry_run"]:
                 total = count(person)
                 write_answer(self.stdout, {"matching": total}, [f"would erase: {total}"], options)
                 return
-            done = erase(None, person, reason=options["reason"])
+            done = erase(shell_user(), person, reason=options["reason"])
         except OperationError as error:
             raise CommandError(str(error)) from None
         write_answer(self.stdout, done, _lines_of(done), options)
+        if done.unreadable:
+            raise CommandError(
+                f"{len(done.unreadable)} jobs and schedules cannot be decrypted and were not "
+                f"searched, such as {done.unreadable[0]}. Erase again where their key is."
+            )
         if done.running:
             ids = ", ".join(map(str, done.running))
             raise CommandError(
@@ -70,12 +78,9 @@ def _lines_of(done: Erasure) -> Iterator[str]:
         yield f"declared in code, change them there: {', '.join(done.declared)}"
 
 
-def argument(text: str) -> tuple[str, Any]:
-    """Return name and value of ``--argument``; what is no JSON is text."""
+def argument(text: str) -> tuple[str, str]:
+    """Return name and value of ``--argument``."""
     name, equals, value = text.partition("=")
     if not (name and equals):
         raise ArgumentTypeError(f"{text!r} has no value: write customer_id=42.")
-    try:
-        return name, json.loads(value)
-    except ValueError:
-        return name, value
+    return name, value
