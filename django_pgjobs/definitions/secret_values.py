@@ -24,20 +24,25 @@ _PREFIXES: Final = (
     r"|npm_\w{30}|pypi-\w{16}|eyJ[\w-]{10,}\.eyJ|(?:Bearer|Basic) [\w.~+/=-]{12}"
 )
 
+#: An address with a password in it.
+_URL: Final = r'://[^\s/:@"]*:[^\s/?#@"]+@'
+
 # In JSON text: a string behind such a name, or one that begins like that.
 _SECRET: Final = re.compile(
-    rf'"(?:[^"\\]*[_-])?(?:token|(?i:{_NAMES}))":"[^"]'
-    rf'|"[a-z]+(?:Password|Passphrase|Secret|ApiKey|PrivateKey|SecretKey|AccessKey|Token)":"[^"]'
-    rf'|[:\[]"(?:{_PREFIXES})'
+    rf'"(?:[^"\\]*[_-])?(?i:token|{_NAMES})":"[^"]'
+    rf'|"\w+(?:Password|Passphrase|Secret|ApiKey|PrivateKey|SecretKey|AccessKey|Token)":"[^"]'
+    rf'|[:\[,]"(?:{_PREFIXES})|{_URL}'
 )
 
-# Each enqueue pays for the search. These two begin with literal text, which is found ten times as
+# Each enqueue pays for the search. These begin with literal text, which is found ten times as
 # fast: what stands before the text is looked at only there.
 _MAYBE: Final = (
     re.compile(
         rf'":"(?:(?<=(?:ord|swd|ase|ret|key|ken|ial|als|ion)":")|{_PREFIXES})', re.IGNORECASE
     ),
     re.compile(rf'\["(?:{_PREFIXES})'),
+    re.compile(rf',"(?:{_PREFIXES})'),
+    re.compile(_URL),
 )
 
 
@@ -48,7 +53,7 @@ def find_secret(payload: str) -> str | None:
         payload: of a job, as ``payloads.encode_payload`` returns it.
     """
     # Only a text can be a secret.
-    if '":"' not in payload and '["' not in payload:
+    if '":"' not in payload and "[" not in payload:
         return None
     if not any(pattern.search(payload) for pattern in _MAYBE):
         return None

@@ -34,7 +34,7 @@ from .links import check_members, link_jobs
 from .meta import encode_meta
 from .options import EnqueueOptions, aware, current_tenant
 from .quotas import check_quotas
-from .safeguards import safeguard
+from .safeguards import safeguard, safeguard_meta
 from .unique import enqueue_unique, make_unique
 from .waking import note_woken, should_wake_for, wake_for
 
@@ -103,6 +103,8 @@ def new_job(
         make_unique(job, definition, options)
     # Its keys are made of what is readable.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
+    if job.meta is not None:
+        safeguard_meta(job.meta, definition.name)
     if conf.payload_storage is not None:
         try:
             job.payload = offload(job.payload, definition)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import logging
 from functools import cache
+from typing import Final
 
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition
@@ -15,6 +16,11 @@ from ..definitions.secret_values import find_secret
 from ..exceptions import InvalidPayload
 
 logger = logging.getLogger("django_pgjobs")
+
+_ADVICE: Final = (
+    "looks like a password or a key, which would be readable in the database, its replicas and "
+    "its backups. Pass a name for it and look it up when the job runs"
+)
 
 
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
@@ -38,20 +44,27 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
                 arguments, names, job_name=definition.name, tenant_id=tenant_id
             )
             payload = encode(encrypted)
-    if conf.secrets != "allow":
-        secret = find_secret(payload)
-        if secret is not None:
-            _report_secret(secret, definition.name, is_refused=conf.secrets == "refuse")
+    if conf.secrets != "allow" and (name := find_secret(payload)) is not None:
+        advice = f"{_ADVICE}, or encrypt the argument: @job(encrypt=…)."
+        _report_secret(f"The argument {name!r} of {definition.name} {advice}", name)
     return payload
 
 
-def _report_secret(name: str, job_name: str, *, is_refused: bool) -> None:
-    problem = (
-        f"The argument {name!r} of {job_name} looks like a password or a key, which would be "
-        "readable in the database, its replicas and its backups. Pass a name for it and look it "
-        "up when the job runs, or encrypt the argument: @job(encrypt=…)."
-    )
-    if is_refused:
+def safeguard_meta(meta: str, job_name: str) -> None:
+    """Look for secrets in the project's data beside the arguments, which is never encrypted.
+
+    Raises:
+        InvalidPayload: as ``safeguard``.
+    """
+    if get_settings().secrets == "allow" or find_secret(meta) is None:
+        return
+    name = find_secret(encode(json.loads(meta).get("data", {})))
+    if name is not None:
+        _report_secret(f"The meta {name!r} of {job_name} {_ADVICE}.", name)
+
+
+def _report_secret(problem: str, name: str) -> None:
+    if get_settings().secrets == "refuse":
         raise InvalidPayload(problem, argument=name)
     _warn_once(problem)
 

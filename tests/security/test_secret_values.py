@@ -9,6 +9,7 @@ import pytest
 from django_pgjobs.definitions.secret_values import find_secret
 from django_pgjobs.exceptions import InvalidPayload
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.testing import run_jobs
 from tests.app.jobs import collect
 
 SECRETS = [
@@ -36,6 +37,12 @@ SECRETS = [
     {"value": "AKIAIOSFODNN7EXAMPLE"},
     {"value": f"ghp_{'x' * 36}"},
     {"value": "xoxb-1"},
+    {"values": ["eu", "sk_live_x"]},
+    {"values": [1, "sk_live_x"]},
+    {"TOKEN": "x"},
+    {"headers": {"X-Vault-Token": "x"}},
+    {"smtpServerPassword": "x"},
+    {"source": "postgres://shop:x@db.example/shop"},
     {"value": "-----BEGIN RSA PRIVATE KEY-----"},
     {"value": "eyJhbGciOiJIUzI1NiJ9.eyJzdWIiOiIxIn0.x"},
 ]
@@ -56,6 +63,8 @@ HARMLESS = [
     {"keyword": "secret"},
     {"key": "orders/7"},
     {"sku": "sk-12"},
+    {"url": "https://shop.example:8443/@jane"},
+    {"url": "https://shop.example:8443?to=jane@example.com"},
     {"plan": "Basic plan"},
     {"hash": "9f86d081884c7d659a2feaa0c55ad015a3bf4f1b2b0b822cd15d6c15b0f00a08"},
 ]
@@ -86,3 +95,23 @@ def test_a_secret_is_warned_of_once_refused_or_allowed(db, settings, caplog):
     assert "canary" not in warning + str(refused.value)
     assert len(caplog.messages) == 1
     assert ActiveJob.objects.count() == 3
+
+
+def test_the_meta_of_a_job_is_searched_too(db, settings):
+    settings.PGJOBS = {"SECRETS": "refuse"}
+
+    with pytest.raises(InvalidPayload, match=r"The meta 'headers' of tests\.collect"):
+        collect.using(meta={"headers": {"Authorization": "canary"}}).enqueue()
+
+
+def test_a_secret_that_is_passed_by_its_name_is_the_one_of_the_run(db, settings, declare):
+    @declare
+    def charge(account: str) -> bool:
+        return settings.STRIPE_KEYS[account] == "sk_live_new"
+
+    settings.PGJOBS = {"SECRETS": "refuse"}
+    settings.STRIPE_KEYS = {"eu": "sk_live_old"}
+    charge.enqueue(account="eu")
+    settings.STRIPE_KEYS = {"eu": "sk_live_new"}
+
+    assert [run.result for run in run_jobs()] == [True]
