@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
+from typing import Any, Final
 
 import psycopg
 
@@ -17,6 +17,9 @@ from ..sql import statement
 from .arrays import bigints
 from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
 from .stateless_connections import execute_together
+
+#: Longest wait for the lock of a gate. Workers hold one for a moment only.
+GATE_LOCK_TIMEOUT: Final = "10s"
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +115,11 @@ def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> lis
 
 
 def admit_by_limits(
-    connection: psycopg.Connection[Any], entries: Sequence[Entry], *, now: datetime | None = None
+    connection: psycopg.Connection[Any],
+    entries: Sequence[Entry],
+    *,
+    timeout: str = GATE_LOCK_TIMEOUT,
+    now: datetime | None = None,
 ) -> list[Refusal]:
     """Let jobs begin as far as their limits have room; return the others.
 
@@ -123,12 +130,13 @@ def admit_by_limits(
     Args:
         connection: of the worker that has claimed the jobs.
         entries: of the most urgent job first.
+        timeout: longest wait for a lock.
         now: None for the server's clock; only tests pass a value.
     """
     _, rows = execute_together(
         connection,
         [
-            (statement("gates/lock_gates"), {"gates": _gates(entries)}),
+            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
             (statement("gates/take_seats"), _seats(entries, now)),
         ],
     )
@@ -136,7 +144,10 @@ def admit_by_limits(
 
 
 def admit_by_groups(
-    connection: psycopg.Connection[Any], entries: Sequence[Entry]
+    connection: psycopg.Connection[Any],
+    entries: Sequence[Entry],
+    *,
+    timeout: str = GATE_LOCK_TIMEOUT,
 ) -> list[Refusal]:
     """Let jobs begin that are the next of their groups; return the others.
 
@@ -145,7 +156,7 @@ def admit_by_groups(
     _, rows = execute_together(
         connection,
         [
-            (statement("gates/lock_gates"), {"gates": _gates(entries)}),
+            (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
             (statement("gates/take_turns"), _turns(entries)),
         ],
     )

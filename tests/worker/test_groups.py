@@ -16,6 +16,7 @@ from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.gates import Refusal, place_jobs, step_aside
+from django_pgjobs.worker.claim import admission
 from tests.app.jobs import noop
 from tests.store import calls
 from tests.store.test_enqueue import new_job
@@ -217,3 +218,19 @@ def test_a_bulk_keeps_its_order_where_some_are_unique(worker, declare):
     jobs = enqueue_many(job.using(group="k").prepare() for job in (open_day, noop))
 
     assert [job.id for job in worker.drain()] == [job.id for job in jobs]
+
+
+def test_another_application_with_our_advisory_locks_holds_up_no_job_without_a_gate(
+    worker, connection, connect, monkeypatch, caplog
+):
+    monkeypatch.setattr(admission, "GATE_LOCK_TIMEOUT", "10ms")
+    other = connect()
+    other.execute("SELECT pg_advisory_lock(1785160052, hashtext('group 0/k') & 1023)")
+    first, second, plain = enqueue(), enqueue(), noop.using(tenant=7).enqueue().id
+
+    assert ids(worker.drain()) == [plain]
+    assert "pg_locks" in caplog.text
+
+    other.execute("SELECT pg_advisory_unlock_all()")
+    GateKeeper(listen=False).run_once(connection, batch_size=100)
+    assert [(job.id, job.attempt) for job in worker.drain()] == [(first, 1), (second, 1)]

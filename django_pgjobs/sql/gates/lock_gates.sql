@@ -1,6 +1,7 @@
 -- lock_gates: become the only one who lets jobs through some gates, until the transaction ends.
 --
--- gates  text[]
+-- gates    text[]
+-- timeout  text    longest wait for a lock, as lock_timeout takes it
 --
 -- The first half of take_seats and take_turns, which come in the same transaction. They are later
 -- statements, so their snapshot has everybody whom the one before has let through.
@@ -12,7 +13,7 @@
 -- Returns nothing of interest.
 -- Locks   advisory locks of the class 1785160052 ('jgat' in ASCII), until commit.
 SELECT pg_advisory_xact_lock(1785160052, ordered.bucket)
-FROM (SELECT set_config('lock_timeout', '10s', true)) AS patience
+FROM (SELECT set_config('lock_timeout', %(timeout)s::text, true)) AS patience
 CROSS JOIN (
     SELECT DISTINCT hashtext(named.gate) & 1023 AS bucket
     FROM unnest(%(gates)s::text[]) AS named (gate)

@@ -11,6 +11,7 @@ A job that steps aside is blocked, and in nobody's way, until it is unblocked.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
@@ -25,6 +26,7 @@ from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
 from ...store.gate_names import BREAKER, GROUP
 from ...store.gates import (
+    GATE_LOCK_TIMEOUT,
     Entry,
     Refusal,
     admit_by_groups,
@@ -34,6 +36,12 @@ from ...store.gates import (
 )
 from ...store.hooks import DeclaredHook, declare_hooks
 from ..unblocker import StrayFinder, Unblocker
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: After a lock timeout at a gate: the wait for the next locks, and for how many seconds.
+_SHORT_LOCK_TIMEOUT: Final = "100ms"
+_IMPATIENT_FOR: Final = 60.0
 
 #: Seconds between two tries to write what the code declares.
 _DECLARE_EVERY: Final = 5.0
@@ -74,6 +82,7 @@ class Admission:
         self._read_hooks = hooks
         self._read_registry()
         self._reach = 0
+        self._impatient_until = 0.0
 
     def _read_registry(self) -> None:
         # First: what is added from now on is read the next time.
@@ -186,13 +195,37 @@ class Admission:
             return refusals
         _note_gates(jobs, groups + limits)
         if groups:
-            refusals |= {one.id: one for one in admit_by_groups(connection, groups)}
+            refusals |= self._ask_gates(admit_by_groups, connection, jobs, groups)
         # Only who has its turn: nobody holds a limit while it waits for its group.
         limits = [entry for entry in limits if entry.id not in refusals]
         if limits:
-            closed = {one.id: one for one in admit_by_limits(connection, limits)}
+            closed = self._ask_gates(admit_by_limits, connection, jobs, limits)
             self._note_missing(jobs, closed)
             refusals |= closed
+        return refusals
+
+    def _ask_gates(
+        self,
+        admit: Callable[..., list[Refusal]],
+        connection: psycopg.Connection[Any],
+        jobs: Sequence[ClaimedJob],
+        entries: Sequence[Entry],
+    ) -> dict[JobId, Refusal]:
+        """Return the refusals of gates; of all entries, if another session keeps their locks."""
+        is_patient = monotonic() >= self._impatient_until
+        timeout = GATE_LOCK_TIMEOUT if is_patient else _SHORT_LOCK_TIMEOUT
+        try:
+            return {one.id: one for one in admit(connection, entries, timeout=timeout)}
+        except errors.LockNotAvailable:
+            self._impatient_until = monotonic() + _IMPATIENT_FOR
+        if is_patient:
+            logger.warning(
+                "Jobs with limits or groups wait for a lock of another session. Look in pg_locks "
+                "for advisory locks with the classid 1785160052, and for locked tables."
+            )
+        refusals = {one.id: Refusal(one.id, one.gate) for one in entries}
+        # Left to maintenance: this worker would unblock them at once, and in vain.
+        _note_gates([job for job in jobs if job.id in refusals], [])
         return refusals
 
     def _check_breakers(
