@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any
 
 import psycopg
-from django.db import DatabaseError, connections
+from django.db import DatabaseError, InternalError, OperationalError, connections
 
 from ..administration.bulk import work_on
 from ..conf import get_settings
 from ..store.administer import list_bulk_acts
 from .service import Report
+
+logger = logging.getLogger("django_pgjobs.maintenance")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -32,7 +35,7 @@ class BulkActor:
         if not acts:
             return Report()
         try:
-            dealt_with = {act_id: work_on(act_id) for act_id in acts}
+            dealt_with = {act_id: _work_on(act_id) for act_id in acts}
         except DatabaseError as error:
             # As the errors of the other services.
             raise error.__cause__ or error from None
@@ -40,3 +43,14 @@ class BulkActor:
             connections[get_settings().database].close_if_unusable_or_obsolete()
         touched = [act_id for act_id, jobs in dealt_with.items() if jobs]
         return Report(touched=touched, is_full=bool(touched))
+
+
+def _work_on(act_id: int) -> int:
+    """Do a batch. An act that fails by itself, and not by the server, holds up no other."""
+    try:
+        return work_on(act_id)
+    except (OperationalError, InternalError):
+        raise
+    except Exception:
+        logger.exception("The bulk act %s failed, will retry until it is stopped", act_id)
+        return 0

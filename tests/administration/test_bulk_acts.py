@@ -217,3 +217,13 @@ def test_asking_needs_the_permission_of_the_act():
             bulk.ask(user, kind.name, UnfinishedFilter(), total=1)
         assert refused.value.permission == kind.permission
     assert operations.PURGE_JOB in {kind.permission for kind in bulk.KINDS.values()}
+
+
+def test_an_act_that_cannot_be_done_holds_up_no_other(connection):
+    factories.dead_job()
+    BulkAct.objects.filter(pk=redrive().pk).update(act="of a newer release")
+    redrive()
+
+    BulkActor().run_once(connection, batch_size=100)
+
+    assert ActiveJob.objects.count() == 1
