@@ -116,7 +116,11 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         """Return the acts that concern none but the user's tenants."""
         entries = super().get_queryset(request)
         tenants = tenants_of(request.user)
-        return entries if tenants is None else entries.filter(tenants__within=sorted(tenants))
+        if tenants is None:
+            return entries
+        # An empty list is within everybody's tenants.
+        own = Q(actor=request.user.get_username()) | ~Q(tenants__within=[])
+        return entries.filter(own, tenants__within=sorted(tenants))
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None

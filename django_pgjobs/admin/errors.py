@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from django.contrib import messages
-from django.core.exceptions import PermissionDenied
+from django.core.exceptions import BadRequest, PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
@@ -26,7 +26,7 @@ from ..observability.tracebacks import own_frames
 from ..store.mutes import list_muted_errors
 from ..store.observe import ErrorGroup
 from .addresses import address_of
-from .base import may_see_payloads
+from .base import is_storable, may_see_payloads
 from .charts import Sparkline, sparkline
 from .timeouts import in_time
 
@@ -79,6 +79,8 @@ def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
     """
     if not page.has_view_permission(request):
         raise PermissionDenied
+    if not all(map(is_storable, [*request.GET.values(), *request.POST.values()])):
+        raise BadRequest("A value has a NUL in it.")
     if request.method == "POST":
         page.message_user(request, _switch(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())

@@ -2,16 +2,15 @@
 
 from __future__ import annotations
 
-import json
 import re
 from dataclasses import dataclass, field
-from math import isfinite
 from typing import Any, Final
 
 from django.db import models
 from django.db.models.fields.json import KeyTransform
 from django.utils.translation import gettext as _
 
+from ..definitions.payloads import stored_forms
 from .base import BIGINT
 
 #: Words of a search, and their columns.
@@ -25,9 +24,6 @@ WORDS: Final = {
     "fingerprint": "fingerprint",
 }
 TAG: Final = "tag"
-
-#: How values are stored that JSON does not have.
-_TAGGED: Final = ("$uuid", "$decimal", "$date", "$datetime")
 
 _NUMBERS: Final = frozenset({"id", "tenant_id", "batch_id"})
 _NUMBER: Final = re.compile(r"#?(-?[0-9]{1,19})")
@@ -59,12 +55,12 @@ class Search:
     @property
     def is_private(self) -> bool:
         """True when the answer says something about payloads."""
-        return bool(self.tags or self.arguments)
+        return bool(self.tags or self.arguments or "idempotency_key" in self.columns)
 
     @property
     def is_exact(self) -> bool:
         """True when it names values of columns only."""
-        return not (self.parts or self.is_private)
+        return not (self.parts or self.tags or self.arguments)
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
@@ -77,7 +73,7 @@ class Search:
             jobs = jobs.filter(meta__tags__contains=self.tags)
         for number, (name, text) in enumerate(self.arguments):
             argument = {f"argument_{number}": KeyTransform(name, "payload")}
-            jobs = jobs.alias(**argument).filter(**{f"argument_{number}__in": _stored(text)})
+            jobs = jobs.alias(**argument).filter(**{f"argument_{number}__in": stored_forms(text)})
         return jobs
 
 
@@ -136,15 +132,3 @@ def _add_column(search: Search, text: str, column: str | None, value: str) -> No
     wanted = whole_number(value) if column in _NUMBERS else value
     if search.columns.setdefault(column, wanted) != wanted:
         raise SearchError(_("One job cannot match two values of the same kind."))
-
-
-def _stored(text: str) -> list[Any]:
-    """Return what a value may be as it is stored: a text, a number, a date."""
-    forms: list[Any] = [text, *({tag: text} for tag in _TAGGED)]
-    try:
-        value = json.loads(text)
-    except (ValueError, RecursionError):
-        return forms
-    # Python also reads nan, which PostgreSQL does not.
-    is_plain = value is None or (isinstance(value, int | float) and isfinite(value))
-    return [*forms, value] if is_plain else forms

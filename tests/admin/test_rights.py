@@ -299,3 +299,22 @@ def test_a_blocked_job_names_its_breaker(viewer):
 @pytest.mark.parametrize("model", MODELS)
 def test_the_index_links_to_every_list(viewer, model):
     assert f'href="{url(model)}"' in viewer.get("/admin/").content.decode()
+
+
+def test_an_idempotency_key_is_as_private_as_the_arguments_it_is_made_of(viewer, operator):
+    job = factories.pending_job(idempotency_key="jane@example.com")
+
+    for client in (viewer, operator):
+        page = client.get(url("activejob", "change", job.pk)).content.decode()
+        found = client.get(url("activejob"), {"q": "key:jane@example.com"}, follow=True)
+        assert ("jane@" in page) is (client is operator)
+        assert ("can be searched by those" in found.content.decode()) is (client is viewer)
+
+
+@pytest.mark.thorough
+def test_a_nul_in_a_parameter_breaks_no_page(operator):
+    values = dict.fromkeys(("q", "id", "job", "queue", "fingerprint", "before"), "\x00")
+
+    for address in every_address():
+        assert operator.get(address, values).status_code < 500
+    assert operator.post(url("jobattempt", "errors"), values).status_code == 400

@@ -10,7 +10,8 @@ from django.contrib.auth.models import Permission, User
 from django.test import Client
 from django.urls import reverse
 
-from django_pgjobs.administration import operations, schedules
+from django_pgjobs.administration import bulk, operations, schedules
+from django_pgjobs.administration.deputies import Deputy
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.rescheduling import reschedule
 from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
@@ -181,3 +182,12 @@ def test_no_form_writes_what_belongs_to_others(client):
     assert (refused.status_code, moved.status_code) == (403, 403)
     assert not TenantConfig.objects.filter(tenant_id=OTHER).exists()
     assert CronSchedule.objects.get().tenant_id == OWN
+
+
+def test_an_act_that_could_reach_no_tenant_is_not_shown_to_those_of_all(client):
+    stranger = Deputy(name="stranger", tenants=frozenset({OTHER}))
+    bulk.ask(stranger, "cancel", UnfinishedFilter(tenant=9), total=0)
+
+    page = client.get(reverse("admin:django_pgjobs_auditentry_changelist"))
+
+    assert "stranger" not in page.content.decode()
