@@ -8,7 +8,7 @@ from importlib.util import find_spec
 from typing import Any
 
 from django.apps import AppConfig, apps
-from django.core.checks import CheckMessage, Error, Warning, register
+from django.core.checks import CheckMessage, Error, Tags, Warning, register
 from django.core.exceptions import ImproperlyConfigured
 from django.core.files.storage import storages
 from django.db import connections, router
@@ -59,6 +59,31 @@ def check_settings(
     if settings.listen_database is not None:
         problems += _problems_of_database("LISTEN_DATABASE", settings.listen_database)
     return problems or _problems_of_routers(settings.database)
+
+
+@register(Tags.database, deploy=True)
+def check_row_security(
+    app_configs: Sequence[AppConfig] | None = None,
+    databases: Sequence[str] | None = None,
+    **kwargs: Any,
+) -> list[CheckMessage]:
+    """Check that row level security, where it is on, holds for this process: W010."""
+    # Only this check, which is asked for, reads the database.
+    from .store.observe import read_schema_owner  # noqa: PLC0415
+
+    return [
+        Warning(
+            f"Row level security does not hold for DATABASES[{alias!r}]: its role owns the tables "
+            "of jobs, is a superuser or has BYPASSRLS, and so sees every tenant.",
+            hint="Connect as a role of manage.py pgjobs_roles. Only migrate and maintenance need "
+            "the owner.",
+            id="pgjobs.W010",
+        )
+        for alias in databases or ()
+        if connections[alias].vendor == "postgresql"
+        and (owner := read_schema_owner(connections[alias]))
+        and owner.bypasses_policies
+    ]
 
 
 def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]:

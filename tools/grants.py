@@ -76,17 +76,24 @@ PRIVATE: Final = frozenset(
         "cursor",
         "details",
         "error_message",
+        "facts",
         "gate",
         "group_key",
         "held_by",
         "idempotency_key",
         "log",
         "meta",
+        "pause_reason",
         "payload",
         "progress",
         "reason",
         "result",
         "traceback",
+        # Keys of breakers are values of arguments, and batches are named after their subjects.
+        "admin_audit_log.subject",
+        "breakers.name",
+        "job_batches.name",
+        "outcome_counts.subject",
     }
 )
 
@@ -283,7 +290,7 @@ def derive(connection: psycopg.Connection[Any]) -> str:
     for name, columns in sorted(planner.tables.values()):
         if name == _MIGRATIONS:
             continue
-        shown = [column for column in columns if column not in PRIVATE]
+        shown = [column for column in columns if PRIVATE.isdisjoint({column, f"{name}.{column}"})]
         parts.append(
             _grant(
                 [f"SELECT ({', '.join(shown)})" if len(shown) < len(columns) else "SELECT"],
@@ -329,12 +336,13 @@ def _add_pages(rights: Rights) -> None:
             for privilege in privileges:
                 columns = {str(one.column) for one in model._meta.concrete_fields}
                 rights.columns[model._meta.db_table, privilege] |= columns
-    # The log, bulk acts, the pause of a queue, and pgjobs_encrypt.
+    # The log, bulk acts, the pause of a queue, the drain of a worker, and pgjobs_encrypt.
     for key in (
         ("admin_audit_log", "INSERT"),
         ("bulk_acts", "SELECT"),
         ("bulk_acts", "INSERT"),
         ("bulk_acts", "UPDATE"),
+        ("job_workers", "UPDATE"),
         ("queue_config", "INSERT"),
         ("queue_config", "UPDATE"),
     ):

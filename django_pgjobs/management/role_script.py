@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from importlib.resources import files
 from typing import Any, Final
 
+from django.core.management.base import CommandError
 from psycopg import sql
 
 from ..store.observe import SchemaOwner, read_schema_owner
@@ -25,8 +26,22 @@ ROLES: Final = {
 #: Roles that see only the tenant that the transaction names, where row level security is on.
 _OF_A_TENANT: Final = ("producer", "reader")
 
-#: Tables with a tenant in each row.
-_TABLES: Final = ("jobs_active", "jobs_completed", "job_attempts", "job_keys", "cron_schedules")
+_TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
+
+#: Which rows of a table those roles see.
+_RULES: Final = {
+    "admin_audit_log": f"tenants = ARRAY[{_TENANT}]",
+    "bulk_acts": f"tenants = ARRAY[{_TENANT}]",
+    "claim_floors": f"tenant_id = {_TENANT}",
+    "cron_schedules": f"tenant_id = {_TENANT}",
+    "enqueue_quotas": f"tenant_id IS NULL OR tenant_id = {_TENANT}",
+    "job_attempts": f"tenant_id = {_TENANT}",
+    "job_keys": f"tenant_id = {_TENANT}",
+    "job_places": f"starts_with(gate, 'group ' || {_TENANT} || '/')",
+    "jobs_active": f"tenant_id = {_TENANT}",
+    "jobs_completed": f"tenant_id = {_TENANT}",
+    "tenant_config": f"tenant_id = {_TENANT}",
+}
 
 
 def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: bool) -> str:
@@ -36,8 +51,14 @@ def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: 
         connection: Django's, to the database of the jobs.
         names: of existing roles, by what they do; see ``ROLES``.
         has_row_security: add the policies of tenants.
+
+    Raises:
+        CommandError: there are no tables, or a role would not be limited by it.
     """
     owner = read_schema_owner(connection)
+    if owner is None:
+        raise CommandError("The table jobs_active is missing, or not in the search_path.")
+    _check_names(names, owner, has_row_security=has_row_security)
     quoted = {role: quote(name) for role, name in names.items()}
     lines = ["BEGIN;", f"SET LOCAL search_path = {quote(owner.schema)};"]
     lines += [
@@ -54,6 +75,25 @@ def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: 
 def quote(name: str) -> str:
     """Return a name as PostgreSQL reads it back."""
     return sql.Identifier(name).as_string(None)
+
+
+def _check_names(names: Mapping[str, str], owner: SchemaOwner, *, has_row_security: bool) -> None:
+    if "maintenance" in names and owner.is_superuser:
+        raise CommandError(
+            f"The tables belong to {owner.owner}, a superuser, and maintenance would become one. "
+            "Give them to a role that is none: ALTER TABLE … OWNER TO …"
+        )
+    of_all_tenants = {name for role, name in names.items() if role not in _OF_A_TENANT}
+    for role, name in names.items():
+        if name == "public":
+            problem = "stands for every role"
+        elif name == owner.owner:
+            problem = "owns the tables, and may do everything with them"
+        elif has_row_security and role in _OF_A_TENANT and name in of_all_tenants:
+            problem = "is also named for a process that sees every tenant"
+        else:
+            continue
+        raise CommandError(f"--{role}: {name} {problem}. Create another role for it.")
 
 
 def _grants(quoted: Mapping[str, str]) -> list[str]:
@@ -77,18 +117,14 @@ def _membership(owner: SchemaOwner, name: str) -> list[str]:
 def _policies(quoted: Mapping[str, str]) -> list[str]:
     """Return policies: all rows for those who serve every tenant, and one tenant's for others."""
     lines = []
-    for table in _TABLES:
+    for table, of_tenant in _RULES.items():
         lines.append(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;")
         for role, name in quoted.items():
             if role == "maintenance":
                 # As the owner, it is under no policy.
                 continue
             policy = quote(f"pgjobs_{role}")
-            rule = (
-                "tenant_id = nullif(current_setting('app.tenant_id', true), '')::bigint"
-                if role in _OF_A_TENANT
-                else "true"
-            )
+            rule = of_tenant if role in _OF_A_TENANT else "true"
             lines.append(f"DROP POLICY IF EXISTS {policy} ON {table};")
             lines.append(f"CREATE POLICY {policy} ON {table} TO {name} USING ({rule});")
     return lines

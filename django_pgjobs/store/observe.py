@@ -273,12 +273,14 @@ class SchemaOwner:
 
     schema: str
     owner: str
+    is_superuser: bool
+    bypasses_policies: bool
 
 
-def read_schema_owner(connection: Executor) -> SchemaOwner:
+def read_schema_owner(connection: Executor) -> SchemaOwner | None:
     """Return where the tables are, and whose. See sql/observe/read_schema_owner.sql."""
-    (found,) = fetch_rows(connection, "observe/read_schema_owner", {}, SchemaOwner)
-    return found
+    found = fetch_rows(connection, "observe/read_schema_owner", {}, SchemaOwner)
+    return found[0] if found else None
 
 
 def limit_run_time(connection: Executor, *, timeout: str) -> str:

@@ -64,14 +64,29 @@ def count_default_rows(
 
     None if the table has no DEFAULT partition to hold them.
     """
-    default = find_default(connection, table=table)
-    if default is None:
+    if find_default(connection, table=table) is None:
         return None
-    query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} LIMIT {}) AS netted")
+    # Through the parent, since only the owner has rights to a partition. Asked for the times
+    # between the other partitions, the planner prunes all of these.
+    column = sql.Identifier(PARTITIONED[table])
+    conditions = [
+        sql.SQL("{0} >= {1} AND {0} < {2}").format(column, *gap)
+        for gap in _gaps(list_partitions(connection, table=table))
+    ]
+    query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} WHERE {} LIMIT {}) AS netted")
+    anywhere = sql.SQL(" OR ").join([sql.SQL("false"), *conditions])
     with connection.cursor() as cursor:
-        cursor.execute(query.format(sql.SQL(default), limit))
+        cursor.execute(query.format(sql.Identifier(table), anywhere, limit))
         ((rows,),) = cursor.fetchall()
     return int(rows)
+
+
+def _gaps(partitions: list[Partition]) -> list[tuple[Any, Any]]:
+    """Return start and end of the times that none of some ascending partitions covers."""
+    starts = ["-infinity", *(partition.ends_at for partition in partitions)]
+    ends = [*(partition.starts_at for partition in partitions), "infinity"]
+    pairs = zip(starts, ends, strict=True)
+    return [(start, end) for start, end in pairs if start and end and start != end]
 
 
 def list_default_days(connection: psycopg.Connection[Any], *, table: str) -> list[date]:

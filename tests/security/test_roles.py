@@ -5,14 +5,25 @@ from __future__ import annotations
 import os
 import subprocess
 import sys
+import traceback
 from contextlib import closing
 from urllib.parse import urlsplit
 
 import psycopg
 import pytest
+from django.core.checks import run_checks
+from django.core.management import CommandError, call_command
+from django.db import connections
 from psycopg import errors, sql
 
-from django_pgjobs.management.role_script import ROLES
+from django_pgjobs.administration import bulk
+from django_pgjobs.administration.filters import UnfinishedFilter
+from django_pgjobs.management.role_script import ROLES, role_script
+from django_pgjobs.models import Quota
+from tests.admin.test_rights import every_address
+from tests.admin.test_tenants import jobs_of
+from tests.administration.test_audit import ACTS
+from tests.app.jobs import noop
 from tests.fix_database import url_of
 from tests.fix_workers import ROOT, running_processes
 from tests.security.steps import run_steps
@@ -143,6 +154,8 @@ DENIED = {
         "SELECT * FROM jobs_completed_default",
     ],
     "reader": [
+        "SELECT facts FROM database_state",
+        "SELECT subject FROM outcome_counts",
         "SELECT payload FROM jobs_active",
         "SELECT result FROM jobs_completed",
         "SELECT error_message FROM job_attempts",
@@ -238,3 +251,94 @@ def test_a_process_that_may_not_see_all_rows_does_not_start(granted):
 
     limit_to_tenants(granted, "worker")
     run_command(granted, "worker", "pgjobs_worker", "--until-empty")
+
+
+@pytest.fixture
+def cursor(db):
+    """Return a cursor of Django's connection: roles and policies end with the test."""
+    with connections["default"].cursor() as cursor:
+        yield cursor
+
+
+def create_role(cursor, role):
+    """Create a role with its rights and policies; return its name."""
+    name = f"{cursor.db.settings_dict['NAME']}_{role}"
+    cursor.execute(f"CREATE ROLE {name}")
+    script = role_script(cursor.db, {role: name}, has_row_security=True)
+    cursor.execute(script.removeprefix("BEGIN;").removesuffix("COMMIT;"))
+    return name
+
+
+def test_every_page_of_the_admin_opens_under_its_role(cursor, admin_client):
+    name = create_role(cursor, "admin")
+    cursor.execute(
+        f"GRANT ALL ON auth_user, django_session, django_content_type, django_admin_log TO {name}"
+    )
+    addresses = ["/admin/django_pgjobs/", *every_address()]
+    cursor.execute(f"SET LOCAL ROLE {name}")
+
+    for address in addresses:
+        assert admin_client.get(address).status_code < 500
+
+
+def test_every_act_of_an_operator_is_allowed_to_that_role(cursor):
+    name = create_role(cursor, "admin")
+
+    def as_admin(execute, *arguments):
+        # The factories, which write what is acted on, keep all rights.
+        modules = (frame.f_globals["__name__"] for frame, _ in traceback.walk_stack(None))
+        is_act = any(module.startswith("django_pgjobs.administration") for module in modules)
+        cursor.db.connection.execute(f"SET LOCAL ROLE {name if is_act else 'NONE'}")
+        return execute(*arguments)
+
+    with cursor.db.execute_wrapper(as_admin):
+        for act in ACTS.values():
+            act(None)
+
+
+@pytest.mark.parametrize("role", ["producer", "reader"])
+def test_no_table_shows_a_role_of_one_tenant_the_rows_of_another(cursor, role):
+    name = create_role(cursor, role)
+    jobs_of(8)
+    noop.using(tenant=8, group=CANARY).enqueue()
+    Quota.objects.create(tenant_id=8, max_pending_jobs=9)
+    bulk.ask(None, "cancel", UnfinishedFilter(tenant=8), total=1)
+    cursor.execute(f"SET LOCAL ROLE {name}")
+    # It lists the columns that the role has a right to.
+    cursor.execute(
+        "SELECT table_name FROM information_schema.columns "
+        "WHERE column_name IN ('tenant_id', 'tenants', 'gate')"
+    )
+    seen = " UNION ".join(f"SELECT '{table}' FROM {table}" for (table,) in cursor.fetchall())
+
+    cursor.execute("SET LOCAL app.tenant_id = 7")
+    assert cursor.execute(seen).fetchall() == []
+    cursor.execute("SET LOCAL app.tenant_id = 8")
+    assert {("jobs_active",), ("enqueue_quotas",)} < set(cursor.execute(seen).fetchall())
+
+
+def test_a_check_warns_a_process_that_is_under_no_policy(cursor):
+    def is_warned():
+        found = run_checks(
+            tags=["database"], databases=["default"], include_deployment_checks=True
+        )
+        return "pgjobs.W010" in {message.id for message in found}
+
+    assert not is_warned()
+    name = create_role(cursor, "producer")
+    assert is_warned()
+    cursor.execute(f"SET LOCAL ROLE {name}")
+    assert not is_warned()
+    cursor.execute(f"RESET ROLE; ALTER TABLE jobs_active OWNER TO {name}; SET LOCAL ROLE {name}")
+    assert is_warned()
+
+
+def test_no_script_is_written_that_would_limit_nobody(connection):
+    for options, problem in (
+        ({"producer": connection.info.user}, "owns the tables"),
+        ({"maintenance": "shop"}, "a superuser"),
+        ({"producer": "shop", "admin": "shop", "row_security": True}, "every tenant"),
+        ({"worker": "public"}, "every role"),
+    ):
+        with pytest.raises(CommandError, match=problem):
+            call_command("pgjobs_roles", **options)
