@@ -62,7 +62,7 @@ class CloneForm(forms.Form):
             stored = upcast_arguments(self.job) if self.in_files else {}
         except AttemptError as error:
             raise forms.ValidationError(str(error)) from None
-        return {name: stored[name] for name in self.in_files}
+        return {name: value for name, value in stored.items() if name not in self.now}
 
     def _read(self, name: str, arguments: dict[str, Any]) -> None:
         text = self.cleaned_data[name].replace("\r\n", "\n")
