@@ -73,22 +73,27 @@ def _make_tables(*, using: str, **kwargs: Any) -> None:
 def _write_declarations(
     *, using: str, apps: Apps = current_apps, verbosity: int = 1, **kwargs: Any
 ) -> None:
-    """Write the schedules and hooks that code declares, after each ``migrate``."""
+    """Write a shard's number, and the declared schedules and hooks, after each ``migrate``."""
     # As ready(): these need the app registry.
     from .administration.declared_schedules import synchronise  # noqa: PLC0415
-    from .conf import get_settings  # noqa: PLC0415
+    from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
+    from .shards import on_shard  # noqa: PLC0415
     from .store.hooks import declare_hooks  # noqa: PLC0415
+    from .store.shards import number_shard, read_shard_number  # noqa: PLC0415
 
     # Not after a backwards migration, nor after one of another database.
     settings = get_settings()
-    if using != settings.database or not _has_schedules(apps):
+    if using not in get_shards() or not _has_schedules(apps):
         return
+    if settings.shards and read_shard_number(connections[using]) is None:
+        number_shard(connections[using], get_shards()[using].number)
     hooks = registry.hooks(
         queue=settings.default_queue, max_attempts=settings.default_max_attempts
     )
     declare_hooks(connections[using], hooks)
-    changes = synchronise(registry)
+    with on_shard(using):
+        changes = synchronise(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
 

@@ -14,9 +14,12 @@ from django.core.files.storage import storages
 from django.db import connections, router
 from django.utils.module_loading import import_string
 
-from .conf import find_function, get_settings
+from .conf import find_function, get_settings, get_shards
 from .definitions.encryption import key_problem
 from .definitions.middleware import find_factory
+from .shards import on_shard
+
+_ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
 
 
 @register()
@@ -27,7 +30,7 @@ def check_settings(
 
     E001 its keys and values, E002 and E003 its databases, E004 its middleware and functions,
     E007 a missing package, E008 its keys for encryption, E009 its targets of events, E010 its
-    storage, E011 its app of Celery, W001 a missing router.
+    storage, E011 its app of Celery, W001 and E012 a missing router.
     """
     try:
         settings = get_settings()
@@ -37,6 +40,7 @@ def check_settings(
     for key, paths in (
         ("META_PROCESSORS", settings.meta_processors),
         ("OPERATOR_TENANTS", [settings.operator_tenants]),
+        ("SHARD_OF_TENANT", [settings.shard_of_tenant]),
         ("CURRENT_TENANT", [settings.current_tenant]),
     ):
         named = [path for path in paths if path is not None]
@@ -55,10 +59,17 @@ def check_settings(
     problems += _problems_of_outbox(settings.outbox)
     problems += _problems_of_storage(settings.payload_storage)
     problems += _problems_of_celery(settings.celery_app)
-    problems += _problems_of_database("DATABASE", settings.database)
-    if settings.listen_database is not None:
-        problems += _problems_of_database("LISTEN_DATABASE", settings.listen_database)
-    return problems or _problems_of_routers(settings.database)
+    problems += _problems_of_shards()
+    return problems or [one for alias in get_shards() for one in _problems_of_routers(alias)]
+
+
+def _problems_of_shards() -> list[CheckMessage]:
+    problems: list[CheckMessage] = []
+    for alias, shard in get_shards().items():
+        problems += _problems_of_database("SHARDS" if shard.number else "DATABASE", alias)
+        if shard.settings.listen_database is not None:
+            problems += _problems_of_database("LISTEN_DATABASE", shard.settings.listen_database)
+    return problems
 
 
 @register(Tags.database, deploy=True)
@@ -156,17 +167,26 @@ def _problems_of_database(key: str, alias: str) -> list[CheckMessage]:
 def _problems_of_routers(alias: str) -> list[CheckMessage]:
     # The registry is ready when checks run, not when this module is imported.
     models = apps.get_app_config("django_pgjobs").get_models()
-    if all(
-        router.db_for_write(model) == alias and router.allow_migrate_model(alias, model)
-        for model in models
-    ):
-        return []
+    with on_shard(alias):
+        if all(
+            router.db_for_write(model) == alias and router.allow_migrate_model(alias, model)
+            for model in models
+        ):
+            return []
+    if get_settings().shards:
+        return [
+            Error(
+                f"The database routers keep the models of django_pgjobs from the shard {alias!r}.",
+                hint=_ROUTER_HINT,
+                id="pgjobs.E012",
+            )
+        ]
     return [
         Warning(
             f"PGJOBS['DATABASE'] is {alias!r}, but the database routers send the models of "
             "django_pgjobs elsewhere, so that migrate makes their tables there and the admin "
             "writes there.",
-            hint="Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS.",
+            hint=_ROUTER_HINT,
             id="pgjobs.W001",
         )
     ]

@@ -6,8 +6,10 @@ import dataclasses
 import os
 import re
 from collections.abc import Callable, Mapping
+from contextvars import ContextVar
 from datetime import timedelta
 from functools import cache
+from itertools import combinations
 from typing import Any, Final
 
 from django.conf import settings
@@ -25,6 +27,14 @@ MAX_ATTEMPTS: Final = 10_000
 
 #: Longer than any sensible duration, and short enough to be added to any timestamp.
 LONGEST_DURATION: Final = timedelta(days=36_525)
+
+#: Numbers of shards are below this: the last two digits of an id.
+MOST_SHARDS: Final = 100
+
+#: The alias that ``shards.on_shard`` has chosen.
+chosen_shard: Final[ContextVar[str | None]] = ContextVar("pgjobs_shard", default=None)
+
+_SHARD_KEYS: Final = ("NUMBER", "TENANTS", "QUEUES", "LISTEN_DATABASE")
 
 #: Which attempts may keep their log lines.
 LOGS_KEPT: Final = ("failed", "all", "none")
@@ -62,6 +72,10 @@ class PgJobsSettings:
 
     #: Database alias that holds the tables.
     database: str = "default"
+    #: Further databases with the tables, by alias: see docs/how-to/use-several-servers.md.
+    shards: Mapping[str, Mapping[str, Any]] | None = None
+    #: Dotted path of a function that returns the alias of a tenant's shard.
+    shard_of_tenant: str | None = None
     #: Queue of jobs whose declaration names none.
     default_queue: str = "default"
     #: Executions of a job before it is dead, unless its declaration says otherwise.
@@ -238,14 +252,90 @@ class PgJobsSettings:
         return cls(**values)
 
 
-@cache
+@dataclasses.dataclass(frozen=True, slots=True)
+class Shard:
+    """A database with the tables.
+
+    Attributes:
+        settings: those of the project, with this database.
+        number: with which its ids end.
+        tenants: whose jobs it gets.
+        queues: whose jobs it gets, whatever their tenant.
+    """
+
+    settings: PgJobsSettings
+    number: int = 0
+    tenants: frozenset[int] = frozenset()
+    queues: frozenset[str] = frozenset()
+
+
 def get_settings() -> PgJobsSettings:
-    """Return the project's settings. Cached until PGJOBS changes, in tests.
+    """Return the project's settings; within ``shards.on_shard``, with that shard as database.
 
     Raises:
         ImproperlyConfigured: PGJOBS has an unknown key or a wrong value.
     """
-    return PgJobsSettings.from_mapping(getattr(settings, "PGJOBS", {}))
+    return _settings_of(chosen_shard.get())
+
+
+@cache
+def _settings_of(alias: str | None) -> PgJobsSettings:
+    shards = get_shards()
+    return shards[alias or next(iter(shards))].settings
+
+
+@cache
+def get_shards() -> Mapping[str, Shard]:
+    """Return the databases with the tables, ``PGJOBS["DATABASE"]`` first; most sites have one.
+
+    Raises:
+        ImproperlyConfigured: PGJOBS has an unknown key or a wrong value.
+    """
+    project = PgJobsSettings.from_mapping(getattr(settings, "PGJOBS", {}))
+    if project.shard_of_tenant and not project.shards:
+        raise ImproperlyConfigured("PGJOBS['SHARD_OF_TENANT'] needs PGJOBS['SHARDS'].")
+    shards = {project.database: Shard(project)}
+    for alias, given in (project.shards or {}).items():
+        shards[alias] = _read_shard(project, alias, given)
+    for (first, one), (second, other) in combinations(shards.items(), 2):
+        for key, common in (
+            ("NUMBER", {one.number} & {other.number}),
+            ("TENANTS", one.tenants & other.tenants),
+            ("QUEUES", one.queues & other.queues),
+        ):
+            if common:
+                raise ImproperlyConfigured(
+                    f"The shards {first!r} and {second!r} both have {min(common)!r} in {key}. "
+                    "Only one of them may."
+                )
+    return shards
+
+
+def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -> Shard:
+    name = f"PGJOBS['SHARDS'][{alias!r}]"
+    if not isinstance(given, Mapping):
+        raise ImproperlyConfigured(f"{name} must be a dict with a 'NUMBER', not {given!r}.")
+    for key in given.keys() - _SHARD_KEYS:
+        hint = suggest(str(key).upper(), _SHARD_KEYS)
+        raise ImproperlyConfigured(f"{name} has the unknown key {key!r}. {hint}")
+    is_first, number = alias == project.database, given.get("NUMBER", 0)
+    if type(number) is not int or not 0 <= number < MOST_SHARDS or (number == 0) != is_first:
+        raise ImproperlyConfigured(
+            f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MOST_SHARDS - 1} "
+            f"for other shards, not {given.get('NUMBER')!r}."
+        )
+    lists = []
+    for key, kind in (("TENANTS", int), ("QUEUES", str)):
+        values = given.get(key, ())
+        is_list = isinstance(values, list | tuple | set | frozenset | range)
+        if not (is_list and all(type(value) is kind for value in values)):
+            raise ImproperlyConfigured(
+                f"{name}[{key!r}] must be a list of {kind.__name__}, not {values!r}."
+            )
+        lists.append(frozenset(values))
+    listen = given.get("LISTEN_DATABASE", project.listen_database if is_first else None)
+    own = dataclasses.replace(project, database=alias, listen_database=listen)
+    return Shard(own, number, *lists)
 
 
 _TYPES: Final[dict[str, type[Any]]] = {kind.__name__: kind for kind in (bool, int, str, timedelta)}
@@ -290,6 +380,10 @@ def _check_protection(values: PgJobsSettings) -> None:
         raise ImproperlyConfigured("PGJOBS['ENCRYPTION_KEYS'] must be a list of keys.")
     if not isinstance(values.outbox, Mapping | None):
         raise ImproperlyConfigured("PGJOBS['OUTBOX'] must be a dict of targets.")
+    if not isinstance(values.shards, Mapping | None):
+        raise ImproperlyConfigured(
+            "PGJOBS['SHARDS'] must be a dict such as {'eu': {'NUMBER': 1}}."
+        )
     if values.secrets not in {"warn", "refuse", "allow"}:
         raise ImproperlyConfigured(
             f"PGJOBS['SECRETS'] must be 'warn', 'refuse' or 'allow', not {values.secrets!r}."
@@ -344,7 +438,8 @@ def _check_limits(values: PgJobsSettings) -> None:
 
 def _forget(*, setting: str, **kwargs: Any) -> None:
     if setting == "PGJOBS":
-        get_settings.cache_clear()
+        get_shards.cache_clear()
+        _settings_of.cache_clear()
 
 
 setting_changed.connect(_forget, dispatch_uid="django_pgjobs.conf")

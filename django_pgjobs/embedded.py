@@ -11,6 +11,7 @@ import logging
 import os
 import threading
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, Final
@@ -99,8 +100,8 @@ class EmbeddedWorker:
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
         threads = [self._thread("pgjobs-embedded", self._work)]
-        if self.maintains:
-            maintainer = Maintainer.from_settings(self.options.settings, registry)
+        for settings in self.options.served if self.maintains else []:
+            maintainer = Maintainer.from_settings(settings, registry)
             atexit.register(maintainer.stop)
             threads.append(self._thread("pgjobs-maintenance", maintainer.run))
         for thread in threads:
@@ -111,15 +112,13 @@ class EmbeddedWorker:
         return threading.Thread(target=self._run_if_usable, args=[run], name=name, daemon=True)
 
     def _run_if_usable(self, run: Callable[[], object]) -> None:
-        try:
-            problem = explain_unusable(self.options.settings.database)
-        except OperationalError:
+        for settings in self.options.served:
             # Worker and maintenance wait for the server themselves.
-            problem = None
-        if problem is None:
-            run()
-        else:
-            logger.error("no jobs run in this process. %s", problem)
+            with suppress(OperationalError):
+                if problem := explain_unusable(settings.database):
+                    logger.error("no jobs run in this process. %s", problem)
+                    return
+        run()
 
     def _work(self) -> None:
         while not self._stopping.is_set():

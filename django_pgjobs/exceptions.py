@@ -26,6 +26,7 @@
     │   ├── UndecodablePayload
     │   └── JobTimeout
     ├── EventRefused                   by the target of an event
+    ├── ShardUnavailable               to whoever asks several databases
     └── OperationError                 to an administrator
         ├── PermissionRequired
         └── ScheduleNotFound
@@ -204,6 +205,30 @@ class JobTimeout(AttemptError):
 
 class EventRefused(PgJobsError):
     """The target of an event has not taken it. It is sent again, as after any other error."""
+
+
+class ShardUnavailable(PgJobsError):
+    """Some of several databases do not answer. What was done on the others stays done.
+
+    Attributes:
+        errors: of those that do not, by alias.
+        answers: of the others, by alias, where each was asked.
+    """
+
+    def __init__(
+        self, errors: dict[str, Exception], answers: dict[str, Any] | None = None
+    ) -> None:
+        super().__init__(errors, answers)
+        self.errors = errors
+        self.answers = answers or {}
+
+    def __str__(self) -> str:
+        sentences = [
+            f"The shard {alias!r} does not answer: " + str(error).partition("\n")[0] + "."
+            for alias, error in self.errors.items()
+        ]
+        done = [f"It was done on {', '.join(self.answers)}."] if self.answers else []
+        return " ".join([*sentences, *done, "Try again when all are back."])
 
 
 class OperationError(PgJobsError):

@@ -6,7 +6,7 @@ from typing import Any
 
 from django.db.models import Model
 
-from .conf import get_settings
+from .conf import get_settings, get_shards
 
 _APP_LABEL = "django_pgjobs"
 
@@ -20,11 +20,15 @@ class PgJobsRouter:
 
     def db_for_read(self, model: type[Model], **hints: Any) -> str | None:
         """Return the database to read ``model`` from: never a replica, whose rows are older."""
-        return get_settings().database if model._meta.app_label == _APP_LABEL else None
+        return self.db_for_write(model, **hints)
 
     def db_for_write(self, model: type[Model], **hints: Any) -> str | None:
         """Return the database to write ``model`` to."""
-        return get_settings().database if model._meta.app_label == _APP_LABEL else None
+        if model._meta.app_label != _APP_LABEL:
+            return None
+        # A row stays on the shard from which it was read.
+        origin: str | None = hints["instance"]._state.db if "instance" in hints else None
+        return origin if origin in get_shards() else get_settings().database
 
     def allow_relation(self, first: Model, second: Model, **hints: Any) -> bool | None:
         """Return None: no model of django-pgjobs refers to a model of another app."""
@@ -32,4 +36,4 @@ class PgJobsRouter:
 
     def allow_migrate(self, db: str, app_label: str, **hints: Any) -> bool | None:
         """Return whether to create the tables of ``app_label`` on ``db``."""
-        return db == get_settings().database if app_label == _APP_LABEL else None
+        return db in get_shards() if app_label == _APP_LABEL else None

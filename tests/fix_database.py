@@ -49,6 +49,7 @@ _TABLES = (
     "job_hooks",
     "queue_config",
     "tenant_config",
+    "tenant_holds",
     "cron_schedules",
     "cron_runs",
     "job_workers",

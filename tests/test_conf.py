@@ -96,7 +96,11 @@ def test_a_value_of_the_wrong_type_is_refused(key, value):
     items = "names" if key == "CELERY_QUEUES" else "dotted paths"
     expected = expected.replace("tuple[str, ...]", f"list of {items}")
     # What is no list of keys may be a key, and URLs of targets have passwords.
-    private = {"ENCRYPTION_KEYS": "list of keys", "OUTBOX": "dict of targets"}
+    private = {
+        "ENCRYPTION_KEYS": "list of keys",
+        "OUTBOX": "dict of targets",
+        "SHARDS": "dict such as {'eu': {'NUMBER': 1}}",
+    }
     shown = private.get(key, f"{expected}, not {value!r}")
 
     assert problem({key: value}) == f"PGJOBS[{key!r}] must be a {shown}."

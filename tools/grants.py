@@ -44,7 +44,8 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
 }
 
 #: Unblocking is a hint that producers leave to workers and maintenance: it ends jobs.
-LEFT_OUT: Final = {"producer": {"dependents.py", "unblocking.py"}}
+#: A tenant is moved by the owner of the tables.
+LEFT_OUT: Final = {"admin": {"tenant_moves.py"}, "producer": {"dependents.py", "unblocking.py"}}
 
 #: Privileges that are given on single columns; others on whole tables.
 BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDATE"}}

@@ -23,6 +23,7 @@ from ..administration.tenants import is_own, tenants_of, within
 from ..conf import get_settings
 from ..store.hidden_values import bound_on_server
 from .addresses import address_of
+from .shards import on_its_shard
 
 if TYPE_CHECKING:
     Admin = admin.ModelAdmin[Any]
@@ -61,6 +62,14 @@ class GuardedAdmin(Admin):
 
     #: Lookups in the URL beside the parameters of the page's own filters.
     allowed_lookups: ClassVar[frozenset[str]] = frozenset()
+
+    @property
+    def urls(self) -> list[URLPattern]:
+        """The addresses of all its pages, each of which works on the shard of its request."""
+        return [
+            URLPattern(one.pattern, on_its_shard(self, one.callback), one.default_args, one.name)
+            for one in self.get_urls()
+        ]
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
         """Return the rows of the tenants that the user is limited to."""

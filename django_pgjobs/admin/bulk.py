@@ -30,12 +30,15 @@ from ..administration.actors import may
 from ..administration.bulk import Pace, Preview
 from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..administration.operations import wanted_ids
+from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import AuditEntry
 from ..observability.durations import duration
+from ..shards import ask_each
 from .addresses import address_of
 from .base import BIGINT, may_see_payloads
 from .job_columns import preview
+from .shards import ask_those_up, silence_of, with_shard
 
 #: Jobs that died no longer ago than this may well die again.
 _RECENT: Final = timedelta(minutes=15)
@@ -151,10 +154,13 @@ class Confirmation:
             wanted = self._read(query)
         except OperationError as error:
             return self._ask(page, request, problem=str(error))
-        seen = bulk.preview(request.user, wanted)
+        parts, silent = ask_those_up(lambda: bulk.preview(request.user, wanted))
+        seen = Preview.sum(parts.values())
+        counts = {alias: part.count for alias, part in parts.items() if part.count}
         form = self.form(request.POST if request.method == "POST" else None)
+        _tell_of_shards(request, counts, silent)
         if form.is_valid() and seen.count:
-            return self._do(page, request, wanted, form, seen)
+            return self._do(page, request, wanted, form, counts)
         return self._ask(page, request, form=form, seen=seen, wanted=wanted, query=query)
 
     def _read(self, query: QueryDict) -> JobFilter:
@@ -179,9 +185,7 @@ class Confirmation:
             given.pop("fingerprint", None)
         return self.filter(**given)
 
-    def _do(
-        self, page: Any, request: HttpRequest, wanted: JobFilter, form: Any, seen: Preview
-    ) -> HttpResponse:
+    def _begin(self, request: HttpRequest, wanted: JobFilter, form: Any, total: int) -> int:
         act = bulk.ask(
             request.user,
             self.name,
@@ -189,14 +193,24 @@ class Confirmation:
             reason=form.cleaned_data["reason"],
             options=form.options() if hasattr(form, "options") else {},
             pace=form.pace_of() if hasattr(form, "pace_of") else bulk.ALL_AT_ONCE,
-            total=seen.count,
+            total=total,
         )
         # The first batch at once: often it is the only one.
         bulk.work_on(act.pk)
+        return int(act.pk)
+
+    def _do(
+        self, page: Any, request: HttpRequest, wanted: JobFilter, form: Any, counts: dict[str, int]
+    ) -> HttpResponse:
+        acts = ask_each(
+            lambda: self._begin(request, wanted, form, counts[get_settings().database]), counts
+        )
         log = page.admin_site._registry.get(AuditEntry)
         if log is not None and log.has_view_permission(request):
-            return HttpResponseRedirect(address_of(request, "auditentry", "change", act.pk))
-        text = _("%(title)s: it is being done.") % {"title": self.button(seen.count)}
+            alias = max(counts, key=counts.__getitem__)
+            entry = address_of(request, "auditentry", "change", acts[alias])
+            return HttpResponseRedirect(with_shard(entry, alias))
+        text = _("%(title)s: it is being done.") % {"title": self.button(sum(counts.values()))}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(address_of(request, page.opts.model_name))
 
@@ -248,6 +262,17 @@ class Confirmation:
             return []
         text = _("One of them ended only %(time)s ago.") % {"time": duration(age)}
         return [(text, _("They may die again of the same error."))]
+
+
+def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[str]) -> None:
+    """Say on which shards the jobs are: the list from which one comes has shown only one."""
+    if get_settings().shards and counts:
+        parts = "; ".join(f"{alias}: {_count(jobs)}" for alias, jobs in counts.items())
+        messages.info(
+            request, _("This concerns jobs on these shards. %(parts)s.") % {"parts": parts}
+        )
+    for alias in silent:
+        messages.warning(request, silence_of(alias) + " " + _("Its jobs are left out."))
 
 
 def _count(jobs: int) -> str:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
 
@@ -16,13 +17,17 @@ from ..administration.operations import PAUSE_QUEUE
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.health import Health, read_health
+from ..observability.problems import Problem
 from ..store.minutes import QueueHistory, read_history
 from .errors import read_errors
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules
 from .queue_rows import rows_of
-from .remedies import is_visible, remedy_of
+from .remedies import Remedy, is_visible, remedy_of
+from .shards import ask_those_up, shard_of_page, silence_of, with_shard
 from .timeouts import in_time
+
+Shown = tuple[Problem, Remedy | None]
 
 _HOUR: Final = timedelta(hours=1)
 _ERRORS_AT_MOST: Final = 5
@@ -35,6 +40,40 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         request: of a member of staff, who gets only what he may see. Whoever is limited to some
             tenants sees none of the figures that all of them share.
     """
+    if not get_settings().shards:
+        return _overview(request)
+    # The sections are of one shard, the problems of all.
+    shown = shard_of_page(request)
+    pages, silent = ask_those_up(
+        lambda: _overview(request) if get_settings().database == shown else _only_problems(request)
+    )
+    detail = _("Its jobs wait, and no new ones can be enqueued there.")
+    problems: list[Shown] = [
+        (Problem(silence_of(one), detail, is_error=True), None) for one in silent
+    ]
+    problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
+    problems.sort(key=lambda one: not one[0].is_error)
+    title = _title_of(len(problems), is_late=any(page["is_late"] for page in pages.values()))
+    return pages.get(shown, {"request": request}) | {"problems": problems, "title": title}
+
+
+def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
+    there = remedy and replace(remedy, address=with_shard(remedy.address, alias))
+    return replace(problem, text=f"{alias}: {problem.text}"), there
+
+
+def _only_problems(request: HttpRequest) -> dict[str, Any]:
+    sees_all = tenants_of(request.user) is None
+    health = in_time(_read_health) if sees_all else None
+    problems = [
+        (problem, remedy_of(problem, request))
+        for problem in (health.problems if health else [])
+        if is_visible(problem, request)
+    ]
+    return {"health": health, "problems": problems, "is_late": sees_all and health is None}
+
+
+def _overview(request: HttpRequest) -> dict[str, Any]:
     user, sees_all = request.user, tenants_of(request.user) is None
     sees = {
         "queues": sees_all and may(user, "django_pgjobs.view_activejob"),
@@ -42,17 +81,12 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         "workers": may(user, "django_pgjobs.view_jobworker"),
         "schedules": may(user, "django_pgjobs.view_cronschedule"),
     }
-    health = in_time(_read_health) if sees_all else None
+    found = _only_problems(request)
+    health = found["health"]
     history = in_time(_read_history) or [] if sees["queues"] else []
-    problems = [
-        (problem, remedy_of(problem, request))
-        for problem in (health.problems if health else [])
-        if is_visible(problem, request)
-    ]
-    return {
+    return found | {
         "request": request,
-        "title": _title_of(len(problems), is_late=sees_all and health is None),
-        "problems": problems,
+        "title": _title_of(len(found["problems"]), is_late=found["is_late"]),
         "calm": _praise(history) if health and sees["queues"] else "",
         "sees": sees,
         "queues": rows_of(health.queues, history, request) if health else None,

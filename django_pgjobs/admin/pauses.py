@@ -21,6 +21,7 @@ from ..administration.actors import may
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import QueueConfig
+from ..shards import on_shard
 from ..store.minutes import read_history
 from ..store.observe import QueueState, read_queues
 from .addresses import overview_address
@@ -77,12 +78,13 @@ def show_pause(page: Any, request: HttpRequest) -> HttpResponse:
     if form.is_valid():
         given = form.cleaned_data
         try:
-            is_done = operations.pause(
-                request.user,
-                given["queue"],
-                reason=given["reason"],
-                until=ends.get(given["until"]),
-            )
+            with on_shard(None):
+                is_done = operations.pause(
+                    request.user,
+                    given["queue"],
+                    reason=given["reason"],
+                    until=ends.get(given["until"]),
+                )
         except OperationError as error:
             form.add_error("queue", str(error))
         else:
@@ -117,7 +119,8 @@ def show_resume(page: Any, request: HttpRequest) -> HttpResponse:
     if form.is_valid():
         given = form.cleaned_data
         try:
-            is_done = operations.resume(request.user, given["queue"], reason=given["reason"])
+            with on_shard(None):
+                is_done = operations.resume(request.user, given["queue"], reason=given["reason"])
         except OperationError as error:
             form.add_error("queue", str(error))
         else:

@@ -12,6 +12,7 @@ from django.utils.translation import gettext_lazy as _
 
 from ..administration.actors import may
 from .addresses import address_of, overview_address
+from .shards import shard_of_page, with_shard
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +56,11 @@ TABS: Final = (
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
     """Yield the tabs for the page of a request."""
     overview = overview_address(request)
-    yield ShownTab(_("Overview"), overview, _current(request, overview, ("queueconfig",)))
+    yield ShownTab(
+        _("Overview"),
+        with_shard(overview, shard_of_page(request)),
+        _current(request, overview, ("queueconfig",)),
+    )
     for tab in TABS:
         if address := _address_of(tab, request):
             yield ShownTab(tab.label, address, _current(request, address, tab.models))

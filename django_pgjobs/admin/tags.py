@@ -13,6 +13,7 @@ from . import markup
 from .act_words import sentence_of
 from .addresses import overview_address
 from .overview import overview
+from .shards import switches_of
 from .tabs import tabs_of
 
 register = template.Library()
@@ -31,8 +32,10 @@ _OVERVIEW: Final = "pgjobs_overview"
 
 @register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)
 def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
-    """Show the tabs that the user may see."""
-    return {"tabs": tabs_of(context["request"])}
+    """Show the tabs that the user may see, and the shards."""
+    tabs = list(tabs_of(context["request"]))
+    section = next((tab for tab in tabs if tab.current), tabs[0]).address.partition("?")[0]
+    return {"tabs": tabs, "shards": switches_of(context["request"], section)}
 
 
 @register.inclusion_tag("pgjobs/includes/breadcrumbs.html", takes_context=True)

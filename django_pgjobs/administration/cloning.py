@@ -8,7 +8,6 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import translation
 
-from ..conf import get_settings
 from ..definitions.encryption import upcast_arguments
 from ..definitions.payloads import decode_stored
 from ..definitions.registry import registry
@@ -22,6 +21,7 @@ from ..exceptions import (
 from ..models.jobs import find_job
 from ..producer.enqueued import EnqueuedJob
 from ..producer.jobs import enqueue
+from ..shards import ask_for, on_shard, shard_for
 from .actors import require
 from .audit import record
 from .tenants import is_own
@@ -49,12 +49,13 @@ def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -
             arguments do not fit the handler.
     """
     require(actor, CLONE_JOB)
-    job = find_job(job_id)
+    job = ask_for(job_id, lambda: find_job(job_id))
     if job is None or not is_own(actor, job.tenant_id):
         raise OperationError(f"There is no job {job_id}: its history was dropped, maybe.")
     try:
         given = upcast_arguments(job) if arguments is None else arguments
-        with transaction.atomic(using=get_settings().database):
+        shard = shard_for(tenant=job.tenant_id, queue=job.queue_name)
+        with on_shard(shard), transaction.atomic(using=shard):
             # Not the language of the operator.
             with translation.override((job.meta or {}).get("language")):
                 made = enqueue(job.job_name, given, **_options_of(job))

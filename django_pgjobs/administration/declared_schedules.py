@@ -21,7 +21,8 @@ from ..definitions.schedules import Schedule
 from ..exceptions import InvalidSchedule
 from ..models import CronSchedule
 from ..store.hidden_values import bound_on_server
-from .schedule_columns import changed_columns, encrypted_columns
+from .all_shards import on_all_shards
+from .schedule_columns import changed_columns, encrypted_columns, shard_of_schedule
 
 _TIMING = frozenset({"cron_expression", "timezone"})
 
@@ -58,6 +59,7 @@ class Changes:
         return "; ".join(f"{word}: {', '.join(names)}" for word, names in parts if names) or "-"
 
 
+@on_all_shards
 def synchronise(registry: Registry) -> Changes:
     """Update the rows of this code base to its declarations, in one transaction.
 
@@ -77,6 +79,7 @@ def synchronise(registry: Registry) -> Changes:
         return _Synchronisation(registry.schedules, alias).run()
 
 
+@on_all_shards
 def compare(registry: Registry) -> Changes:
     """Return the changes that ``synchronise`` would make, without making them."""
     alias = get_settings().database
@@ -88,7 +91,9 @@ def compare(registry: Registry) -> Changes:
 
 class _Synchronisation:
     def __init__(self, schedules: Iterable[Schedule], alias: str) -> None:
-        self._declared = {schedule.key: schedule for schedule in schedules}
+        self._declared = {
+            schedule.key: schedule for schedule in schedules if _shard_of(schedule) == alias
+        }
         self._rows = CronSchedule.objects.using(alias)
         self._alias = alias
         self._owner = get_settings().schedule_owner
@@ -140,6 +145,11 @@ class _Synchronisation:
     def _remove(self, row: CronSchedule) -> None:
         self._rows.filter(pk=row.pk).update(removed_at=Now(), queued_slot_at=None)
         self._changes.removed.append(row.name)
+
+
+def _shard_of(schedule: Schedule) -> str:
+    options = schedule.options
+    return shard_of_schedule(options.tenant, options.queue, schedule.job_name)
 
 
 def _columns(schedule: Schedule) -> dict[str, Any]:

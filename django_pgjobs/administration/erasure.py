@@ -35,6 +35,7 @@ from ..store.execute import JobId
 from ..store.hidden_values import bound_on_server
 from ..store.hooks import find_hook_jobs
 from .actors import require
+from .all_shards import on_all_shards
 from .audit import record
 from .operations import cancel
 from .operations.reasons import check_reason
@@ -133,6 +134,7 @@ class Erasure:
     unreadable: list[str] = field(default_factory=list)
 
 
+@on_all_shards
 def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
     """Remove what the tables of jobs say about a person. Unfinished jobs are cancelled.
 
@@ -176,6 +178,7 @@ def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
     return done
 
 
+@on_all_shards
 def count(person: Person) -> int:
     """Return how many jobs and schedules ``erase`` would find.
 

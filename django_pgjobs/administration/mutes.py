@@ -9,11 +9,13 @@ from django.db import connections, transaction
 from ..conf import get_settings
 from ..store.mutes import mute_error, unmute_error
 from .actors import name_of, require
+from .all_shards import on_all_shards
 from .audit import record
 
 MUTE_ERROR: Final = "django_pgjobs.mute_error"
 
 
+@on_all_shards
 def mute(actor: Any, fingerprint: str) -> None:
     """Keep a kind of error from being a problem of the site.
 
@@ -34,6 +36,7 @@ def mute(actor: Any, fingerprint: str) -> None:
         record(actor, "mute error", fingerprint)
 
 
+@on_all_shards
 def unmute(actor: Any, fingerprint: str) -> None:
     """Let a kind of error be a problem again.
 

@@ -14,6 +14,7 @@ from ..exceptions import OperationError
 from ..store.administer import PrioritizedJob, prioritize_jobs
 from ..store.execute import JobId
 from .actors import require
+from .all_shards import on_shards_of_jobs
 from .audit import record
 from .operations.selection import retry_locked, wanted_ids, within_reach
 from .rescheduling import RESCHEDULE_JOB
@@ -32,6 +33,7 @@ class Prioritization:
     skipped: list[JobId]
 
 
+@on_shards_of_jobs
 def prioritize(actor: Any, ids: Iterable[int], priority: int) -> Prioritization:
     """Give unfinished jobs another priority. For a running one it counts from its next attempt on.
 

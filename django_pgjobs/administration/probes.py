@@ -11,10 +11,12 @@ from ..conf import get_settings
 from ..exceptions import OperationError
 from ..store.breakers import BreakerChange, change_breaker
 from .actors import name_of, require
+from .all_shards import on_shards_that_know
 from .audit import record
 from .operations import MANAGE_BREAKER
 
 
+@on_shards_that_know
 def probe_breaker(actor: Any, name: str) -> None:
     """Let some jobs of an open breaker through now, to see whether they succeed.
 

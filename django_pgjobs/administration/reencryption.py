@@ -27,6 +27,7 @@ from ..exceptions import (
 )
 from ..models import ActiveJob, CompletedJob, CronSchedule
 from ..store.hidden_values import bound_on_server
+from .all_shards import on_all_shards
 from .visibility import require_all_rows
 
 #: Rows of one transaction. They are locked for some milliseconds, and heartbeats wait.
@@ -51,6 +52,7 @@ class Reencryption:
     busy: int = 0
 
 
+@on_all_shards
 def reencrypt() -> Reencryption:
     """Encrypt the arguments of all jobs and schedules with the first key.
 

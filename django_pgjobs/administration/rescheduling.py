@@ -18,6 +18,7 @@ from ..producer.waking import wake_queues
 from ..store.administer import RescheduledJob, reschedule_jobs
 from ..store.execute import JobId
 from .actors import require
+from .all_shards import on_shards_of_jobs
 from .audit import record
 from .operations.reasons import check_reason
 from .operations.selection import retry_locked, wanted_ids, within_reach
@@ -40,6 +41,7 @@ class Rescheduling:
     skipped: list[JobId]
 
 
+@on_shards_of_jobs
 def reschedule(
     actor: Any,
     ids: Iterable[int],

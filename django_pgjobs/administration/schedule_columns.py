@@ -12,6 +12,7 @@ from ..definitions.registry import registry
 from ..exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
 from ..models import CronSchedule
 from ..producer.safeguards import safeguard
+from ..shards import shard_for
 
 
 def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, Any]:
@@ -52,3 +53,9 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     stored = {name: getattr(row, name) for name in columns} | {"payload": readable_payload(row)}
     changed = {name for name, value in columns.items() if stored[name] != value}
     return changed if is_stored_alike else changed | {"payload"}
+
+
+def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
+    """Return the shard of a schedule: the one on which its jobs belong."""
+    definition = registry.find(job_name)
+    return shard_for(tenant=tenant, queue=queue or (definition.queue if definition else None))

@@ -6,7 +6,8 @@ the project's own rights.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from typing import Any, Final
 
 from django.conf import settings as django_settings
@@ -22,13 +23,15 @@ from ..exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ..models import CronSchedule
 from ..producer.waking import wake_queues
 from ..schedule_policies import Overlap
+from ..shards import on_shard
 from ..store.execute import JobId
 from ..store.hidden_values import bound_on_server
 from ..store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from .actors import name_of, require
+from .all_shards import shard_of_row
 from .audit import record
 from .operations import KeyLocked, keys_unlocked
-from .schedule_columns import changed_columns, encrypted_columns
+from .schedule_columns import changed_columns, encrypted_columns, shard_of_schedule
 from .tenants import is_own, tenants_of, within
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
@@ -57,8 +60,7 @@ def pause_schedule(actor: Any, schedule_id: int, *, reason: str = "") -> bool:
         ScheduleNotFound: there is no such schedule.
     """
     require(actor, PAUSE_SCHEDULE)
-    with transaction.atomic(using=_alias()):
-        schedule = _locked(actor, schedule_id)
+    with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
         _rows().filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
@@ -80,8 +82,7 @@ def resume_schedule(actor: Any, schedule_id: int) -> bool:
         ScheduleNotFound: there is no such schedule.
     """
     require(actor, PAUSE_SCHEDULE)
-    with transaction.atomic(using=_alias()):
-        schedule = _locked(actor, schedule_id)
+    with _locked(actor, schedule_id) as schedule:
         if schedule.enabled:
             return False
         _rows().filter(pk=schedule_id).update(enabled=True, **restart())
@@ -101,11 +102,10 @@ def run_schedule(actor: Any, schedule_id: int) -> JobId:
             unique, and there is one.
     """
     require(actor, RUN_SCHEDULE)
-    connection, conf = connections[_alias()], get_settings()
+    conf = get_settings()
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
-    with transaction.atomic(using=_alias()):
-        schedule = _locked(actor, schedule_id)
-        last = schedule.last_job_id
+    with _locked(actor, schedule_id) as schedule:
+        connection, last = connections[_alias()], schedule.last_job_id
         if (
             last is not None
             and schedule.overlap != Overlap.ALLOW
@@ -190,7 +190,12 @@ def put_schedule(
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
-    with transaction.atomic(using=_alias()), bound_on_server(connections[_alias()]):
+    shard = shard_of_schedule(schedule.options.tenant, columns["queue_name"], columns["job_name"])
+    with (
+        on_shard(shard),
+        transaction.atomic(using=_alias()),
+        bound_on_server(connections[_alias()]),
+    ):
         row, is_new = _rows().select_for_update().get_or_create(**key, defaults=written)
         if row.owner:
             raise OperationError(
@@ -212,12 +217,15 @@ def put_schedule(
     return row
 
 
-def _locked(actor: Any, schedule_id: int) -> CronSchedule:
-    rows = within(_rows(), tenants_of(actor))
-    row = rows.select_for_update().filter(pk=schedule_id).first()
-    if row is None:
-        raise ScheduleNotFound(f"There is no schedule {schedule_id!r}.")
-    return row
+@contextmanager
+def _locked(actor: Any, schedule_id: int) -> Iterator[CronSchedule]:
+    """Yield a schedule, locked in a transaction on its shard."""
+    with on_shard(shard_of_row(CronSchedule, schedule_id)), transaction.atomic(using=_alias()):
+        rows = within(_rows(), tenants_of(actor))
+        row = rows.select_for_update().filter(pk=schedule_id).first()
+        if row is None:
+            raise ScheduleNotFound(f"There is no schedule {schedule_id!r}.")
+        yield row
 
 
 def _rows() -> models.QuerySet[CronSchedule]:

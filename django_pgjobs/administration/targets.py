@@ -12,6 +12,7 @@ from ..definitions.definition import queue_problems
 from ..exceptions import OperationError
 from ..models import QueueConfig
 from .actors import require
+from .all_shards import on_all_shards
 from .audit import record
 
 CHANGE_QUEUE: Final = "django_pgjobs.change_queueconfig"
@@ -21,6 +22,7 @@ SHORTEST: Final = timedelta(milliseconds=1)
 LONGEST: Final = timedelta(days=365_000)
 
 
+@on_all_shards
 def set_target(actor: Any, queue_name: str, target: timedelta | None) -> None:
     """Set how long a job of a queue may be pending before that is a problem.
 

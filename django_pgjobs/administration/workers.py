@@ -16,11 +16,13 @@ from ..models import JobWorker
 from ..store.administer import expire_leases
 from ..store.execute import JobId
 from .actors import require
+from .all_shards import on_shards_that_know
 from .audit import record
 
 MANAGE_WORKER: Final = "django_pgjobs.manage_worker"
 
 
+@on_shards_that_know
 def drain_worker(actor: Any, worker_id: str, *, reason: str = "") -> bool:
     """Drain a worker: it finishes the jobs it has and claims nothing more.
 
@@ -37,6 +39,7 @@ def drain_worker(actor: Any, worker_id: str, *, reason: str = "") -> bool:
     return _set_draining(actor, worker_id, True, "drain worker", reason)
 
 
+@on_shards_that_know
 def resume_worker(actor: Any, worker_id: str) -> bool:
     """Let a draining worker claim jobs again. Return False if it was not draining.
 
@@ -47,6 +50,7 @@ def resume_worker(actor: Any, worker_id: str) -> bool:
     return _set_draining(actor, worker_id, False, "resume worker")
 
 
+@on_shards_that_know
 def run_jobs_of(actor: Any, worker_id: str, *, reason: str = "") -> list[JobId]:
     """End the leases of a silent worker, so that its jobs run again now and not in minutes.
 

@@ -27,6 +27,7 @@ from ..exceptions import DeclarationError
 from ..producer.enqueueing import insert_one, new_job
 from ..producer.options import EnqueueOptions, as_stored
 from ..producer.quotas import check_quotas
+from ..producer.routing import on_common_shard
 from ..store.enqueue import InsertedJob, NewJob
 from .jobs import define_job, run
 from .results import as_json, find_result, new_result
@@ -82,6 +83,12 @@ class PgJobsBackend(BaseTaskBackend):
         self.validate_task(task)
         arguments = {"args": as_json(list(args)), "kwargs": as_json(kwargs)}
         job = self._row(task, arguments)
+        with on_common_shard([job]):
+            return self._write(task, job, arguments)
+
+    def _write(
+        self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
+    ) -> TaskResult[..., Any]:
         connection = connections[get_settings().database]
         # Outside the block, which has no savepoint: a refusal must not spoil the transaction.
         if get_settings().quotas:

@@ -23,6 +23,7 @@ from ..definitions.encryption import stored_arguments
 from ..definitions.errors import class_path
 from ..definitions.payloads import decode_stored
 from ..outcomes import Cancel
+from ..shards import ask_for
 from ..states import JobStatus, Outcome
 from .tasks import changed, find_task
 
@@ -119,7 +120,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
     # Backends are made while modules are imported, when there are no models yet.
     from ..models import ActiveJob  # noqa: PLC0415
 
-    history = ActiveJob.objects.history_of(job_id)
+    history = ask_for(job_id, lambda: ActiveJob.objects.history_of(job_id))
     job: Any = history and history.job
     task = job and find_task(job.job_name)
     if history is None or not task:

@@ -14,7 +14,7 @@ from django.db import transaction
 from django.utils import timezone
 
 from ..administration.schedules import pause_schedule, put_schedule
-from ..conf import get_settings
+from ..conf import get_shards
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..definitions.timetables import read_timetable
@@ -63,7 +63,7 @@ def import_periodic_tasks(
     tasks = _model("PeriodicTask").objects
     sign = -1 if reverse_priorities else 1
     with ExitStack() as stack:
-        aliases = {get_settings().database, tasks.db}
+        aliases = {*get_shards(), tasks.db}
         for alias in aliases:
             stack.enter_context(transaction.atomic(using=alias))
         # Of the schedules only one is there: their tables are joined from the outside.
@@ -147,8 +147,8 @@ def _schedule(
             f"It ends at {row.expires:%Y-%m-%d %H:%M %Z}, and schedules have no end. Remove that, "
             "and pause the schedule then."
         )
-    schedules = CronSchedule.objects.using(get_settings().database)
-    if schedules.filter(name=row.name, tenant_id=0).exists():
+    schedules = CronSchedule.objects.filter(name=row.name, tenant_id=0)
+    if any(schedules.using(alias).exists() for alias in get_shards()):
         raise OperationError(
             "There is a schedule of that name already. Delete or disable one of the two."
         )

@@ -12,6 +12,8 @@ from typing import Any
 
 from asgiref.sync import sync_to_async
 
+from ..conf import get_settings
+from ..shards import on_shard
 from ..store.dependencies import EndedParent
 from .attempt_logs import AttemptLog
 from .cursors import cursor_of, move_cursor
@@ -57,6 +59,7 @@ class JobContext:
     # Left out of repr(), so that logs never show it.
     arguments: dict[str, Any] = field(default_factory=dict, repr=False)
     _fence_token: int = 0
+    _shard: str | None = None
     _meta: str | None = field(default=None, repr=False)
     _deadline: float | None = None
     _is_cancelled: bool = False
@@ -87,6 +90,11 @@ class JobContext:
         self._progress.update(current, total, message)
 
     @property
+    def database(self) -> str:
+        """Alias of the database that has the job: its shard, or ``PGJOBS["DATABASE"]``."""
+        return self._shard or get_settings().database
+
+    @property
     def cursor(self) -> Any:
         """How far the job has come: what ``save_cursor`` has committed last, in any attempt.
 
@@ -95,10 +103,11 @@ class JobContext:
         Raises:
             LeaseLost: the attempt has lost the job: another one runs it, or has run it.
         """
-        return cursor_of(self.id, self._fence_token)
+        with on_shard(self.database):
+            return cursor_of(self.id, self._fence_token)
 
     def save_cursor(self, value: Any) -> None:
-        """Save how far the job has come, in the transaction that is open on PGJOBS["DATABASE"].
+        """Save how far the job has come, in the transaction that is open on its ``database``.
 
         So what a step does in that database and the cursor behind it commit together.
 
@@ -109,11 +118,12 @@ class JobContext:
             LeaseLost: the attempt has lost the job. Let it pass, so that the step is rolled back.
             InvalidPayload: the value cannot be stored.
         """
-        move_cursor(self.id, self._fence_token, value)
+        with on_shard(self.database):
+            move_cursor(self.id, self._fence_token, value)
 
     async def acursor(self) -> Any:
         """Return the cursor to async code."""
-        return await sync_to_async(cursor_of, thread_sensitive=True)(self.id, self._fence_token)
+        return await sync_to_async(lambda: self.cursor, thread_sensitive=True)()
 
     async def asave_cursor(self, value: Any) -> None:
         """Save the cursor from async code, which has no transaction: it is committed at once."""
@@ -141,11 +151,12 @@ class JobContext:
         Raises:
             LookupError: one of them is in the history no more.
         """
-        return parents_of(self.id)
+        with on_shard(self.database):
+            return parents_of(self.id)
 
     async def aparents(self) -> list[EndedParent]:
         """Return the parents to async code."""
-        return await sync_to_async(parents_of, thread_sensitive=True)(self.id)
+        return await sync_to_async(lambda: self.parents, thread_sensitive=True)()
 
     @property
     def is_cancelled(self) -> bool:

@@ -17,6 +17,7 @@ from .. import signals
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..definitions.slots import Defaults
+from ..shards import on_shard
 from ..store.execute import read_statements
 from ..store.maintain import resign_leadership, take_leadership
 from ..store.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
@@ -159,7 +160,9 @@ class Maintainer:
             except psycopg.Error as error:
                 # Only the first line: the others may hold a row.
                 reason = str(error).partition("\n")[0]
-                logger.warning("Maintenance failed, will retry: %s", reason)
+                logger.warning(
+                    "Maintenance failed, will retry: %s database=%s", reason, self._session.alias
+                )
                 self._session.note_error(error)
                 self._is_leader = False
                 failures += 1
@@ -230,7 +233,9 @@ class Maintainer:
     def _run_service(self, service: MaintenanceService) -> None:
         for _ in range(_STEPS_AT_MOST):
             self.progress += 1
-            report = service.run_once(self._session.connection, batch_size=self._batch_size)
+            # For the services that use Django's connection too.
+            with on_shard(self._session.alias):
+                report = service.run_once(self._session.connection, batch_size=self._batch_size)
             if report.touched or report.notes:
                 signals.maintenance_ran.send_robust(
                     type(service), service=service.name, report=report

@@ -74,6 +74,7 @@ GRANT SELECT, DELETE ON outcome_counts TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON queue_config TO :"admin";
 GRANT SELECT ON queue_minutes TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON tenant_config TO :"admin";
+GRANT SELECT ON tenant_holds TO :"admin";
 GRANT SELECT ON SEQUENCE jobs_epoch, jobs_epoch_low, jobs_fence, jobs_floors, jobs_running_epoch, jobs_running_epoch_low, jobs_waiting_floor TO :"admin";
 GRANT SELECT, USAGE ON SEQUENCE jobs_id TO :"admin";
 GRANT USAGE ON SEQUENCE jobs_place TO :"admin";
@@ -109,3 +110,4 @@ GRANT SELECT (counted_at, worker_id, successes, failures) ON outcome_counts TO :
 GRANT SELECT (queue_name, paused, paused_at, paused_by, paused_until, priority_aging, target) ON queue_config TO :"reader";
 GRANT SELECT ON queue_minutes TO :"reader";
 GRANT SELECT ON tenant_config TO :"reader";
+GRANT SELECT ON tenant_holds TO :"reader";

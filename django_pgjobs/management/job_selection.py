@@ -6,7 +6,7 @@ from argparse import ArgumentParser
 from collections.abc import Iterable
 from typing import Any, ClassVar
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ..administration.bulk import ALL_AT_ONCE, Pace, ask
 from ..administration.filters import JobFilter
@@ -15,10 +15,11 @@ from ..conf import get_settings
 from ..exceptions import OperationError
 from .answers import add_json_option, write_answer
 from .preflight import require_schema
+from .shard_command import ShardCommand
 from .shell_user import shell_user
 
 
-class MatchingCommand(BaseCommand):
+class MatchingCommand(ShardCommand):
     """Acts on jobs given by id, or on all that match a filter.
 
     Attributes:
@@ -43,6 +44,9 @@ class MatchingCommand(BaseCommand):
             "--background", action="store_true", help="Have maintenance do it, and exit."
         )
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return self.divide_jobs(options) if options["id"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         filters = {name: options[name] for name in self.filters if options[name] is not None}

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable
-from concurrent.futures import Future, wait
+from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
+from functools import partial
 from threading import Event, Thread
 from time import monotonic
 from typing import Final
@@ -18,6 +19,7 @@ from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..observability.connections import explain_shortage
 from ..observability.schema import explain_missing, explain_unusable, missing_migrations
+from ..shards import on_shard
 from ..store.observe import read_backend, read_connection_limits
 from ..store.sessions import SessionOptions, connect
 
@@ -80,6 +82,27 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
         return
 
 
+def wait_for_schemas(
+    shards: list[PgJobsSettings], *, is_stopped: Callable[[], bool]
+) -> list[PgJobsSettings]:
+    """As ``wait_for_schema``, until one of several databases is reached; return those that are.
+
+    A shard that is down must not keep a process from serving the others.
+    """
+    is_over = Event()
+    wait_for = partial(wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped())
+    with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
+        checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
+        # In short intervals, for signals.
+        while not wait(checks, _POLL_EVERY, FIRST_COMPLETED).done:
+            pass
+        reached = wait(checks, _LONGEST_PAUSE).done
+        is_over.set()
+    for check in checks:
+        check.result()
+    return [settings for check, settings in checks.items() if check in reached]
+
+
 def warn_of_connections(settings: PgJobsSettings, needed: int) -> None:
     """Log a warning if a connection limit is too low for the worker, or if it meets a pooler.
 
@@ -118,7 +141,8 @@ def warn_of_other_schedules(alias: str, registry: Registry) -> None:
     if not registry.schedules:
         return
     try:
-        changes = compare(registry)
+        with on_shard(alias):
+            changes = compare(registry)
     except DatabaseError as error:
         logger.info("The schedules of the code were not compared: %s", first_line(error))
         return

@@ -5,15 +5,16 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any, ClassVar
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ..conf import get_settings
 from ..exceptions import OperationError
 from .answers import add_json_option, as_json
 from .preflight import require_schema
+from .shard_command import ShardCommand
 
 
-class QueueCommand(BaseCommand):
+class QueueCommand(ShardCommand):
     """Acts on each of the named queues.
 
     Attributes:

@@ -8,7 +8,7 @@ import json
 import os
 import subprocess
 from collections.abc import Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager
 from datetime import timedelta
 from threading import Thread
 from typing import Final, NoReturn
@@ -28,7 +28,7 @@ from ..worker.watchdog import VitalThread
 from ..worker.worker import StopReason, Worker
 from .autoreload import Reloader
 from .liveness import run_maintenance
-from .preflight import wait_for_schema, warn_of_connections
+from .preflight import wait_for_schemas, warn_of_connections
 from .stop_signals import exit_process, handle_stop_signals, run_in_thread
 
 #: Time beyond the shutdown timeout in which a worker writes its last outcomes.
@@ -104,15 +104,14 @@ def run_worker(
     reloader = Reloader(worker.stop) if reloads else None
     if reloader:
         reloader.start()
-    wait_for_schema(options.settings.database, is_stopped=lambda: stopper.is_stopped)
+    reached = wait_for_schemas(options.served, is_stopped=lambda: stopper.is_stopped)
     if stopper.is_stopped:
         exit_process(0)
-    warn_of_connections(
-        options.settings, connections_needed(options, registry, maintains=maintains)
-    )
+    for settings in reached:
+        warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
     # What is loaded by now stays until the end: collections need not go through it.
     gc.freeze()
-    with maintenance_thread(options.settings) if maintains else nullcontext():
+    with maintenance_threads(options.served if maintains else []):
         reason = run_in_thread(
             worker.run,
             is_stopping=lambda: worker.is_stopping,
@@ -126,14 +125,20 @@ def run_worker(
 
 
 @contextmanager
-def maintenance_thread(settings: PgJobsSettings) -> Iterator[None]:
-    """Run maintenance in a thread; at the end, resign the leadership."""
-    maintainer = Maintainer.from_settings(settings, registry)
-    thread = VitalThread(run_maintenance, name="pgjobs-maintenance", args=[maintainer, settings])
-    thread.start()
+def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
+    """Run maintenance of each database in a thread; at the end, resign the leaderships."""
+    maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
+    threads = [
+        VitalThread(run_maintenance, name="pgjobs-maintenance", args=args)
+        for args in zip(maintainers, shards, strict=True)
+    ]
+    for thread in threads:
+        thread.start()
     yield
-    maintainer.stop()
-    thread.join(LAST_STEP.total_seconds())
+    for maintainer in maintainers:
+        maintainer.stop()
+    for thread in threads:
+        thread.join(LAST_STEP.total_seconds())
 
 
 def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoReturn:
@@ -171,7 +176,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
 
     handle_stop_signals(stop, force=stop)
     log_to_stderr()
-    wait_for_schema(options.settings.database, is_stopped=lambda: bool(received))
+    wait_for_schemas(options.served, is_stopped=lambda: bool(received))
     connections.close_all()
     if received:
         exit_process(0)

@@ -11,6 +11,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..models import ActiveJob, CompletedJob, JobBatch
+from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
 from .holds import find_hold, span
 from .obstacles import (
@@ -81,6 +82,11 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
         job_id: of the job.
         shows_errors: with the messages of errors, which may hold private data.
     """
+    with on_shard_of(job_id):
+        return _diagnose(job_id, shows_errors=shows_errors)
+
+
+def _diagnose(job_id: int, *, shows_errors: bool) -> Diagnosis:
     site = look_around(shows_errors=shows_errors)
     status: str | None = None
     reasons: list[str] = []

@@ -36,10 +36,12 @@ from ..store.observe import (
 )
 from ..store.partitions import PARTITIONED, count_default_rows
 from ..store.schedules import LateSchedule, list_late_schedules
+from ..store.shards import list_held_tenants
 from .job_problems import deaths_of, problems_of_queues, refusals_of
 from .mutes import is_muted
 from .problems import Problem
 from .site_problems import (
+    hold_of,
     lateness_of,
     problems_of_breakers,
     problems_of_database,
@@ -86,6 +88,7 @@ class Health:
         refused: jobs that no worker can run.
         silent: workers with jobs in hand that have missed heartbeats.
         database: as maintenance has found it last; None where it never has looked.
+        moving: tenants that are held for a move between shards, and since how long.
     """
 
     queues: list[QueueState]
@@ -100,6 +103,7 @@ class Health:
     refused: list[RefusedJobs]
     silent: list[SilentWorker]
     database: DatabaseState | None
+    moving: dict[int, timedelta] = dataclasses.field(default_factory=dict)
 
     @cached_property
     def problems(self) -> list[Problem]:
@@ -113,6 +117,7 @@ class Health:
             *map(lateness_of, self.late),
             *problems_of_breakers(self.breakers, self.held),
             *(strays_of(table, rows) for table, rows in self.strays.items() if rows != 0),
+            *(hold_of(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
         ]
         return sorted(problems, key=lambda problem: not problem.is_error)
@@ -175,6 +180,7 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
         ),
         silent=list_silent_workers(connection, silent_after=silent_after, limit=SILENT_AT_MOST),
         database=read_database_state(connection),
+        moving=list_held_tenants(connection) if settings.shards else {},
     )
 
 

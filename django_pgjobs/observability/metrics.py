@@ -6,14 +6,10 @@ returns the same figures, so only one needs to be scraped.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Iterable
 from typing import Final
 
-import psycopg
-
-from ..conf import get_settings
-from .samples import METRICS, UP, Histogram, Kind, Sample, read_samples
+from .samples import METRICS, Histogram, Kind, Sample, labels_of, read_samples
 
 try:
     from prometheus_client.core import (
@@ -28,8 +24,6 @@ except ModuleNotFoundError as error:
         'Install the extra: python -m pip install "django-pgjobs[prometheus]"',
         name=error.name,
     ) from error
-
-logger: Final = logging.getLogger("django_pgjobs.metrics")
 
 Family = GaugeMetricFamily | CounterMetricFamily | HistogramMetricFamily
 
@@ -70,16 +64,12 @@ class HealthCollector(Collector):
 
     def collect(self) -> Iterable[Family]:
         """Return the metrics as of now."""
-        try:
-            return _families(read_samples(get_settings()))
-        except psycopg.Error as error:
-            logger.warning("metrics not read: error=%s", error)
-            return _families([(UP, (), 0)])
+        return _families(read_samples())
 
 
 def _families(samples: Iterable[Sample]) -> list[Family]:
     families = {
-        name: _FAMILIES[metric.kind](name, metric.text, labels=metric.labels)
+        name: _FAMILIES[metric.kind](name, metric.text, labels=labels_of(name))
         for name, metric in METRICS.items()
     }
     for name, labels, value in samples:

@@ -5,15 +5,11 @@ They are read from the database when the SDK exports, so one process of a site i
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator
 from time import monotonic
 from typing import Final
 
-import psycopg
-
-from ..conf import get_settings
-from .samples import METRICS, UP, Histogram, Kind, Sample, read_samples
+from .samples import METRICS, Histogram, Kind, Sample, labels_of, read_samples
 
 try:
     from opentelemetry.metrics import CallbackOptions, MeterProvider, Observation, get_meter
@@ -23,8 +19,6 @@ except ModuleNotFoundError as error:
         'installed. Install the extra: python -m pip install "django-pgjobs[opentelemetry]"',
         name=error.name,
     ) from error
-
-logger: Final = logging.getLogger("django_pgjobs.metrics")
 
 #: Seconds for which the figures of one reading serve: the SDK asks for each metric by itself.
 _KEPT_FOR: Final = 2.0
@@ -75,12 +69,7 @@ class _Reading:
         return observe
 
     def _read(self) -> None:
-        samples: list[Sample]
-        try:
-            samples = read_samples(get_settings())
-        except psycopg.Error as error:
-            logger.warning("metrics not read: error=%s", error)
-            samples = [(UP, (), 0)]
+        samples = read_samples()
         self._observations = {}
         for sample in samples:
             for name, observation in _observations_of(sample):
@@ -90,7 +79,7 @@ class _Reading:
 
 def _observations_of(sample: Sample) -> Iterator[tuple[str, Observation]]:
     name, values, value = sample
-    labels = dict(zip(METRICS[name].labels, values, strict=True))
+    labels = dict(zip(labels_of(name), values, strict=True))
     if not isinstance(value, Histogram):
         yield name, Observation(float(value), labels)
         return

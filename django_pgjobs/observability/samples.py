@@ -6,9 +6,11 @@ have measured since the tables were made, so they survive workers and never run 
 
 from __future__ import annotations
 
+import logging
 from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import timedelta
 from enum import Enum
@@ -17,7 +19,7 @@ from typing import Final
 
 import psycopg
 
-from ..conf import PgJobsSettings
+from ..conf import PgJobsSettings, get_settings, get_shards
 from ..states import Outcome
 from ..store.breakers import BreakerState
 from ..store.minutes import read_history
@@ -26,6 +28,8 @@ from ..store.sessions import RESPONSE_FACTOR, SessionOptions, connect
 from ..store.statistics import BOUNDS, CLAIM, DEAD, LOST, WAIT, Statistic, read_statistics
 from .health import COUNT_AT_MOST, Health, read_health
 from .scaling import wanted_slots
+
+logger: Final = logging.getLogger("django_pgjobs.metrics")
 
 #: A statement may take no longer: Prometheus gives up a scrape after ten seconds.
 _STATEMENT_TIMEOUT: Final = timedelta(seconds=5)
@@ -134,20 +138,40 @@ METRICS: Final[dict[str, Metric]] = {
 }
 
 
-def read_samples(settings: PgJobsSettings) -> list[Sample]:
-    """Return the metrics as of now, over a connection of their own.
+def labels_of(name: str) -> tuple[str, ...]:
+    """Return the names of a metric's labels. Where there are shards, each has ``shard`` too."""
+    return (*METRICS[name].labels, *(["shard"] if get_settings().shards else []))
 
-    Raises:
-        psycopg.Error: the database does not answer in time.
-    """
-    with connect(settings.database, "pgjobs metrics", _options(settings)) as connection:
-        return read_samples_from(connection, settings)
+
+def read_samples() -> list[Sample]:
+    """Return the metrics of all databases as of now; of one that does not answer, only that."""
+    shards = [shard.settings for shard in get_shards().values()]
+    if not get_settings().shards:
+        return _read_samples_of(shards[0])
+    # Side by side: one that hangs must not use up the time of a scrape.
+    with ThreadPoolExecutor(len(shards), "pgjobs-metrics") as executor:
+        return [
+            (name, (*labels, settings.database), value)
+            for settings, samples in zip(
+                shards, executor.map(_read_samples_of, shards), strict=True
+            )
+            for name, labels, value in samples
+        ]
+
+
+def _read_samples_of(settings: PgJobsSettings) -> list[Sample]:
+    try:
+        with connect(settings.database, "pgjobs metrics", _options(settings)) as connection:
+            return read_samples_from(connection, settings)
+    except psycopg.Error as error:
+        logger.warning("metrics not read: database=%s error=%s", settings.database, error)
+        return [(UP, (), 0)]
 
 
 def read_samples_from(
     connection: psycopg.Connection[tuple[object, ...]], settings: PgJobsSettings
 ) -> list[Sample]:
-    """Do as ``read_samples`` does, over a connection that is there."""
+    """Return the metrics of one database, over a connection that is there."""
     health, statistics = read_health(connection, settings), read_statistics(connection)
     wanted = wanted_slots(health.queues, read_history(connection), statistics)
     return [

@@ -14,6 +14,7 @@ from typing import Final
 
 from django.db import connections
 
+from ..administration.all_shards import on_all_shards
 from ..conf import get_settings
 from ..states import Outcome
 from ..store.minutes import QueueHistory, read_history
@@ -34,6 +35,7 @@ _LEAST: Final = 0.1
 _UNKNOWN: Final = 1.0
 
 
+@on_all_shards
 def read_wanted_slots(*queues: str) -> int:
     """Return how many jobs of some queues should run at a time, for an autoscaler.
 

@@ -6,6 +6,8 @@ from django.db import connections
 from django.db.migrations.executor import MigrationExecutor
 
 from ..administration.visibility import hidden_tables
+from ..conf import get_settings, get_shards
+from ..store.shards import read_shard_number
 
 _APP = "django_pgjobs"
 
@@ -21,6 +23,8 @@ def explain_unusable(alias: str) -> str | None:
         return explain_missing(alias, missing)
     connection = connections[alias]
     try:
+        if problem := explain_misnumbered(alias):
+            return problem
         hidden = hidden_tables(connection)
     finally:
         connection.close()
@@ -29,6 +33,22 @@ def explain_unusable(alias: str) -> str | None:
             f"Row level security may hide rows of {', '.join(hidden)} from this process: jobs "
             "that it does not see would never run, and nobody would be told. Give its role a "
             "policy for all rows, as manage.py pgjobs_roles prints it."
+        )
+    return None
+
+
+def explain_misnumbered(alias: str) -> str | None:
+    """Return why the ids of a shard could be those of another; None if they cannot."""
+    if not get_settings().shards:
+        return None
+    found, wanted = read_shard_number(connections[alias]), get_shards()[alias].number
+    if found is None:
+        return f"The shard {alias!r} has no number yet. Run manage.py migrate --database {alias}."
+    if found != wanted:
+        return (
+            f"The database of {alias!r} is shard number {found}, but the settings say {wanted}. A "
+            "number never changes, and a copy of one shard cannot be another: check DATABASES and "
+            "PGJOBS['SHARDS']."
         )
     return None
 

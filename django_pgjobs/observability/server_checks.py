@@ -14,6 +14,7 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ..store.database_state import Blocker, DatabaseState, OpenTransaction
+from ..store.moves import MOVE
 from .durations import duration
 from .findings import Check, Finding, Step, grouped
 
@@ -104,6 +105,9 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
     end, prevent = _("End it"), _("Let it not happen again")
     undone = _("What it has written is undone.")
     match found.kind:
+        case "prepared" if found.name.startswith(f"'{MOVE} "):
+            # Not by hand: a rollback may double the tenant's jobs, and a commit lose them.
+            yield Step(end, _("End it with manage.py pgjobs_move_tenant."), "")
         case "prepared":
             yield Step(end, undone, f"ROLLBACK PREPARED {found.name};")
         case "slot":

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from datetime import timedelta
 from typing import Final
 
 from django.utils.translation import gettext as _
@@ -153,3 +154,13 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     for check in (*check_server(state), *check_tables(state)):
         for finding in check.findings:
             yield Problem(finding.text, finding.detail, Subject.DATABASE)
+
+
+def hold_of(tenant: int, age: timedelta) -> Problem:
+    """Return the problem of a tenant whose move has not ended."""
+    return describe(
+        _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": tenant},
+        _("End it with manage.py pgjobs_move_tenant."),
+        subject=Subject.DATABASE,
+        age=age,
+    )

@@ -21,6 +21,7 @@ from ..conf import get_settings
 from ..definitions.payloads import decode_stored
 from ..definitions.progress import JobProgress, progress_of
 from ..exceptions import JobNotFound
+from ..shards import ask_for, on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.dependencies import BatchProgress, count_batch
 from ..store.execute import JobId
@@ -41,6 +42,7 @@ class JobState:
     progress: JobProgress | None
     result: Any
     error: str | None
+    database: str
 
 
 # Not frozen: that would make each enqueue slower.
@@ -146,7 +148,7 @@ class EnqueuedJob:
 
     def _has_ended(self) -> bool:
         self.refresh()
-        if not self.is_finished and not connections[get_settings().database].get_autocommit():
+        if not self.is_finished and not connections[self._read().database].get_autocommit():
             raise TransactionManagementError(
                 f"Job {self.id} was waited for in a transaction. What a transaction enqueues "
                 "begins when it commits, so this could wait in vain: wait after it. In a test, "
@@ -198,7 +200,8 @@ class Batch:
         # From an address, perhaps: the server would abort the caller's transaction.
         if not re.fullmatch("[0-9]{1,19}", str(self.id)) or int(self.id) >= 2**63:
             return BatchProgress(0, 0, 0, 0)
-        return count_batch(connections[get_settings().database], self.id)
+        with on_shard_of(self.id):
+            return count_batch(connections[get_settings().database], self.id)
 
     async def aprogress(self) -> BatchProgress:
         """Return its progress to async code."""
@@ -206,16 +209,23 @@ class Batch:
 
 
 def _read_state(job_id: int) -> JobState:
-    # There are no models yet when this module is imported.
-    from ..models.jobs import find_error, find_job  # noqa: PLC0415
-
-    job = find_job(job_id, without=("payload", "meta"))
-    if job is None:
+    state = ask_for(job_id, lambda: _find_state(job_id))
+    if state is None:
         raise JobNotFound(
             f"There is no job {job_id}. Either the transaction that enqueued it was rolled back "
             "or is still open, or it ended longer ago than PGJOBS['HISTORY_RETENTION'].",
             job_id=job_id,
         )
+    return state
+
+
+def _find_state(job_id: int) -> JobState | None:
+    # There are no models yet when this module is imported.
+    from ..models.jobs import find_error, find_job  # noqa: PLC0415
+
+    job = find_job(job_id, without=("payload", "meta"))
+    if job is None:
+        return None
     return JobState(
         name=job.job_name,
         tenant_id=job.tenant_id,
@@ -223,6 +233,7 @@ def _read_state(job_id: int) -> JobState:
         progress=progress_of(getattr(job, "progress", None)),
         result=decode_stored(getattr(job, "result", None)),
         error=find_error(job),
+        database=get_settings().database,
     )
 
 

@@ -34,6 +34,7 @@ from .links import check_members, link_jobs
 from .meta import encode_meta
 from .options import EnqueueOptions, aware, current_tenant
 from .quotas import check_quotas
+from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
 from .unique import enqueue_unique, make_unique
 from .waking import note_woken, should_wake_for, wake_for
@@ -127,6 +128,13 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
     if job.is_linked or job.key_policy:
         # That needs more statements, in the same transaction.
         return enqueue_all([job])[0]
+    if not get_settings().shards:
+        return _insert_or_find(job)
+    with on_common_shard([job]):
+        return _insert_or_find(job)
+
+
+def _insert_or_find(job: NewJob) -> EnqueuedJob:
     if get_settings().quotas:
         check_quotas([job])
     for _ in range(_TRIES):
@@ -172,7 +180,10 @@ def enqueue_all(jobs: Iterable[NewJob]) -> list[EnqueuedJob]:
         EnqueueError, django.db.OperationalError: as for :func:`enqueue_one`; and an unfinished job
             outside of the batch holds the key of one that was to be in it.
     """
-    prepared = list(jobs)
+    return write_by_shard(list(jobs), _enqueue_members)
+
+
+def _enqueue_members(prepared: list[NewJob]) -> list[EnqueuedJob]:
     if all(job.batch_id is None for job in prepared):
         return enqueue_or_find(prepared)
     alias = get_settings().database

@@ -28,6 +28,7 @@ from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
 from .options import EnqueueOptions, EnqueueValues
+from .routing import on_common_shard
 from .schedules import SCHEDULE_OPTIONS, declare_schedule
 
 P = ParamSpec("P")
@@ -349,6 +350,11 @@ def enqueue_batch(
         for prepared, wants in ((on_success, "success"), (on_failure, "failure"), (always, "end"))
         if prepared is not None
     ]
+    with on_common_shard([*rows, *(row for row, _ in callbacks)]):
+        return _write_batch(name, rows, callbacks)
+
+
+def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, str]]) -> Batch:
     alias = get_settings().database
     with transaction.atomic(using=alias):
         batch = Batch(make_batch(connections[alias], name=name))

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
+from ..conf import get_settings
 from ..exceptions import EnqueueError, InvalidOption
 from ..store.dependencies import (
     Dependency,
@@ -43,7 +44,8 @@ def link_jobs(connection: Any, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
     for batch_id, ids in _by_batch(jobs).items():
         problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
         if problems:
-            raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id))
+            hint = _hint_at_shards() if problems[0] == "unknown" else ""
+            raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
 
 
 def check_members(connection: Any, found: Sequence[tuple[JobId, NewJob]]) -> None:
@@ -98,5 +100,13 @@ def _have_wait(connection: Any, wanted: Sequence[tuple[JobId, Dependency]]) -> N
                 f"There is no job or batch {one.missing_id} to wait for. It was rolled back, its "
                 "transaction has not committed yet, or it ended before the retention of the "
                 "history. Enqueue both in one transaction, or this one after the other's commit."
+                + _hint_at_shards()
             )
     unblock_after_commit(one.gate for one in added if one.gate is not None)
+
+
+def _hint_at_shards() -> str:
+    settings = get_settings()
+    if not settings.shards:
+        return ""
+    return f" Or it is on another shard than the new job, which belongs on {settings.database!r}."

@@ -63,7 +63,7 @@ def should_wake_for(connection: BaseDatabaseWrapper, job: NewJob) -> bool:
     return (
         settings.listen
         and is_soon(job, settings.poll_interval)
-        and not awake.are_awake(settings.database, job.queue)
+        and not awake.are_awake(connection.alias, job.queue)
         and job.queue not in _notified_queues(connection)
     )
 
@@ -83,7 +83,7 @@ def note_woken(
     if notified:
         _notified_queues(connection).add(queue)
     else:
-        awake.note(get_settings().database, queue, since=asked_at)
+        awake.note(connection.alias, queue, since=asked_at)
 
 
 def wake_for(connection: BaseDatabaseWrapper, jobs: Iterable[NewJob]) -> None:
@@ -100,7 +100,7 @@ def wake_queues(connection: BaseDatabaseWrapper, wanted: Mapping[str, int]) -> N
     if not settings.listen:
         return
     for queue, count in wanted.items():
-        if awake.are_awake(settings.database, queue):
+        if awake.are_awake(connection.alias, queue):
             continue
         asked_at = monotonic()
         workers = -(-count // settings.concurrency)

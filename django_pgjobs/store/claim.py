@@ -45,6 +45,8 @@ class ClaimedJob:
     gates: Sequence[str] = ()
     breaker: str | None = None
     is_watched: bool = False
+    #: Alias of its database, where there are several.
+    shard: str | None = None
 
 
 @dataclass(frozen=True, slots=True)

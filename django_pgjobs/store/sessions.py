@@ -108,7 +108,7 @@ class Session:
     """
 
     def __init__(self, alias: str, purpose: str, options: SessionOptions = DIRECT) -> None:
-        self._alias = alias
+        self.alias = alias
         self._purpose = purpose
         self._options = options
         self._connection: BoundedConnection | None = None
@@ -121,7 +121,7 @@ class Session:
             psycopg.OperationalError: the server cannot be reached.
         """
         if self._connection is None or self._connection.closed:
-            self._connection = connect(self._alias, self._purpose, self._options)
+            self._connection = connect(self.alias, self._purpose, self._options)
         return self._connection
 
     def note_error(self, error: psycopg.Error) -> None:

@@ -6,10 +6,11 @@ import dataclasses
 import json
 from collections.abc import Mapping
 from datetime import datetime, timedelta
+from heapq import merge
 from typing import Any, Final
 
 from django.db import connections
-from django.db.models import F
+from django.db.models import F, QuerySet
 from django.db.models.expressions import RawSQL
 
 from ..conf import get_settings
@@ -20,6 +21,7 @@ from ..definitions.registry import registry
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
+from ..shards import shards_in_reach
 
 #: Jobs that a message lists.
 _LISTED: Final = 20
@@ -93,7 +95,7 @@ def assert_not_enqueued(
     """
     __tracebackhide__ = True
     if job is None:
-        if ActiveJob.objects.exists():
+        if _of_all_shards(ActiveJob.objects.all()[:1]):
             raise AssertionError(f"There are unfinished jobs. {_list_unfinished()}")
         return
     request = _request(job)
@@ -134,7 +136,7 @@ def _is_enqueued(request: JobRequest[...], wanted: Mapping[str, Any]) -> bool:
     )
 
 
-def _unfinished(request: JobRequest[...]) -> JobQuerySet:
+def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     """Return the unfinished jobs with the options that a request names."""
     options = request.options
     expires = options.expires
@@ -161,7 +163,13 @@ def _unfinished(request: JobRequest[...]) -> JobQuerySet:
             [parent.parent_id, parent.wants],
         )
         jobs = jobs.filter(pk__in=waiting)
-    return jobs.order_by("id")
+    return _of_all_shards(jobs.order_by("id"))
+
+
+def _of_all_shards(jobs: QuerySet[Any]) -> list[ActiveJob]:
+    """Return jobs of all shards, in the order in which they were enqueued."""
+    found = [jobs.using(alias) for alias in shards_in_reach()]
+    return list(merge(*found, key=lambda job: job.created_at))
 
 
 def _instant(at: object, delay: object, start: F) -> Any:
@@ -180,7 +188,7 @@ def _call_of(request: JobRequest[...], wanted: Mapping[str, Any]) -> str:
 
 
 def _list_unfinished() -> str:
-    rows = list(ActiveJob.objects.order_by("id")[: _LISTED + 1])
+    rows = _of_all_shards(ActiveJob.objects.order_by("id")[: _LISTED + 1])
     if not rows:
         return "There are none at all."
     lines = [f"\n  {_describe(row)}" for row in rows[:_LISTED]]

@@ -14,10 +14,11 @@ from typing import Any, Final
 from django.db import connections, models
 
 from ..conf import get_settings
-from ..models import ActiveJob, Breaker, CompletedJob, JobAttempt, QueueConfig, Quota
+from ..models import ActiveJob, Breaker, CompletedJob, CronSchedule, JobAttempt, QueueConfig, Quota
 from ..producer.jobs import JobRequest
+from ..shards import ask_each
 from ..store.quotas import count_pending_jobs
-from .schedules import fire_schedules
+from .schedules import find_schedules, fire_schedules
 
 _PART: Final = re.compile(
     r"\s*(\d+)\s*(s|m|h|d|w|seconds?|minutes?|hours?|days?|weeks?)(?![a-z])\s*"
@@ -42,6 +43,11 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
         LookupError: there is no such schedule.
     """
     passed = parse_duration(duration)
+    ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
+    ask_each(lambda: _advance(passed, ids))
+
+
+def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
     for model in (ActiveJob, CompletedJob, JobAttempt, Breaker, QueueConfig):
         make_older(model.objects.all(), passed)
     with connections[get_settings().database].cursor() as cursor:
@@ -55,7 +61,8 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
             "UPDATE job_keys SET taken_at = taken_at - %s, expires_at = expires_at - %s",
             [*older, *older],
         )
-    if schedules:
+    schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
+    if schedules.exists():
         fired, ahead = fire_schedules(schedules, passed)
         # Their slots are to come, and for the test they have passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)

@@ -11,6 +11,7 @@ from ..administration.operations import cancel
 from ..conf import get_settings
 from ..models import ActiveJob, CompletedJob
 from ..producer.jobs import JobRequest
+from ..shards import on_shard_of
 from ..states import FINAL, JobStatus, Outcome
 from ..store.claim import ClaimedJob, claim_jobs_of_tenant
 from ..store.execute import JobId, WorkerId
@@ -64,6 +65,11 @@ def make_job(
     elif wanted != JobStatus.SCHEDULED and job.definition.debounce:
         job = job.using(delay=timedelta(0))
     job_id = job.enqueue(*args, **kwargs).id
+    with on_shard_of(job_id):
+        return _put_into(wanted, job_id)
+
+
+def _put_into(wanted: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
     match wanted:
         case JobStatus.PENDING | JobStatus.SCHEDULED:
             pass

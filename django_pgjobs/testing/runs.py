@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from asyncio import CancelledError
 from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass, field
 from types import TracebackType
 from typing import Any, Final, Literal
 
 from .. import signals
-from ..conf import get_settings
+from ..conf import get_shards
 from ..definitions.context import JobContext
 from ..definitions.encryption import read_arguments
 from ..definitions.errors import BETWEEN
@@ -18,6 +18,7 @@ from ..definitions.payloads import decode_stored
 from ..definitions.registry import registry
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models.jobs import find_job
+from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending
 from ..worker.attempts import Attempt
@@ -54,7 +55,7 @@ class JobRun:
     @property
     def job(self) -> Any:
         """The job as it is now, with its ``status``: an ActiveJob or a CompletedJob."""
-        return find_job(self.id)
+        return ask_for(self.id, lambda: find_job(self.id))
 
     @property
     def result(self) -> Any:
@@ -92,9 +93,12 @@ def run_jobs(
     """
     __tracebackhide__ = True
     runs: list[JobRun] = []
-    with closing(InlineWorker(get_settings(), registry)) as worker:
-        worker.maintain()
-        while (attempt := worker.claim()) is not None:
+    with ExitStack() as stack:
+        workers = [
+            stack.enter_context(closing(InlineWorker(get_shards()[alias].settings, registry)))
+            for alias in shards_in_reach()
+        ]
+        for worker, attempt in _claims(workers):
             latest = (
                 _run(worker, attempt)
                 if crash_after is None
@@ -115,6 +119,14 @@ def run_jobs(
     if crash_after is not None and not runs:
         raise AssertionError("There is no job with which a worker could die: none may run now.")
     return runs
+
+
+def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:
+    """Yield attempts until no shard has one: a job of the last may enqueue on the first."""
+    for worker in workers:
+        worker.maintain()
+    while claimed := next(((one, attempt) for one in workers if (attempt := one.claim())), None):
+        yield claimed
 
 
 def _run(worker: InlineWorker, attempt: Attempt) -> list[JobRun]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta
 from typing import Any, Final
@@ -15,6 +15,7 @@ from ..definitions.slots import Defaults
 from ..maintenance.scheduler import Scheduler
 from ..models import CronSchedule
 from ..producer.jobs import JobRequest
+from ..shards import shards_in_reach
 from ..store.execute import JobId
 from ..store.maintain import read_clock
 from .session import CallersSession
@@ -22,22 +23,17 @@ from .session import CallersSession
 _ALL: Final = 1_000_000
 
 
-def fire_schedules(
-    schedules: Iterable[JobRequest[...] | str], duration: timedelta
-) -> tuple[list[JobId], timedelta]:
+def fire_schedules(rows: QuerySet[Any], duration: timedelta) -> tuple[list[JobId], timedelta]:
     """Enqueue a job for each slot that comes within ``duration``, as maintenance does in time.
 
     A schedule goes on from where it has got to in earlier calls.
 
     Args:
-        schedules: names of schedules, or jobs for all schedules of theirs.
+        rows: of the schedules.
         duration: that passes.
 
     Returns:
         The jobs, and how far the schedules have got ahead of the clock.
-
-    Raises:
-        LookupError: there is no such schedule.
     """
     settings = get_settings()
     connection = CallersSession(settings.database).connection
@@ -48,7 +44,6 @@ def fire_schedules(
         ),
         listen=False,
     )
-    rows = CronSchedule.objects.filter(pk__in=[pk for one in schedules for pk in _find(one)])
     now = read_clock(connection).now
     start: datetime = max(now, rows.aggregate(latest=Max("active_since"))["latest"])
     rows.update(active_since=start, next_run_at=start)
@@ -60,11 +55,17 @@ def fire_schedules(
     return fired, start + duration - now
 
 
-def _find(schedule: JobRequest[...] | str) -> list[int]:
+def find_schedules(schedule: JobRequest[...] | str) -> list[int]:
+    """Return the ids of the schedules of a name, or of a job.
+
+    Raises:
+        LookupError: there is none.
+    """
     is_meant = (
         Q(name=schedule) if isinstance(schedule, str) else Q(job_name=schedule.definition.name)
     )
-    found = CronSchedule.objects.filter(is_meant, enabled=True, removed_at=None)
+    rows = CronSchedule.objects.filter(is_meant, enabled=True, removed_at=None)
+    found = [row for alias in shards_in_reach() for row in rows.using(alias)]
     if not found:
         known = ", ".join(CronSchedule.objects.order_by("name").values_list("name", flat=True))
         raise LookupError(

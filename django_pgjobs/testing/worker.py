@@ -12,7 +12,7 @@ from dataclasses import replace
 from datetime import timedelta
 from functools import cached_property
 from random import Random
-from typing import Final
+from typing import Final, cast
 
 from asgiref.sync import async_to_sync
 from django.db import transaction
@@ -34,6 +34,7 @@ from ..store.maintain import end_pauses, expire_jobs, read_clock, reap_leases
 from ..store.sessions import Session
 from ..worker.attempts import Attempt
 from ..worker.claim.queue_order import QueueOrder
+from ..worker.feed import Feed
 from ..worker.options import WorkerOptions
 from ..worker.pools.factory import new_async_execution, new_execution
 from ..worker.pools.pool import PoolGroup
@@ -53,19 +54,33 @@ Ended = tuple[Attempt, AttemptOutcome]
 _ALL: Final = 1_000_000
 
 
+class _InlineFeed(Feed):
+    """A feed whose parts all use the connection of the caller."""
+
+    @cached_property
+    def session(self) -> CallersSession:
+        """That connection."""
+        return CallersSession(self._settings.database)
+
+    def _new_order(self, registry: Registry) -> QueueOrder:
+        return _QueuesWithJobs()
+
+    def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
+        return self.session
+
+
 class InlineWorker(Worker):
     """Claims, executes and finishes one job at a time, in the thread that calls it.
 
     Args:
-        settings: of the project.
+        settings: of the project, with the database to work on.
         registry: the definitions it can run.
     """
 
-    _order: _QueuesWithJobs
+    _feed_class = _InlineFeed
     _pools: _Waiting
 
     def __init__(self, settings: PgJobsSettings, registry: Registry) -> None:
-        self._session = CallersSession(settings.database)
         self._is_empty = False
         options = WorkerOptions(
             queues={},
@@ -74,9 +89,12 @@ class InlineWorker(Worker):
             async_concurrency=1,
             settings=replace(settings, claim_batch_size=1),
             until_empty=True,
+            shards=[settings.database],
         )
         # With the same order of tenants each time.
         super().__init__(options, registry, random=Random(0))  # noqa: S311
+        self._feed = cast(_InlineFeed, self._feeds[0])
+        self._session = self._feed.session
         self._registry = registry
         self._log_capture = LogCapture.start(settings, registry)
 
@@ -87,8 +105,8 @@ class InlineWorker(Worker):
         """
         connection = self._session.connection
         # What ends here has its hooks.
-        self._admission.prepare(connection)
-        self._claimer.now = now = read_clock(connection).now
+        self._feed.admission.prepare(connection)
+        self._feed.claimer.now = now = read_clock(connection).now
         lost = reap_leases(
             connection,
             limit=_ALL,
@@ -107,12 +125,12 @@ class InlineWorker(Worker):
         """Begin the next attempt; return None when no job is left that may run now."""
         connection = self._session.connection
         while True:
-            self._order.add(list_queues(connection, limit=_ALL))
-            self._is_empty = not self._order.names
+            self._feed.order.add(list_queues(connection, limit=_ALL))
+            self._is_empty = not self._feed.order.names
             if not self._is_empty:
                 # What needs a transaction of its own joins this one.
                 with connection.transaction():
-                    self._claimer.take_step()
+                    self._feed.claimer.take_step()
             if self._pools.attempts:
                 return self._pools.attempts.pop()
             if self._is_empty and not self._release_held():
@@ -135,9 +153,9 @@ class InlineWorker(Worker):
         self._finisher.submit_all(
             [(attempt, self._with_longest_backoff(attempt, outcome)) for attempt, outcome in ended]
         )
-        self._finisher.take_step()
+        self._feed.finisher.take_step()
         # A breaker opens, and a retry budget is spent, after the same attempts each time.
-        self._tally.exchange(self._session.connection)
+        self._feed.tally.exchange(self._session.connection)
 
     def execute_in_vain(self, attempt: Attempt) -> Sequence[Ended]:
         """As ``execute``, but roll back the transaction of an atomic job: it never commits."""
@@ -151,9 +169,10 @@ class InlineWorker(Worker):
 
     def abandon(self, attempt: Attempt) -> None:
         """Leave an attempt and its chunk as a worker does that dies, and end the leases."""
-        self._in_hand.remove(attempt.together)
+        self._feed.in_hand.remove(attempt.together)
         ids = [one.job.id for one in attempt.together]
-        ActiveJob.objects.filter(pk__in=ids).update(lease_expires=F("locked_at"))
+        rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
+        rows.update(lease_expires=F("locked_at"))
 
     def close(self) -> None:
         """End the thread that watches timeouts, if there is one, and capture no more logs."""
@@ -176,7 +195,7 @@ class InlineWorker(Worker):
     def _release_held(self) -> bool:
         """Do what maintenance does for blocked jobs; return True if some may run."""
         connection = self._session.connection
-        if self._unblocker.unblock_all(connection):
+        if self._feed.unblocker.unblock_all(connection):
             return True
         if not list_holders(connection):
             return False
@@ -210,17 +229,11 @@ class InlineWorker(Worker):
             return async_to_sync(self._async_execution.run_chunk)(attempt)
         return [(attempt, async_to_sync(self._async_execution.run)(attempt))]
 
-    def _stop_as_empty(self) -> None:
+    def _stop_as_empty(self, feed: Feed) -> None:
         self._is_empty = True
-
-    def _new_order(self, registry: Registry) -> QueueOrder:
-        return _QueuesWithJobs()
 
     def _new_pools(self, registry: Registry) -> PoolGroup:
         return _Waiting()
-
-    def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
-        return self._session
 
 
 class _QueuesWithJobs(QueueOrder):

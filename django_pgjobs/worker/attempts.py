@@ -92,6 +92,7 @@ def context_of(
         payload_version=job.payload_version,
         worker_id=worker_id,
         _fence_token=job.fence_token,
+        _shard=job.shard,
         _meta=job.meta,
         _stopping=stopping,
     )
@@ -107,14 +108,17 @@ class AttemptsInHand:
 
     Args:
         loads: of the pools, by name; they count the attempts in hand.
+        changed: guards the loads; shared by all that count in them. None for one of its own.
     """
 
-    def __init__(self, loads: Mapping[str, Load]) -> None:
+    def __init__(
+        self, loads: Mapping[str, Load], changed: threading.Condition | None = None
+    ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
         self._aside: set[FenceToken] = set()
         self._loads = loads
         self._below_caps: set[int] = set()
-        self._changed = threading.Condition()
+        self._changed = changed or threading.Condition()
         self._is_woken = False
 
     def add(self, attempts: Sequence[Attempt]) -> None:

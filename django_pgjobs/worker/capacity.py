@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import threading
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
@@ -22,6 +23,10 @@ _NEWEST: Final = 0.05
 
 #: Most jobs in hand, whatever their speed.
 MOST_IN_HAND: Final = 2_000
+
+#: Seconds after which a claimer that does not move loses its turn: its server may be gone. Longer
+#: than one that waits takes between two looks.
+TURN_AT_MOST: Final = 0.75
 
 
 class RunTime:
@@ -156,3 +161,51 @@ class Capacity:
     def _loads_of(self, queue: str) -> Iterator[Load]:
         # A queue that no declaration names may hold jobs for any pool.
         return (self.loads[pool] for pool in self._pools.get(queue) or self._declared)
+
+
+class Turns:
+    """Round robin and work stealing: which shard's claimer gets the room in the pools.
+
+    One claims at a time, so that no two claim for the same place. A claimer stands in line from
+    when it asks until it finds its shard empty, and goes to the end after each claim.
+
+    Args:
+        last: shards that get a turn only while no other stands in line: those to steal from.
+        clock: monotonic, in seconds.
+
+    Attributes:
+        changed: notified when a turn ends. The loads have the same, so that one wait serves both.
+    """
+
+    def __init__(self, last: Collection[str] = (), clock: Callable[[], float] = monotonic) -> None:
+        self.changed = threading.Condition()
+        self._last = last
+        self._clock = clock
+        self._line: dict[str, tuple[Callable[[], bool], float]] = {}
+        self._claiming: str | None = None
+
+    def take(self, shard: str, has_room: Callable[[], bool]) -> bool:
+        """Stand in line; return True when there is room for a shard's jobs and it is its turn."""
+        with self.changed:
+            now = self._clock()
+            self._line[shard] = (has_room, now)
+            alive = {
+                one: room for one, (room, at) in self._line.items() if now - at < TURN_AT_MOST
+            }
+            if self._claiming in alive:
+                return self._claiming == shard
+            ready = (one for one, room in alive.items() if room())
+            is_next = min(ready, key=lambda one: one in self._last, default=None) == shard
+            self._claiming = shard if is_next else None
+            return is_next
+
+    def end(self, shard: str, *, wants_more: bool) -> None:
+        """End a shard's turn, if it has one; go to the end of the line, or leave it."""
+        with self.changed:
+            place = self._line.pop(shard, None)
+            if self._claiming == shard:
+                self._claiming = None
+            if self._line:
+                self.changed.notify_all()
+            if place and wants_more:
+                self._line[shard] = place

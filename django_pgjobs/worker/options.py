@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
-from ..conf import PgJobsSettings
+from ..conf import PgJobsSettings, get_shards
 from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
 from .pools.pool import pools_wanted
@@ -30,6 +30,8 @@ class WorkerOptions:
         process_concurrency: handlers to run at a time in processes; None for the number of
             processors.
         until_empty: stop when no job is left that could run now.
+        shards: aliases of those to serve; none for all.
+        steals: take jobs of the other shards, too, while these have none.
     """
 
     queues: Mapping[str, int] | None
@@ -40,6 +42,28 @@ class WorkerOptions:
     pool: str = THREADS
     process_concurrency: int | None = None
     until_empty: bool = False
+    shards: Sequence[str] = ()
+    steals: bool = False
+
+    @property
+    def stolen_from(self) -> list[str]:
+        """Aliases of the shards that get only the places which its own leave."""
+        return [alias for alias in get_shards() if self.steals and alias not in self.shards]
+
+    @property
+    def served(self) -> list[PgJobsSettings]:
+        """The settings, once with each database from which it claims."""
+        if not self.settings.shards:
+            return [self.settings]
+        shards = get_shards()
+        return [
+            replace(
+                self.settings,
+                database=alias,
+                listen_database=shards[alias].settings.listen_database,
+            )
+            for alias in dict.fromkeys([*(self.shards or shards), *self.stolen_from])
+        ]
 
     @property
     def sizes(self) -> dict[str, int]:

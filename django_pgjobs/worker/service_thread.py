@@ -15,6 +15,7 @@ from typing import Final
 
 import psycopg
 
+from ..conf import get_settings
 from ..store.sessions import Session
 from .outages import LONGEST_PAUSE, Outage, describe, pause_after
 from .watchdog import StallDetector, VitalThread
@@ -50,7 +51,9 @@ class ServiceThread:
         self._session = session
         self._stopping: Final = stopping or threading.Event()
         self._random = random
-        self._outage = Outage(complaint)
+        self._outage = Outage(
+            f"{complaint} (shard {session.alias})" if get_settings().shards else complaint
+        )
         self._longest_pause = longest_pause
         self._steps = 0
         self._progress: int | None = 0

@@ -17,6 +17,11 @@ INSTALLED_APPS = [*INSTALLED_APPS, "tests.acceptance"]
 if "PGJOBS_TEST_DIRECT_URL" in os.environ:
     DATABASES["direct"] = env.db_url("PGJOBS_TEST_DIRECT_URL")
 
+# Further servers.
+for _alias, _url in json.loads(os.environ.get("PGJOBS_TEST_SHARD_URLS", "{}")).items():
+    DATABASES[_alias] = env.db_url_config(_url)
+    DATABASE_ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]
+
 # What keeps much: connections that live on, and Django's log of their queries.
 if "PGJOBS_TEST_DEBUG" in os.environ:
     DEBUG = True

@@ -108,7 +108,8 @@ def test_each_command_and_option_is_described(command):
 
     described = {name for name in rows(text) if name.startswith("--")}
 
-    assert described == own_options(command)
+    # That one is described once, for all.
+    assert described == own_options(command) - {"--shard"}
 
 
 def test_each_check_is_described():

@@ -18,6 +18,7 @@ MODELS = sorted(
 WITHOUT_A_MODEL = {
     "claim_floors",
     "cron_runs",
+    "tenant_holds",
     "enqueue_counts",
     "job_dependencies",
     "job_keys",

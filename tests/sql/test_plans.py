@@ -34,12 +34,13 @@ pytestmark = pytest.mark.slow
 
 PLANS = {"custom": custom_plan, "generic": generic_plan}
 
-# What is only observed may cost more. A bounded count stands in the way of an enqueue.
+# What is only observed may cost more, and so may the move of a tenant. A bounded count stands in
+# the way of an enqueue.
 PROTOCOL = [
     file
     for file in FILES
     if re.search(r"\b(FROM|UPDATE|INTO|JOIN) jobs_(active|completed)\b", file.body)
-    and (file.path.parent.name != "observe" or file.path.stem == "count_pending")
+    and (file.path.parent.name not in {"observe", "move"} or file.path.stem == "count_pending")
 ]
 
 #: Functions of the schema that several statements share.

@@ -42,7 +42,6 @@ def run(connection):
             grace=timedelta(seconds=10),
             on_overdue=lambda attempt: None,
             max_result_bytes=1000,
-            alias="default",
             worker_id="worker-a",
         )
         return execution.run(Attempt(job, JobContext(id=job.id, name=job.job_name), THREADS))

@@ -49,7 +49,6 @@ def run():
             grace=timedelta(seconds=10),
             on_overdue=lambda attempt: None,
             max_result_bytes=1000,
-            alias="default",
             worker_id="worker-a",
         )
         return execution.run(attempt_of(payload, claims=claims, attempt=attempt, version=version))
@@ -471,7 +470,6 @@ def test_a_receiver_that_hangs_makes_its_attempt_overdue():
         grace=timedelta(seconds=0.05),
         on_overdue=lambda attempt: overdue.set(),
         max_result_bytes=1000,
-        alias="default",
         worker_id="worker-a",
     )
 

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from dataclasses import dataclass
 from time import monotonic
-from typing import Any, Final
+from typing import Any, Final, Self
 
 from ...store.execute import JobId
 from ..filters import JobFilter, search
@@ -36,6 +37,17 @@ class Preview:
     tenants: int
     exceptions: int
     samples: list[JobId]
+
+    @classmethod
+    def sum(cls, parts: Collection[Self]) -> Self:
+        """Return the preview of several shards together."""
+        return cls(
+            count=sum(part.count for part in parts),
+            is_complete=all(part.is_complete for part in parts),
+            tenants=sum(part.tenants for part in parts),
+            exceptions=sum(part.exceptions for part in parts),
+            samples=[job_id for part in parts for job_id in part.samples],
+        )
 
 
 def preview(actor: Any, wanted: JobFilter) -> Preview:

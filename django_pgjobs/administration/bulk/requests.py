@@ -12,8 +12,10 @@ from django.db.models.functions import Now
 
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
+from ...shards import shards_in_reach
 from ...store.administer import read_last_id
 from ..actors import name_of, require
+from ..all_shards import on_shards_that_know
 from ..audit import record
 from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..operations.reasons import check_reason
@@ -63,6 +65,8 @@ def ask(
     kind = KINDS[act]
     require(actor, kind.permission)
     check_reason(reason)
+    if len(shards_in_reach()) > 1:
+        raise OperationError("A bulk act is of one shard: ask for it in on_shard() or ask_each().")
     tenants = _tenants(actor, wanted)
     with transaction.atomic(using=connection().alias):
         entry = record(
@@ -89,6 +93,7 @@ def ask(
     return row
 
 
+@on_shards_that_know
 def stop(actor: Any, act_id: int) -> bool:
     """Stop a bulk act after the batch under way. Return False if it has ended.
 

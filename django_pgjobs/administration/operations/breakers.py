@@ -10,6 +10,7 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...store.breakers import BreakerChange, change_breaker, declare_breakers
 from ..actors import name_of, require
+from ..all_shards import on_shards_that_know
 from ..audit import record
 from .reasons import because
 from .selection import connection
@@ -17,6 +18,7 @@ from .selection import connection
 MANAGE_BREAKER: Final = "django_pgjobs.manage_breaker"
 
 
+@on_shards_that_know
 def open_breaker(actor: Any, name: str, *, reason: str = "") -> None:
     """Open a breaker by hand: none of its jobs is claimed until it is closed by hand.
 
@@ -28,6 +30,7 @@ def open_breaker(actor: Any, name: str, *, reason: str = "") -> None:
     _change_breaker(actor, name, "open", reason)
 
 
+@on_shards_that_know
 def close_breaker(actor: Any, name: str, *, reason: str = "") -> None:
     """Close a breaker by hand. Maintenance then makes the jobs it holds pending.
 

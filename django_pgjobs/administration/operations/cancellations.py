@@ -14,6 +14,7 @@ from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs
 from ...store.execute import JobId
 from ..actors import require
+from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnfinishedFilter
 from .reasons import because
@@ -47,6 +48,7 @@ class Cancellation:
         return total
 
 
+@on_shards_of_jobs
 def cancel(actor: Any, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     """Cancel unfinished jobs.
 

@@ -11,6 +11,7 @@ from django.db import transaction
 from ...store.administer import PurgedJob, purge_jobs
 from ...store.execute import JobId
 from ..actors import require
+from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import JobFilter
 from .reasons import check_reason
@@ -41,6 +42,7 @@ class Purge:
         return total
 
 
+@on_shards_of_jobs
 def purge(actor: Any, ids: Iterable[int], *, reason: str = "") -> Purge:
     """Delete jobs that do not run, unfinished or finished. Nothing brings them back.
 

@@ -14,6 +14,7 @@ from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...producer.waking import wake_queues
 from ..actors import name_of, require
+from ..all_shards import on_all_shards
 from ..audit import record
 from .reasons import check_reason
 from .selection import connection
@@ -21,6 +22,7 @@ from .selection import connection
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
 
 
+@on_all_shards
 def pause(actor: Any, queue_name: str, *, reason: str = "", until: datetime | None = None) -> bool:
     """Stop claims of a queue; running jobs go on. Return False if it was paused before.
 
@@ -54,6 +56,7 @@ def pause(actor: Any, queue_name: str, *, reason: str = "", until: datetime | No
     return True
 
 
+@on_all_shards
 def resume(actor: Any, queue_name: str, *, reason: str = "") -> bool:
     """Allow claims of a queue again. Return False if it was not paused.
 

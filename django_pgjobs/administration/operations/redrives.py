@@ -18,6 +18,7 @@ from ...store.dependencies import find_dependents, hold_cancellations, hold_jobs
 from ...store.execute import JobId
 from ...store.gates import forget_places, place_jobs
 from ..actors import require
+from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnsuccessfulFilter
 from ..throttle import throttled
@@ -61,6 +62,7 @@ class Redrive:
         return total
 
 
+@on_shards_of_jobs
 def redrive(actor: Any, ids: Iterable[int], *, reason: str = "") -> Redrive:
     """Make dead and cancelled jobs pending again, with all their attempts.
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import nullcontext
 from typing import Any, Final, TypeVar
 
 from django.db import connections
 
 from ...conf import get_settings
-from ...exceptions import OperationError
+from ...exceptions import OperationError, ShardUnavailable
+from ...shards import noting_outage, shards_in_reach
 from ...store.administer import (
     CancelledJob,
     PrioritizedJob,
@@ -17,6 +19,7 @@ from ...store.administer import (
     find_chosen_jobs,
 )
 from ...store.execute import JobId
+from ..all_shards import on_all_shards
 from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
@@ -58,10 +61,17 @@ def within_reach(actor: Any, ids: list[JobId]) -> list[JobId]:
 
 def find_batches(actor: Any, wanted: JobFilter, *, size: int = BATCH) -> Iterator[list[JobId]]:
     """Yield the ids of the jobs that match, at most ``size`` at once, and none out of reach."""
-    for found in search(connection(), wanted, tenants=tenants_of(actor)):
-        yield from batched(found.ids, min(size, BATCH))
+    aliases, errors = shards_in_reach(), dict[str, Exception]()
+    for alias in aliases:
+        # The others first, where one of several does not answer.
+        with noting_outage(alias, errors) if len(aliases) > 1 else nullcontext():
+            for found in search(connections[alias], wanted, tenants=tenants_of(actor)):
+                yield from batched(found.ids, min(size, BATCH))
+    if errors:
+        raise ShardUnavailable(errors)
 
 
+@on_all_shards
 def count_matching(actor: Any, wanted: JobFilter) -> int:
     """Return the number of jobs that match now, and are not out of reach."""
     found = search(connection(), wanted, tenants=tenants_of(actor))

@@ -9,7 +9,7 @@ from textwrap import indent
 from typing import Any, Final
 
 import psycopg
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import Inspector
@@ -18,13 +18,14 @@ from ...observability.findings import Check, Finding
 from ...store.database_state import read_database_state
 from ...store.sessions import SessionOptions, connect
 from ..preflight import first_line, require_usable_schema
+from ..shard_command import ShardCommand
 
 #: Exit codes.
 FINDINGS: Final = 1
 NOT_EXAMINED: Final = 2
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print the findings about the database."""
 
     help = (

@@ -6,7 +6,7 @@ from argparse import ArgumentParser
 from time import sleep
 from typing import Any, Final
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 from django.db import connections, models
 
 from ...administration.workers import drain_worker, resume_worker
@@ -16,6 +16,7 @@ from ...models import JobWorker
 from ...store.lists import WorkerRow, list_workers
 from ..answers import add_json_option, as_json
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 _WORKERS_AT_MOST: Final = 10_000
 
@@ -29,7 +30,7 @@ _WORDS: Final = {
 }
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Drain the workers of a host, or one of them."""
 
     help = "Let workers finish the jobs they have, and claim nothing more."
@@ -44,6 +45,9 @@ class Command(BaseCommand):
         )
         parser.add_argument("--reason", default="", help="Kept in the audit log.")
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return self.divide_names(options, "worker", self._find)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if options["undo"] and options["wait"]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...administration.reencryption import reencrypt
 from ...conf import get_settings
@@ -13,9 +13,10 @@ from ...definitions.encryption import new_key
 from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Rotate the key of encrypted arguments."""
 
     help = "Encrypt stored arguments with the first key, so that the others can be removed."
@@ -25,6 +26,9 @@ class Command(BaseCommand):
             "--new-key", action="store_true", help="Only print a new key, for the settings."
         )
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return {} if options["new_key"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if options["new_key"]:

@@ -7,17 +7,18 @@ from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...administration.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Erase the data of a person."""
 
     help = "Erase what jobs, schedules and the audit log say about a person; cancel what is left."
@@ -41,8 +42,12 @@ class Command(BaseCommand):
         parser.add_argument("--dry-run", action="store_true", help="Only count them.")
         add_json_option(parser)
 
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        # Standard input can be read only once.
+        return super().divide(options | {"text": _text_of(options)})
+
     def handle(self, *args: Any, **options: Any) -> None:
-        text = sys.stdin.readline().strip() if options["text"] == "-" else options["text"]
+        text = _text_of(options)
         arguments = dict(options["argument"])
         if len(arguments) < len(options["argument"]):
             raise CommandError("Give one value for each argument, and erase once for each value.")
@@ -67,6 +72,10 @@ class Command(BaseCommand):
             raise CommandError(
                 f"Some jobs still run, and were asked to stop: {ids}. Erase again when they ended."
             )
+
+
+def _text_of(options: dict[str, Any]) -> str | None:
+    return sys.stdin.readline().strip() if options["text"] == "-" else options["text"]
 
 
 def _lines_of(done: Erasure) -> Iterator[str]:

@@ -7,16 +7,17 @@ from collections.abc import Iterable, Iterator
 from dataclasses import asdict
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
 from ...store.sessions import SessionOptions, connect
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Check the plan of each statement on this database."""
 
     help = "Check that no statement reads or sorts a whole table on this database."

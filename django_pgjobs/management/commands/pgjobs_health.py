@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from argparse import ArgumentParser
 from typing import Any
 
 import psycopg
@@ -11,8 +12,10 @@ from django.core.management.base import BaseCommand, CommandError
 
 from ...conf import get_settings
 from ...observability.health import read_health
+from ...shards import ask_each
 from ...store.sessions import SessionOptions, connect
 from ..preflight import first_line, require_usable_schema
+from ..shard_command import add_shard_option, chosen_shards
 
 
 class Command(BaseCommand):
@@ -22,18 +25,35 @@ class Command(BaseCommand):
         "Print the state of queues, workers and maintenance, as JSON; exit 1 if it has problems."
     )
 
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        add_shard_option(parser)
+
     def handle(self, *args: Any, **options: Any) -> None:
-        settings = get_settings()
-        try:
-            require_usable_schema(settings.database)
-            with connect(
-                settings.database, "pgjobs health", SessionOptions.from_settings(settings)
-            ) as connection:
-                answer = read_health(connection, settings).as_dict()
-        except CommandError as error:
-            answer = {"is_healthy": False, "problems": [str(error)]}
-        except psycopg.Error as error:
-            problem = f"The tables of jobs cannot be read: {first_line(error)}"
-            answer = {"is_healthy": False, "problems": [problem]}
+        answers = ask_each(_check, chosen_shards(options))
+        answer = _joined(answers) if get_settings().shards else answers[get_settings().database]
         self.stdout.write(json.dumps(answer, indent=2))
         sys.exit(0 if answer["is_healthy"] else 1)
+
+
+def _check() -> dict[str, Any]:
+    settings = get_settings()
+    try:
+        require_usable_schema(settings.database)
+        with connect(
+            settings.database, "pgjobs health", SessionOptions.from_settings(settings)
+        ) as connection:
+            return read_health(connection, settings).as_dict()
+    except CommandError as error:
+        return {"is_healthy": False, "problems": [str(error)]}
+    except psycopg.Error as error:
+        problem = f"The tables of jobs cannot be read: {first_line(error)}"
+        return {"is_healthy": False, "problems": [problem]}
+
+
+def _joined(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:
+    """Return the health of all shards, with the keys at the top that a probe looks at."""
+    return {
+        "is_healthy": all(shard["is_healthy"] for shard in shards.values()),
+        "problems": [f"{alias}: {text}" for alias in shards for text in shards[alias]["problems"]],
+        "shards": shards,
+    }

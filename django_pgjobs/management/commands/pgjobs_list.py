@@ -7,7 +7,6 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
-from django.core.management.base import BaseCommand
 from django.utils import timezone
 
 from ...conf import get_settings
@@ -17,6 +16,7 @@ from ..answers import add_json_option, as_json, write_table
 from ..arguments import positive
 from ..job_facts import LARGE, facts_of, since
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 _FILTERS: Final = {
     "status": "status",
@@ -26,7 +26,7 @@ _FILTERS: Final = {
 }
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print jobs, the newest first."""
 
     help = "List jobs, unfinished and finished, the newest first."

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from django.core.management.base import BaseCommand, CommandError
 
-from ...conf import get_settings
+from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
 from ...store.sessions import RESPONSE_FACTOR
@@ -17,9 +18,10 @@ from ..liveness import add_alive_file_option, run_maintenance, start_liveness
 from ..preflight import (
     first_line,
     require_usable_schema,
-    wait_for_schema,
+    wait_for_schemas,
     warn_of_other_schedules,
 )
+from ..shard_command import add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
 
 #: Time for the end of the current step, beyond the timeout of a statement.
@@ -37,28 +39,59 @@ class Command(BaseCommand):
             action="store_true",
             help="Run every service once and exit, for use from cron.",
         )
+        add_shard_option(parser)
         add_alive_file_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        settings = get_settings()
-        maintainer = Maintainer.from_settings(settings, registry)
+        shards = [get_shards()[alias].settings for alias in chosen_shards(options)]
         log_to_stderr()
-        if options["once"]:
-            require_usable_schema(settings.database)
+        if not options["once"]:
+            start_liveness(options["alive_file"])
+            _run_until_stopped(shards)
+        errors = []
+        for settings in shards:
+            try:
+                _run_once(settings)
+            except CommandError as error:
+                errors.append(f"{settings.database}: {error}" if settings.shards else str(error))
+        if errors:
+            raise CommandError("\n".join(errors))
+
+
+def _run_once(settings: PgJobsSettings) -> None:
+    require_usable_schema(settings.database)
+    warn_of_other_schedules(settings.database, registry)
+    failed = Maintainer.from_settings(settings, registry).run_once()
+    if failed:
+        errors = [f"{name}: {first_line(error)}" for name, error in failed.items()]
+        raise CommandError("Some of maintenance failed. " + "; ".join(errors))
+
+
+def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
+    maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
+    first = maintainers[0]
+
+    def stop(_cause: object) -> None:
+        for maintainer in maintainers:
+            maintainer.stop()
+
+    def run() -> None:
+        with ThreadPoolExecutor(len(shards), "pgjobs-maintenance") as executor:
+            pairs = zip(maintainers, shards, strict=True)
+            loops = [executor.submit(run_maintenance, *pair) for pair in pairs]
+            # One that dies ends the process, for its manager to start another.
+            stop(wait(loops, return_when=FIRST_COMPLETED))
+        for loop in loops:
+            loop.result()
+
+    handle_stop_signals(stop)
+    reached = wait_for_schemas(shards, is_stopped=lambda: first.is_stopping)
+    if not first.is_stopping:
+        for settings in reached:
             warn_of_other_schedules(settings.database, registry)
-            failed = maintainer.run_once()
-            if failed:
-                errors = [f"{name}: {first_line(error)}" for name, error in failed.items()]
-                raise CommandError("Some of maintenance failed. " + "; ".join(errors))
-            return
-        start_liveness(options["alive_file"])
-        handle_stop_signals(lambda number: maintainer.stop())
-        wait_for_schema(settings.database, is_stopped=lambda: maintainer.is_stopping)
-        if not maintainer.is_stopping:
-            warn_of_other_schedules(settings.database, registry)
-            run_in_thread(
-                lambda: run_maintenance(maintainer, settings),
-                is_stopping=lambda: maintainer.is_stopping,
-                stop_timeout=settings.statement_timeout * RESPONSE_FACTOR + SLACK,
-            )
-        exit_process(0)
+        run_in_thread(
+            run,
+            is_stopping=lambda: first.is_stopping,
+            stop_timeout=shards[0].statement_timeout * RESPONSE_FACTOR + SLACK,
+        )
+    exit_process(0)

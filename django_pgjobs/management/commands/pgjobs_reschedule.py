@@ -6,7 +6,7 @@ from argparse import ArgumentParser
 from dataclasses import asdict
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...administration.rescheduling import reschedule
 from ...conf import get_settings
@@ -14,10 +14,11 @@ from ...exceptions import OperationError
 from ..answers import add_json_option, as_json
 from ..arguments import instant
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Reschedule waiting jobs."""
 
     help = "Give waiting jobs another time; without one, they may start at once."
@@ -26,6 +27,9 @@ class Command(BaseCommand):
         parser.add_argument("id", type=int, nargs="+", help="Jobs to reschedule.")
         parser.add_argument("--at", type=instant, help="Earliest start.")
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)

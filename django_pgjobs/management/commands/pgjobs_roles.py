@@ -5,15 +5,16 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 from django.db import connections
 
 from ...conf import get_settings
 from ..preflight import require_schema
 from ..role_script import ROLES, role_script
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print a script that limits each process to what it does."""
 
     help = (

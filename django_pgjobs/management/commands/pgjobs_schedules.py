@@ -9,7 +9,7 @@ from itertools import chain
 from typing import Any
 
 from django.conf import settings
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...administration.declared_schedules import compare, synchronise
 from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
@@ -20,10 +20,11 @@ from ...exceptions import InvalidSchedule, OperationError
 from ...models import CronSchedule
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Show schedules with their next times, and act on them."""
 
     help = "Show schedules and when they are due next; pause, resume, run or synchronise them."
@@ -41,6 +42,13 @@ class Command(BaseCommand):
         act.add_argument("--sync", action="store_true", help="Write what the code declares.")
         act.add_argument("--diff", action="store_true", help="Show what --sync would write.")
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        if options["cron"] is not None:
+            return {}
+        return self.divide_names(
+            options, "name", lambda name: self._find(options | {"name": [name]})
+        )
 
     def handle(self, *args: Any, **options: Any) -> None:
         try:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...models import ActiveJob, JobAttempt
@@ -13,9 +13,10 @@ from ..answers import add_json_option, as_json, write_table
 from ..arguments import positive
 from ..job_facts import facts_of
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print a job and its attempts."""
 
     help = "Show a job: its arguments, its attempts, its result or error."
@@ -23,6 +24,9 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("id", type=positive, help="Of the job.")
         add_json_option(parser)
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)

@@ -5,7 +5,6 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand
 from django.db import connections
 
 from ...conf import get_settings
@@ -16,9 +15,10 @@ from ...store.minutes import read_history
 from ...store.statistics import read_statistics
 from ..answers import add_json_option, as_json, write_table
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print figures of the queues."""
 
     help = "Show what each queue has, how long jobs wait there, and how many it completes."

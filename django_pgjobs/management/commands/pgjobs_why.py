@@ -7,15 +7,14 @@ import json
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand
-
 from ...conf import get_settings
 from ...observability.diagnosis import diagnose
 from ..arguments import positive
 from ..preflight import require_schema
+from ..shard_command import ShardCommand
 
 
-class Command(BaseCommand):
+class Command(ShardCommand):
     """Print the diagnosis of a job."""
 
     help = "Say why a job does not run, and what to do about it."
@@ -23,6 +22,9 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("id", type=positive, help="Of the job.")
         parser.add_argument("--json", action="store_true", help="Print JSON, for programs.")
+
+    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
+        return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)

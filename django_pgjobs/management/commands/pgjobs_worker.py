@@ -15,6 +15,7 @@ from ...worker.options import WorkerOptions
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
+from ..shard_command import add_shard_option, chosen_shards
 from ..worker_process import run_worker, supervise
 
 
@@ -73,6 +74,12 @@ class Command(BaseCommand):
             help="Exit when no job is left that could run now, for scripts: with 0, or with 5 if "
             "one has died.",
         )
+        add_shard_option(parser)
+        parser.add_argument(
+            "--steal",
+            action="store_true",
+            help="Take jobs of the other shards too, while those of --shard have none.",
+        )
         add_alive_file_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -98,6 +105,8 @@ class Command(BaseCommand):
             pool=options["pool"],
             process_concurrency=options["process_concurrency"],
             until_empty=options["until_empty"],
+            shards=chosen_shards(options),
+            steals=options["steal"],
         )
         if is_trial():
             return

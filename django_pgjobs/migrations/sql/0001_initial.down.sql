@@ -28,6 +28,7 @@ DROP TABLE cron_runs;
 DROP TABLE cron_schedules;
 DROP TABLE enqueue_counts;
 DROP TABLE enqueue_quotas;
+DROP TABLE tenant_holds;
 DROP FUNCTION tenants_with_jobs;
 DROP FUNCTION room_under_cap;
 DROP TABLE tenant_config;

@@ -21,7 +21,7 @@ from ...store.claim import (
 from ...store.execute import WorkerId
 from ...store.sessions import Session
 from ..attempts import AttemptsInHand
-from ..capacity import Capacity
+from ..capacity import Capacity, Turns
 from ..finish.measurements import Measurements
 from ..finish.tally import Tally
 from ..service_thread import ServiceThread
@@ -60,6 +60,7 @@ class Claimer(ServiceThread):
         discovers_queues: whether to serve queues that nobody declared, too.
         capacity: how many jobs there is room for.
         in_hand: the attempts whose outcome is not written yet.
+        turns: which shard's claimer gets the room.
         admission: which of the claimed jobs may begin.
         chunks: claims further jobs for handlers that take many at once.
         begin: called with the admitted jobs, to run them.
@@ -86,6 +87,7 @@ class Claimer(ServiceThread):
         discovers_queues: bool,
         capacity: Capacity,
         in_hand: AttemptsInHand,
+        turns: Turns,
         admission: Admission,
         chunks: Chunks,
         begin: Callable[[list[ClaimedJob]], None],
@@ -110,6 +112,8 @@ class Claimer(ServiceThread):
         self._discovers_queues = discovers_queues
         self._capacity = capacity
         self._in_hand = in_hand
+        self._turns = turns
+        self._shard = settings.database
         self._admission = admission
         self._chunks = chunks
         self._begin = begin
@@ -158,7 +162,7 @@ class Claimer(ServiceThread):
         """Wait for room and claim once; if there is no job, sleep until there may be one."""
         self._do_chores()
         timeout = FULL_AFTER if self._idle.is_advertised else CHECK_AHEAD_EVERY
-        has_room = self._in_hand.wait_for(self._has_room, timeout=timeout)
+        has_room = self._in_hand.wait_for(self._take_turn, timeout=timeout)
         while self._woken_for:
             self._idle.note_woken(self._woken_for.pop())
         if self._stopping.is_set():
@@ -168,6 +172,8 @@ class Claimer(ServiceThread):
         was_empty_handed = not self._in_hand
         below_caps = self._in_hand.take_below_caps()
         jobs = self._claim() if has_room else []
+        if has_room:
+            self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)
         self._wake_for_tenants(below_caps - {job.tenant_id for job in jobs})
         if not has_room:
             self._withdraw()
@@ -218,6 +224,7 @@ class Claimer(ServiceThread):
             self._on_empty()
 
     def _after_error(self) -> None:
+        self._turns.end(self._shard, wants_more=False)
         # The list of workers may be gone: an unclean restart of the server empties it.
         self._idle.note_unsure()
         self._orphans.note_error()
@@ -255,6 +262,9 @@ class Claimer(ServiceThread):
         """Mark the worker idle for ``queues``, and for no others."""
         is_listed = mark_idle(self._session.connection, worker_id=self._worker_id, queues=queues)
         self._idle.note_advertised(queues if is_listed else frozenset())
+
+    def _take_turn(self) -> bool:
+        return self._turns.take(self._shard, self._has_room)
 
     def _has_room(self) -> bool:
         return any(self._capacity.room(queue) > 0 for queue in self._order.names)

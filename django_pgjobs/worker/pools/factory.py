@@ -14,6 +14,7 @@ from ...store.execute import WorkerId
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import Load
+from ..feed import Finishers
 from ..finish.finisher import Finisher
 from ..run.deadlines import DeadlineWatch, Unkillable, WriteOffs
 from ..run.endings import released
@@ -46,7 +47,7 @@ class PoolDependencies:
     registry: Registry
     worker_id: WorkerId
     stopping: threading.Event
-    finisher: Finisher
+    finisher: Finisher | Finishers
     random: Random
     on_stuck: Callable[[], None]
     on_exhaustion: Callable[[], None]

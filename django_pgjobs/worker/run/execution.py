@@ -42,7 +42,6 @@ class Execution(Steps):
         grace: how long a handler may go on after its timeout.
         on_overdue: called with an attempt whose handler has not ended after its grace.
         max_result_bytes: limit of a result's JSON text.
-        alias: database alias of the tables, where atomic jobs have their transaction.
         worker_id: of the worker.
         chain: of middleware, around each handler; None for none.
     """
@@ -56,7 +55,6 @@ class Execution(Steps):
         grace: timedelta,
         on_overdue: Callable[[Attempt], None],
         max_result_bytes: int,
-        alias: str,
         worker_id: WorkerId,
         chain: GetResult | None = None,
     ) -> None:
@@ -66,7 +64,6 @@ class Execution(Steps):
         self._watch = watch
         self._grace = grace.total_seconds()
         self._on_overdue = on_overdue
-        self._alias = alias
         self._worker_id = worker_id
 
     @classmethod
@@ -92,7 +89,6 @@ class Execution(Steps):
             grace=settings.timeout_grace,
             on_overdue=on_overdue,
             max_result_bytes=settings.max_payload_bytes,
-            alias=settings.database,
             worker_id=worker_id,
             chain=sync_chain(settings.whole_middleware, registry),
         )
@@ -188,10 +184,11 @@ class Execution(Steps):
         return call(definition, context) if self._chain is None else self._chain(context)
 
     def _call_in_transaction(self, definition: JobDefinition, attempt: Attempt) -> Recorded:
+        alias = attempt.context.database
         # The timeout is over before the commit: it must not interrupt that.
-        with transaction_of(attempt, alias=self._alias):
+        with transaction_of(attempt, alias=alias):
             success = self._call(definition, attempt)
-            return record_success(success, alias=self._alias, worker_id=self._worker_id)
+            return record_success(success, alias=alias, worker_id=self._worker_id)
 
 
 class AsyncExecution(Steps):

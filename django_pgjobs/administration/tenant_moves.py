@@ -1,0 +1,290 @@
+"""Rebalancing: move the jobs of a tenant to another shard, by two-phase commit.
+
+::
+
+    source   lock, delete ... PREPARE                      COMMIT PREPARED
+    target         insert ...          audit entry, COMMIT
+
+The commit of the target decides. Its entry in the audit log has the name of the prepared
+transaction, so whoever comes after a crash knows whether to commit that or to roll it back. Until
+then the rows on the source are locked, and no job can run on both.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import defaultdict
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from datetime import timedelta
+from time import monotonic, sleep
+from typing import Any, Final
+
+from django.db import DatabaseError, connections, transaction
+from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
+
+from ..conf import get_shards
+from ..exceptions import OperationError
+from ..models import ActiveJob, AuditEntry, CronSchedule
+from ..shards import on_shard, shard_of_tenant
+from ..store import moves
+from ..store.administer import limit_lock_wait
+from ..store.shards import find_known_ids
+from .actors import require
+from .audit import record
+from .operations.selection import BATCH
+from .schedule_columns import shard_of_schedule
+from .tenants import is_own
+from .visibility import require_all_rows
+
+MOVE_TENANT: Final = "django_pgjobs.change_tenantconfig"
+
+#: How long to wait for running jobs and locked rows, unless the caller says.
+PATIENCE: Final = timedelta(minutes=5)
+
+#: Shorter than PostgreSQL's deadlock_timeout: in a deadlock it is the move that gives way.
+_LOCK_TIMEOUT: Final = "500ms"
+
+#: Seconds between two tries.
+_PAUSE: Final = 0.2
+
+
+@dataclass(slots=True)
+class Moved:
+    """The result of a move.
+
+    Attributes:
+        unfinished: jobs that were moved.
+        finished: jobs that were moved because they can be redriven, or others need them.
+        schedules: that were moved.
+        stayed: jobs that share a batch or a dependency with a job that does not move.
+        twins: moved jobs whose idempotency key a job on the target had too. Both will run.
+    """
+
+    unfinished: int = 0
+    finished: int = 0
+    schedules: int = 0
+    stayed: list[int] = field(default_factory=list)
+    twins: list[int] = field(default_factory=list)
+
+
+class _Busy(Exception):
+    """Somebody uses a row that has to move. Nothing was changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class TenantMove:
+    """The move of one tenant. Each step may be repeated, after any failure.
+
+    Args:
+        actor: a user, or None.
+        tenant: whose jobs.
+        source: alias of the shard that has them.
+        target: alias of the shard that gets them.
+        patience: how long to wait for running jobs and locked rows.
+
+    Raises:
+        PermissionRequired: the actor may not change tenants.
+        OperationError: these are not two shards, or that is no tenant of the actor's.
+    """
+
+    actor: Any
+    tenant: int
+    source: str = field(kw_only=True)
+    target: str = field(kw_only=True)
+    patience: timedelta = field(default=PATIENCE, kw_only=True)
+
+    def __post_init__(self) -> None:
+        require(self.actor, MOVE_TENANT)
+        is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
+        if not (is_tenant and is_own(self.actor, self.tenant)):
+            raise OperationError(f"There is no tenant {self.tenant!r} that you could move.")
+        if len({self.source, self.target} & get_shards().keys()) != len(self._both):
+            raise OperationError(
+                f"A move needs two different shards of {', '.join(get_shards())}, "
+                f"not {self.source!r} and {self.target!r}."
+            )
+
+    def hold(self) -> None:
+        """Let no job of the tenant begin on either shard; return when none runs on the source.
+
+        Raises:
+            OperationError: the move cannot be made; or jobs still run, and the hold stays.
+        """
+        self._settle_both()
+        if not moves.can_prepare(connections[self.source]):
+            raise OperationError(
+                f"The server of {self.source!r} does not allow two-phase commit, which a move "
+                "needs. Set max_prepared_transactions = 2 there, and restart it."
+            )
+        for alias in self._both:
+            with on_shard(alias), transaction.atomic(using=alias):
+                moves.hold_tenant(connections[alias], self.tenant)
+                record(self.actor, "hold tenant", str(self.tenant), tenants=[self.tenant])
+        jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
+        running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
+        began = monotonic()
+        while ids := list(running.values_list("pk", flat=True)[:1]):
+            self._pause(began, f"Job {ids[0]} is still running")
+
+    def run(self) -> Moved:
+        """Hold the tenant, move all its jobs or none, and release it.
+
+        Raises:
+            OperationError: new jobs do not go to the target yet; or as for ``hold``.
+        """
+        if (home := shard_of_tenant(self.tenant)) != self.target:
+            raise OperationError(
+                f"New jobs of tenant {self.tenant} still go to {home!r}. First send them to "
+                f"{self.target!r} in all processes, by 'TENANTS' or PGJOBS['SHARD_OF_TENANT']."
+            )
+        self.hold()
+        began = monotonic()
+        while (moved := self._try_transfer()) is None:
+            self._pause(began, "Another transaction still locks one of its rows")
+        self.release()
+        return moved
+
+    def release(self) -> None:
+        """Let the tenant's jobs run again, wherever they are."""
+        self._settle_both()
+        for alias in self._both:
+            with on_shard(alias), transaction.atomic(using=alias):
+                if moves.release_tenant(connections[alias], self.tenant):
+                    record(self.actor, "release tenant", str(self.tenant), tenants=[self.tenant])
+
+    @property
+    def _both(self) -> tuple[str, str]:
+        return self.source, self.target
+
+    @property
+    def _prefix(self) -> str:
+        return f"{moves.MOVE} {self.tenant} to "
+
+    def _pause(self, began: float, cause: str) -> None:
+        if monotonic() - began >= self.patience.total_seconds():
+            raise OperationError(
+                f"{cause}, so nothing of tenant {self.tenant} was moved. Its jobs are held: "
+                "try again, or release it."
+            )
+        sleep(_PAUSE)
+
+    def _settle_both(self) -> None:
+        """Recovery: end the prepared transactions of this tenant as their targets have decided."""
+        for alias in self._both:
+            if not connections[alias].get_autocommit():
+                raise OperationError(
+                    "A move commits its own transactions: call it outside of any."
+                )
+            with on_shard(alias):
+                require_all_rows()
+        for alias in self._both:
+            for name in moves.list_prepared(connections[alias], self._prefix):
+                _settle(name, alias, name.removeprefix(self._prefix).rpartition(" ")[0])
+
+    def _try_transfer(self) -> Moved | None:
+        source, target = connections[self.source], connections[self.target]
+        name = f"{self._prefix}{self.target} {secrets.token_hex(8)}"
+        try:
+            with on_shard(self.target), transaction.atomic(using=self.target):
+                moves.lock_arrivals(target)
+                with transaction.atomic(using=self.source):
+                    limit_lock_wait(source, timeout=_LOCK_TIMEOUT)
+                    before = limit_lock_wait(target, timeout=_LOCK_TIMEOUT)
+                    moved = self._transfer(source, target)
+                    limit_lock_wait(target, timeout=before)
+                    moves.prepare(source, name)
+                jobs = moved.unfinished + moved.finished
+                record(
+                    self.actor,
+                    "move tenant",
+                    name,
+                    count=jobs,
+                    tenants=[self.tenant],
+                    details={"from": self.source},
+                )
+        except _Busy:
+            return None
+        except DatabaseError as error:
+            if not _is_contention(error.__cause__):
+                raise
+            self._settle_both()
+            return None
+        return moved
+
+    def _transfer(self, source: Any, target: Any) -> Moved:
+        # Schedules first: none may fire a job that would be left behind.
+        rows = CronSchedule.objects.using(self.source).filter(tenant_id=self.tenant)
+        schedule_ids = [
+            row.pk
+            for row in rows.select_for_update().order_by("pk")
+            if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
+        ]
+        ids, stayed = self._choose_jobs(source)
+        moved = Moved(schedules=len(schedule_ids), stayed=stayed)
+        for part in _parts(ids):
+            jobs = moves.take_jobs(source, part)
+            # One has been claimed or redriven at the last moment.
+            if find_known_ids(source, part):
+                raise _Busy
+            moved.twins += moves.put_jobs(target, jobs)
+            moved.unfinished += len(jobs.active)
+            moved.finished += len(jobs.completed)
+        moves.put_belongings(target, moves.take_belongings(source, self.tenant, ids, schedule_ids))
+        moves.pass_id(target, max(ids, default=0))
+        return moved
+
+    def _choose_jobs(self, source: Any) -> tuple[list[int], list[int]]:
+        """Return the jobs and batches that move, and the tenant's jobs that cannot."""
+        pinned = _pinned_queues()
+        wanted = set(moves.lock_jobs_of_tenant(source, self.tenant, pinned))
+        # Breadth-first search for all that they are linked with.
+        reached, frontier, links = set(wanted), wanted, []
+        while frontier:
+            found = [
+                link
+                for part in _parts(sorted(frontier))
+                for link in moves.list_links(source, part, self.tenant, pinned)
+            ]
+            links += found
+            frontier = {link.other_id for link in found if not link.must_stay} - reached
+            reached |= frontier
+        anchored = _anchored(links)
+        return sorted(reached - anchored), sorted(wanted & anchored)
+
+
+def _settle(name: str, source: str, target: str) -> None:
+    with transaction.atomic(using=target):
+        # Else the entry might be missing only because its transaction is still open.
+        moves.lock_arrivals(connections[target])
+        has_arrived = AuditEntry.objects.using(target).filter(subject=name).exists()
+        if moves.list_prepared(connections[source], name):
+            moves.decide(connections[source], name, commits=has_arrived)
+
+
+def _anchored(links: list[moves.Link]) -> set[int]:
+    """Return all that is linked, over any number of steps, with a job that must stay."""
+    neighbours = defaultdict(set)
+    for link in links:
+        neighbours[link.other_id].add(link.id)
+    anchored: set[int] = set()
+    frontier = {link.other_id for link in links if link.must_stay}
+    while frontier:
+        anchored |= frontier
+        frontier = {other for one in frontier for other in neighbours[one]} - anchored
+    return anchored
+
+
+def _is_contention(error: BaseException | None) -> bool:
+    if isinstance(error, UniqueViolation):
+        # A job with the key of a moved one was enqueued just now.
+        return error.diag.constraint_name == "jobs_active_idempotency"
+    return isinstance(error, LockNotAvailable | DeadlockDetected)
+
+
+def _pinned_queues() -> list[str]:
+    return [queue for shard in get_shards().values() for queue in shard.queues]
+
+
+def _parts(ids: list[int]) -> Iterable[list[int]]:
+    return (ids[start : start + BATCH] for start in range(0, len(ids), BATCH))

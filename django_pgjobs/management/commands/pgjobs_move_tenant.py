@@ -1,0 +1,83 @@
+"""``manage.py pgjobs_move_tenant``: move the jobs of a tenant from one shard to another."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from collections.abc import Iterator
+from datetime import timedelta
+from typing import Any
+
+from django.core.management.base import BaseCommand, CommandError
+from django.db import Error
+
+from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
+from ...exceptions import OperationError
+from ..answers import add_json_option, write_answer
+from ..arguments import positive
+from ..preflight import first_line, require_usable_schema
+from ..shell_user import shell_user
+
+
+class Command(BaseCommand):
+    """Hold a tenant, move its jobs, release it."""
+
+    help = "Move the jobs and schedules of a tenant to the shard that gets its new jobs."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("tenant", type=int, help="Its number.")
+        parser.add_argument("--from", required=True, metavar="ALIAS", help="Its old shard.")
+        parser.add_argument("--to", required=True, metavar="ALIAS", help="Its new shard.")
+        only = parser.add_mutually_exclusive_group()
+        only.add_argument("--hold", action="store_true", help="Only stop its jobs on both.")
+        only.add_argument("--release", action="store_true", help="Only let them run again.")
+        parser.add_argument(
+            "--timeout",
+            type=positive,
+            default=PATIENCE.total_seconds(),
+            metavar="SECONDS",
+            help="How long to wait for its running jobs.",
+        )
+        add_json_option(parser)
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        try:
+            self._move(options)
+        except OperationError as error:
+            raise CommandError(str(error)) from None
+        except Error as error:
+            raise CommandError(
+                f"The move was interrupted: {first_line(error)}. No job is lost, but the tenant "
+                "may be held. Run the same command again."
+            ) from None
+
+    def _move(self, options: dict[str, Any]) -> None:
+        move = TenantMove(
+            shell_user(),
+            options["tenant"],
+            source=options["from"],
+            target=options["to"],
+            patience=timedelta(seconds=options["timeout"]),
+        )
+        for alias in (move.source, move.target):
+            require_usable_schema(alias)
+        if options["hold"]:
+            move.hold()
+            write_answer(self.stdout, {"is_held": True}, ["held; none of its jobs runs"], options)
+        elif options["release"]:
+            move.release()
+            write_answer(self.stdout, {"is_held": False}, ["released"], options)
+        else:
+            moved = move.run()
+            write_answer(self.stdout, moved, _lines_of(moved), options)
+
+
+def _lines_of(moved: Moved) -> Iterator[str]:
+    yield f"unfinished jobs moved: {moved.unfinished}"
+    yield f"finished jobs moved: {moved.finished}"
+    yield f"schedules moved: {moved.schedules}"
+    for text, ids in (
+        ("stayed, linked with jobs that do not move", moved.stayed),
+        ("have the key of a job on the new shard, and both will run", moved.twins),
+    ):
+        if ids:
+            yield f"{text}: {', '.join(map(str, ids))}"

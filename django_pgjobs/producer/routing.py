@@ -1,0 +1,83 @@
+"""Shard routing: write each job to its database, and never beside the caller's transaction."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from contextlib import AbstractContextManager, ExitStack, nullcontext
+from functools import cache
+
+from django.db import DEFAULT_DB_ALIAS, connections, transaction
+
+from ..conf import get_settings, get_shards
+from ..exceptions import EnqueueError
+from ..shards import on_shard, shard_for
+from ..store.enqueue import NewJob
+from .enqueued import EnqueuedJob
+
+
+def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
+    """Choose the shard of jobs that belong together.
+
+    Raises:
+        EnqueueError: they belong on different shards, or the caller's transaction is on another.
+    """
+    if not (jobs and get_settings().shards):
+        return nullcontext()
+    aliases = list(_route(jobs))
+    if len(aliases) > 1:
+        raise EnqueueError(
+            "The jobs of a batch and its callbacks must be on one shard, but these belong on "
+            f"{' and '.join(aliases)}. Give all the same tenant, or make a batch for each shard."
+        )
+    _check_transactions(aliases)
+    return on_shard(aliases[0])
+
+
+def write_by_shard(
+    jobs: list[NewJob], write: Callable[[list[NewJob]], list[EnqueuedJob]]
+) -> list[EnqueuedJob]:
+    """Write jobs to their shards; none commits before all are written. Return them in order.
+
+    Raises:
+        EnqueueError: the caller's transaction is on another database than one of them.
+    """
+    if not get_settings().shards:
+        return write(jobs)
+    positions = _route(jobs)
+    _check_transactions(positions)
+    written: dict[int, EnqueuedJob] = {}
+    with ExitStack() as transactions:
+        for alias, part in positions.items():
+            transactions.enter_context(transaction.atomic(using=alias))
+            with on_shard(alias):
+                written.update(zip(part, write([jobs[index] for index in part]), strict=True))
+    return [written[index] for index in range(len(jobs))]
+
+
+def _route(jobs: Sequence[NewJob]) -> dict[str, list[int]]:
+    """Return the positions of the jobs of each shard."""
+    # The project's function may ask a database, and may change its answer in the middle.
+    find = cache(shard_for)
+    positions: dict[str, list[int]] = {}
+    for index, job in enumerate(jobs):
+        positions.setdefault(find(tenant=job.tenant_id, queue=job.queue), []).append(index)
+    # Always in one order: no server would notice a deadlock that spans two of them.
+    return dict(sorted(positions.items()))
+
+
+def _check_transactions(aliases: Iterable[str]) -> None:
+    """Refuse a job that would commit at once while its caller believes it can be rolled back."""
+    busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if _has_transaction(alias)]
+    for alias in aliases:
+        if busy and alias not in busy:
+            raise EnqueueError(
+                f"The job belongs on the shard {alias!r}, but the open transaction is on "
+                f"{busy[0]!r}: it would run even if that is rolled back. Check its tenant and "
+                f"queue; or enqueue in transaction.atomic(using={alias!r}), or after the commit."
+            )
+
+
+def _has_transaction(alias: str) -> bool:
+    # Not those that a TestCase opens on every database: tests should fail as production does.
+    blocks = connections[alias].atomic_blocks
+    return any(not getattr(block, "_from_testcase", False) for block in blocks)

@@ -1,0 +1,66 @@
+-- put_jobs: write what take_jobs has taken from another shard, under the same ids.
+--
+-- active        text[]  rows of jobs_active
+-- completed     text[]  of jobs_completed
+-- attempts      text[]  of job_attempts
+-- cursors       text[]  of job_cursors
+-- dependencies  text[]  of job_dependencies
+-- batches       text[]  of job_batches
+--
+-- Returns `id` of each job that has lost its idempotency key, because a job here has it too.
+-- Locks   only new rows.
+WITH arrived AS MATERIALIZED (
+    SELECT job,
+        coalesce(job.held_by ~ '^(job|batch) ', false) AS has_parents,
+        EXISTS (
+            SELECT FROM jobs_active AS holder
+            WHERE holder.tenant_id = job.tenant_id
+                AND holder.job_name = job.job_name
+                AND holder.idempotency_key = job.idempotency_key
+        ) AS is_twin
+    FROM unnest(%(active)s::text[]::jobs_active[]) AS job
+),
+-- Limits, groups and breakers are judged anew by a claim here. What is due is pending at once: the stager
+-- may not look so far back.
+active AS (
+    INSERT INTO jobs_active (
+        id, tenant_id, created_at, scheduled_at, expires_at, started_at, attempt, max_attempts, claims,
+        generation, priority_worth, priority, payload_version, losses, cancel_reason, job_name, queue_name,
+        group_key, batch_id, held_cost, payload, meta, epoch, idempotency_key, held_by, status
+    )
+    SELECT (job).id, (job).tenant_id, (job).created_at, (job).scheduled_at, (job).expires_at, (job).started_at,
+        (job).attempt, (job).max_attempts, (job).claims, (job).generation, (job).priority_worth, (job).priority,
+        (job).payload_version, (job).losses, (job).cancel_reason, (job).job_name, (job).queue_name,
+        (job).group_key, (job).batch_id, (job).held_cost, (job).payload, (job).meta,
+        (SELECT jobs_epoch.last_value FROM jobs_epoch),
+        CASE WHEN NOT arrived.is_twin THEN (job).idempotency_key END,
+        CASE WHEN arrived.has_parents THEN (job).held_by END,
+        CASE
+            WHEN arrived.has_parents THEN 'blocked'
+            WHEN (job).scheduled_at <= statement_timestamp() THEN 'pending'
+            WHEN (job).status = 'blocked' THEN 'retryable'
+            ELSE (job).status
+        END
+    FROM arrived
+),
+completed AS (
+    INSERT INTO jobs_completed SELECT (kept).* FROM unnest(%(completed)s::text[]::jobs_completed[]) AS kept
+),
+attempts AS (
+    INSERT INTO job_attempts SELECT (kept).* FROM unnest(%(attempts)s::text[]::job_attempts[]) AS kept
+),
+-- The fence tokens of this shard may be lower than those of the other.
+cursors AS (
+    INSERT INTO job_cursors (job_id, fence_token, cursor)
+    SELECT kept.job_id, 0, kept.cursor
+    FROM unnest(%(cursors)s::text[]::job_cursors[]) AS kept
+),
+dependencies AS (
+    INSERT INTO job_dependencies SELECT (kept).* FROM unnest(%(dependencies)s::text[]::job_dependencies[]) AS kept
+),
+batches AS (
+    INSERT INTO job_batches SELECT (kept).* FROM unnest(%(batches)s::text[]::job_batches[]) AS kept
+)
+SELECT (job).id
+FROM arrived
+WHERE arrived.is_twin

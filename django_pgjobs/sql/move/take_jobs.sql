@@ -1,0 +1,36 @@
+-- take_jobs: delete jobs and batches with all that is kept by their ids, for put_jobs on another shard.
+--
+-- ids  bigint[]
+--
+-- Rows travel as the text of their table's type, which loses nothing. A running job is not taken: the
+-- caller finds it left behind, and rolls back.
+--
+-- Returns one row with an array of such texts for each table.
+-- Locks   the rows, until commit.
+WITH active AS (
+    DELETE FROM jobs_active AS gone
+    WHERE gone.id = ANY (%(ids)s::bigint[])
+        AND gone.status <> 'running'
+    RETURNING gone::text
+),
+completed AS (
+    DELETE FROM jobs_completed AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+),
+attempts AS (
+    DELETE FROM job_attempts AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+),
+cursors AS (
+    DELETE FROM job_cursors AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+),
+dependencies AS (
+    DELETE FROM job_dependencies AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+),
+batches AS (
+    DELETE FROM job_batches AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+)
+SELECT ARRAY(TABLE active) AS active,
+    ARRAY(TABLE completed) AS completed,
+    ARRAY(TABLE attempts) AS attempts,
+    ARRAY(TABLE cursors) AS cursors,
+    ARRAY(TABLE dependencies) AS dependencies,
+    ARRAY(TABLE batches) AS batches

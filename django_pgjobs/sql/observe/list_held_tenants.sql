@@ -1,0 +1,7 @@
+-- list_held_tenants: the tenants whose jobs do not run because they are being moved between shards.
+--
+-- Returns `tenant_id` and `age` of each hold.
+SELECT hold.tenant_id,
+    statement_timestamp() - hold.held_at AS age
+FROM tenant_holds AS hold
+ORDER BY hold.tenant_id

@@ -1,0 +1,292 @@
+"""Feed: the threads that connect a worker to one database, around its attempts in hand.
+
+Claimer, finisher, heartbeat and listener, each with a connection of its own. A worker has one
+feed, or one for each shard that it serves. They fill the same pools, and none waits for another's
+server.
+"""
+
+from __future__ import annotations
+
+import logging
+import secrets
+import threading
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from functools import partial
+from random import Random
+from typing import Final
+
+from ..conf import PgJobsSettings
+from ..definitions.registry import Registry
+from ..store.claim import ClaimedJob
+from ..store.execute import WorkerId
+from ..store.finish import AttemptOutcome
+from ..store.sessions import Session, SessionOptions
+from .attempts import Attempt, AttemptsInHand, context_of
+from .capacity import Capacity, Turns
+from .claim.admission import Admission
+from .claim.chunks import Chunks
+from .claim.claimer import Claimer
+from .claim.idleness import Listener
+from .claim.queue_order import DEFAULT_WEIGHT, QueueOrder, undeclared
+from .finish.finisher import Finisher
+from .finish.heartbeat import Heartbeat
+from .finish.measurements import Measurements
+from .finish.tally import Tally
+from .options import WorkerOptions
+from .pools.pool import Routing
+from .unblocker import Unblocker
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: The heartbeat waits for a response up to a third of the lease, but at least this long: the
+#: server may be slow.
+_HEARTBEAT_TIMEOUT: Final = timedelta(seconds=5)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class FeedDependencies:
+    """The parts of a worker that all its feeds use.
+
+    Attributes:
+        id: of the worker.
+        options: of the worker.
+        concurrency: handlers that all its pools run at a time.
+        routing: which pool runs a job.
+        capacity: how many jobs there is room for.
+        turns: which feed gets that room.
+        stopping: set when nothing more is to be claimed.
+        random: source of jitter.
+        submit: hands attempts to the pools.
+        interrupt: stops the handler of an attempt that is lost or cancelled.
+        release: gives attempts back, unspent.
+        release_stalled: does so with those that wait in a pool for too long.
+        on_drain: called with whether an operator wants the worker to claim nothing more.
+        on_empty: called when a database has no job left that could run now.
+        on_isolation: called while a database has not been reached for longer than a lease.
+    """
+
+    id: WorkerId
+    options: WorkerOptions
+    concurrency: int
+    routing: Routing
+    capacity: Capacity
+    turns: Turns
+    stopping: threading.Event
+    random: Random
+    submit: Callable[[list[Attempt]], None]
+    interrupt: Callable[[Attempt], None]
+    release: Callable[[list[Attempt]], None]
+    release_stalled: Callable[[], None]
+    on_drain: Callable[[Feed, bool], None]
+    on_empty: Callable[[Feed], None]
+    on_isolation: Callable[[], None]
+
+
+class Feed:
+    """Claims the jobs of one database for a worker, keeps their leases, writes their outcomes.
+
+    Args:
+        settings: with that database.
+        registry: the definitions that the worker can run.
+        worker: what it shares with other feeds.
+    """
+
+    def __init__(
+        self, settings: PgJobsSettings, registry: Registry, worker: FeedDependencies
+    ) -> None:
+        self._settings = settings
+        self._worker = worker
+        self._channel = f"pgjobs_{secrets.token_hex(8)}"
+        self._measurements = Measurements()
+        self._chunks = Chunks(registry, worker.id, settings.lease_duration)
+        self._ended: set[Attempt] = set()
+        self.in_hand = AttemptsInHand(worker.capacity.loads, worker.turns.changed)
+        self.order = self._new_order(registry)
+        self.tally = Tally(registry, worker.id)
+        self.unblocker = Unblocker(self._prefer, listen=settings.listen)
+        self.finisher = self._new_finisher()
+        self.heartbeat = self._new_heartbeat()
+        self.admission = self._new_admission(registry)
+        self.claimer = self._new_claimer()
+        self._listener = self._new_listener()
+
+    def start(self) -> None:
+        """Start the threads."""
+        self.heartbeat.start()
+        if self._settings.listen:
+            self._listener.start()
+        self.finisher.start()
+        self.claimer.start()
+
+    def stop_listening(self) -> None:
+        """End the listener, if there is one."""
+        if self._settings.listen:
+            self._listener.stop()
+
+    def set_aside_unwritten(self) -> None:
+        """Free the places of outcomes that were unwritten at the last call, too.
+
+        Else a server that is down would keep the pools from the jobs of all others.
+        """
+        ended = {attempt for attempt in self.in_hand.all() if attempt.has_ended}
+        if unwritten := ended & self._ended:
+            self.in_hand.set_aside(unwritten)
+        self._ended = ended
+
+    def _new_order(self, registry: Registry) -> QueueOrder:
+        queues, default = self._worker.options.queues, self._settings.default_queue
+        declared = {definition.queue or default for definition in registry} | {default}
+        if queues is None:
+            return QueueOrder(dict.fromkeys(sorted(declared), DEFAULT_WEIGHT))
+        for queue in undeclared(queues, declared):
+            logger.warning(
+                "no job declares this queue: queue=%s declared=%s",
+                queue,
+                ",".join(sorted(declared)),
+            )
+        return QueueOrder(queues, is_strict=self._worker.options.is_strict)
+
+    def _new_finisher(self) -> Finisher:
+        return Finisher(
+            session=self._new_session("finish"),
+            worker_id=self._worker.id,
+            in_hand=self.in_hand,
+            backoff_base=self._settings.backoff_base,
+            backoff_cap=self._settings.backoff_cap,
+            random=self._worker.random,
+            tally=self.tally,
+            measurements=self._measurements,
+            unblocker=self.unblocker,
+        )
+
+    def _new_heartbeat(self) -> Heartbeat:
+        settings = self._settings
+        return Heartbeat(
+            session=self._new_session(
+                "heartbeat", max(settings.lease_duration / 3, _HEARTBEAT_TIMEOUT)
+            ),
+            worker_id=self._worker.id,
+            in_hand=self.in_hand,
+            lease=settings.lease_duration,
+            interval=settings.heartbeat_interval,
+            check_interval=min(settings.poll_interval, settings.heartbeat_interval),
+            queues=lambda: self.order.names,
+            concurrency=self._worker.concurrency,
+            channel=self._channel if settings.listen else None,
+            measurements=self._measurements,
+            release=settings.current_release,
+            on_drain=partial(self._worker.on_drain, self),
+            on_unwanted=self._worker.interrupt,
+            on_isolation=self._worker.on_isolation,
+            random=self._worker.random,
+        )
+
+    def _new_listener(self) -> Listener:
+        settings = self._settings
+        return Listener(
+            session=Session(
+                settings.listen_database or settings.database,
+                f"pgjobs listen {self._worker.id}",
+                replace(SessionOptions.from_settings(settings), keeps_state=True),
+            ),
+            channel=self._channel,
+            wake=self.claimer.note_notified,
+            random=self._worker.random,
+        )
+
+    def _new_admission(self, registry: Registry) -> Admission:
+        settings = self._settings
+        return Admission(
+            registry=registry,
+            worker_id=self._worker.id,
+            unblocker=self.unblocker,
+            room=self._worker.capacity.room,
+            release=lambda jobs: self._worker.release(self._attempts_of(jobs)),
+            hooks=lambda: registry.hooks(
+                queue=settings.default_queue, max_attempts=settings.default_max_attempts
+            ),
+        )
+
+    def _new_claimer(self) -> Claimer:
+        return Claimer(
+            session=self._new_session("claim"),
+            worker_id=self._worker.id,
+            settings=self._settings,
+            order=self.order,
+            discovers_queues=self._worker.options.queues is None,
+            capacity=self._worker.capacity,
+            in_hand=self.in_hand,
+            turns=self._worker.turns,
+            admission=self.admission,
+            chunks=self._chunks,
+            begin=self._begin,
+            release_stalled=self._worker.release_stalled,
+            tally=self.tally,
+            measurements=self._measurements,
+            stopping=self._worker.stopping,
+            on_empty=partial(self._worker.on_empty, self)
+            if self._worker.options.until_empty
+            else None,
+            random=self._worker.random,
+        )
+
+    def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
+        return Session(
+            self._settings.database,
+            f"pgjobs {purpose} {self._worker.id}",
+            SessionOptions.from_settings(self._settings, longest_response=longest_response),
+        )
+
+    def _prefer(self, queue: str) -> int:
+        """Claim from a queue next; return how many of its jobs could begin at once."""
+        if self._worker.stopping.is_set() or queue not in self.order:
+            return 0
+        self.claimer.prefer(queue)
+        return self._worker.capacity.free(queue)
+
+    def _begin(self, jobs: list[ClaimedJob]) -> None:
+        attempts = self._attempts_of(jobs)
+        self._chunks.form(attempts)
+        # In hand before they run: a job that waits for a slot needs its lease renewed too.
+        self.in_hand.add(attempts)
+        self._worker.submit([attempt for attempt in attempts if attempt.takes_place])
+
+    def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
+        if self._settings.shards:
+            for job in jobs:
+                job.shard = self._settings.database
+        return [
+            Attempt(
+                job,
+                context_of(
+                    job,
+                    self._worker.id,
+                    self._worker.stopping,
+                    is_chunked=self._chunks.size_of(job.job_name) is not None,
+                ),
+                self._worker.routing.pool_of(job.job_name, losses=job.losses),
+            )
+            for job in jobs
+        ]
+
+
+class Finishers:
+    """Hands each outcome to the finisher of its job's shard.
+
+    Args:
+        feeds: by the aliases of their shards.
+    """
+
+    def __init__(self, feeds: Mapping[str, Feed]) -> None:
+        self._feeds = feeds
+
+    def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
+        """Queue an outcome for writing."""
+        self._feeds[attempt.context.database].finisher.submit(attempt, outcome)
+
+    def submit_all(self, ended: Iterable[tuple[Attempt, AttemptOutcome]]) -> None:
+        """Queue outcomes for writing."""
+        for attempt, outcome in ended:
+            self.submit(attempt, outcome)

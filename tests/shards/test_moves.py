@@ -1,0 +1,317 @@
+"""A tenant is moved whole or not at all, whatever fails, and its jobs go on as they would have."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+from inspect import signature
+from io import StringIO
+
+import psycopg
+import pytest
+from django.core.management import CommandError, call_command
+from django.db import Error, IntegrityError, connections
+
+from django_pgjobs import enqueue_batch, get_job
+from django_pgjobs.administration.operations import redrive
+from django_pgjobs.administration.schedules import pause_schedule, put_schedule
+from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
+from django_pgjobs.models import ActiveJob, CronSchedule, JobAttempt, Quota, TenantConfig
+from django_pgjobs.shards import ask_each, shard_of
+from django_pgjobs.sql import statement
+from django_pgjobs.store.moves import list_prepared
+from django_pgjobs.testing import advance, make_job, run_jobs
+
+from .conftest import ABROAD, layout
+from .jobs import fail, gather, hourly, resume, where
+
+pytestmark = pytest.mark.usefixtures("shards")
+
+its = where.using(tenant=ABROAD)
+
+
+@pytest.fixture
+def switch(settings):
+    """Return a function that sends the tenant's new jobs home, and returns the move of the old."""
+
+    def switch():
+        settings.PGJOBS = layout()
+        return TenantMove(None, ABROAD, source="eu", target="home", patience=timedelta(0))
+
+    return switch
+
+
+def test_a_job_arrives_as_it_was(switch):
+    its.using(delay=timedelta(hours=1), priority=4, idempotency_key='"(,)\\', tags=["ü"]).enqueue()
+    before = ActiveJob.objects.using("eu").values().get()
+
+    assert switch().run().unfinished == 1
+
+    assert ask_each(lambda: list(ActiveJob.objects.values())) == {"home": [before], "eu": []}
+
+
+def test_no_column_is_forgotten():
+    of_attempts = {"fence_token", "locked_at", "locked_by", "lease_expires", "progress"}
+    left_out = {*of_attempts, "cancel_requested", "is_probe", "claim_order", "epoch"}
+    columns = {field.column for field in ActiveJob._meta.fields} - left_out
+
+    assert [name for name in columns if f"(job).{name}" not in statement("move/put_jobs")] == []
+
+
+def test_a_batch_goes_on_with_the_results_from_before(switch):
+    members = [its.prepare(), its.using(delay=timedelta(hours=1)).prepare()]
+    batch = enqueue_batch(members, on_success=gather.using(tenant=ABROAD).prepare())
+    run_jobs()
+
+    switch().run()
+
+    assert run_jobs() == []
+    advance("2h")
+    assert sorted(run_jobs()[-1].result) == ["eu", "home"]
+    assert batch.progress().completed == 2
+
+
+def test_a_batch_comes_along_with_a_job_that_had_the_key_of_its_member(switch):
+    its.using(idempotency_key="k").enqueue()
+    batch = enqueue_batch([its.using(idempotency_key="k").prepare()])
+
+    switch().run()
+
+    assert shard_of(batch.id) == "home"
+
+
+def test_cursors_attempts_dead_jobs_and_keys_come_along(switch):
+    resumed, dead, once, plain = (
+        one.using(tenant=ABROAD).enqueue() for one in (resume, fail, hourly, where)
+    )
+    run_jobs(raise_errors=False)
+
+    switch().run()
+    advance("10m")
+    run_jobs()
+
+    assert resumed.result == "from eu to home"
+    assert ask_each(JobAttempt.objects.count) == {"home": 2, "eu": 0}
+    assert (shard_of(dead.id), shard_of(plain.id)) == ("home", "eu")
+    assert redrive(None, [dead.id]).redriven == [dead.id]
+    assert hourly.using(tenant=ABROAD).enqueue().id == once.id
+
+
+def test_moved_jobs_of_a_group_run_before_newer_ones(switch):
+    for number in range(3):
+        its.using(group="ledger", priority=number).enqueue(number)
+    move = switch()
+    move.hold()
+    its.using(group="ledger", priority=9).enqueue(3)
+    assert run_jobs() == []
+
+    move.run()
+
+    assert [run.arguments["number"] for run in run_jobs()] == [0, 1, 2, 3]
+
+
+def test_a_new_job_can_wait_for_a_moved_one(switch):
+    with connections["eu"].cursor() as cursor:
+        cursor.execute("SELECT setval('jobs_id', nextval('jobs_id') + 100000000000)")
+    parent = its.enqueue()
+    switch().run()
+
+    child = gather.using(tenant=ABROAD, after=parent).enqueue()
+    run_jobs()
+
+    assert (child.result, child.id % 100) == (["home"], 0)
+
+
+def test_what_is_linked_with_a_job_that_stays_stays_too(switch):
+    pinned = its.using(queue="events").enqueue()
+    child = its.using(after=pinned).enqueue()
+    grandchild = its.using(after=child).enqueue()
+    free = its.enqueue()
+
+    assert switch().run().stayed == [child.id, grandchild.id]
+
+    run_jobs()
+    assert [job.result for job in (pinned, child, grandchild, free)] == ["eu", "eu", "eu", "home"]
+
+
+def test_a_job_whose_key_is_taken_there_is_kept_and_reported(switch):
+    old = its.using(idempotency_key="k").enqueue()
+    move = switch()
+    its.using(idempotency_key="k").enqueue()
+
+    assert move.run().twins == [old.id]
+    assert len(run_jobs()) == 2
+
+
+@pytest.mark.parametrize("is_there", [False, True])
+def test_schedules_cap_weight_and_quotas_come_along(switch, is_there):
+    pause_schedule(None, put_schedule(None, where, name="x", cron="@daily", tenant=ABROAD).pk)
+    TenantConfig.objects.using("eu").create(
+        tenant_id=ABROAD, max_concurrent_jobs=2, quota_weight=30
+    )
+    Quota.objects.using("eu").create(tenant_id=ABROAD, max_pending_jobs=5)
+    move = switch()
+    if is_there:
+        put_schedule(None, where, name="x", cron="@daily", tenant=ABROAD)
+
+    move.hold()
+    move.run()
+    move.run()
+
+    assert ask_each(CronSchedule.objects.count) == {"home": 1, "eu": 0}
+    assert not CronSchedule.objects.get().enabled
+    assert TenantConfig.objects.values_list("max_concurrent_jobs", "quota_weight").get() == (2, 30)
+    assert Quota.objects.get().max_pending_jobs == 5
+
+
+def test_a_running_job_is_waited_for_and_the_hold_is_a_problem(switch):
+    running = make_job(its, "running")
+
+    with pytest.raises(OperationError, match=f"Job {running.pk} is still running"):
+        switch().run()
+
+    with pytest.raises(SystemExit):
+        call_command("pgjobs_health", stdout=(out := StringIO()))
+    assert "eu: The jobs of tenant 7 are held for a move." in out.getvalue()
+    switch().release()
+    assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 0}
+
+
+def test_a_job_that_is_claimed_at_the_last_moment_is_not_taken(switch, addresses):
+    job = its.enqueue()
+
+    def claim_first(execute, text, *rest):
+        if "lock_jobs_of_tenant" in text:
+            with psycopg.connect(addresses["eu"]) as worker:
+                worker.execute(
+                    "UPDATE jobs_active SET status = 'running', fence_token = 1, locked_by = 'w', "
+                    "locked_at = now(), lease_expires = now()"
+                )
+        return execute(text, *rest)
+
+    with connections["eu"].execute_wrapper(claim_first), pytest.raises(OperationError):
+        switch().run()
+
+    assert (shard_of(job.id), job.status) == ("eu", "running")
+
+
+def test_a_locked_row_keeps_all_from_moving(switch, addresses):
+    jobs = [its.enqueue(), its.enqueue()]
+
+    with psycopg.connect(addresses["eu"]) as other:
+        other.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [jobs[1].id])
+        with pytest.raises(OperationError, match="still locks one of its rows"):
+            switch().run()
+
+    assert ask_each(ActiveJob.objects.count) == {"home": 0, "eu": 2}
+
+
+@pytest.mark.parametrize("then", ["run", "release"])
+@pytest.mark.parametrize(
+    ("before", "has_arrived"),
+    [
+        ("put_belongings", False),
+        ("PREPARE TRANS", False),
+        ("move tenant", False),
+        ("COMMIT PREPARED", True),
+        ("release_tenant", True),
+    ],
+)
+def test_after_a_crash_each_job_runs_once(switch, addresses, before, has_arrived, then):
+    ids = [its.enqueue().id for _ in range(3)]
+    move = switch()
+
+    def crash(execute, text, params, *rest):
+        if before in f"{text} {params}":
+            with psycopg.connect(addresses["eu"]) as killer:
+                for alias in addresses:
+                    pid = connections[alias].connection.info.backend_pid
+                    killer.execute("SELECT pg_terminate_backend(%s, 10000)", [pid])
+        return execute(text, params, *rest)
+
+    with (
+        connections["eu"].execute_wrapper(crash),
+        connections["home"].execute_wrapper(crash),
+        pytest.raises(Error),
+    ):
+        move.run()
+    for alias in addresses:
+        connections[alias].close()
+    assert [get_job(job_id).status for job_id in ids] == ["pending"] * 3
+
+    getattr(move, then)()
+
+    there = "home" if has_arrived or then == "run" else "eu"
+    assert [(run.id, run.result) for run in run_jobs()] == [(job_id, there) for job_id in ids]
+    assert list_prepared(connections["eu"], "") == []
+
+
+@pytest.mark.parametrize(
+    ("target", "message"),
+    [("home", "still go to 'eu'"), ("eu", "two different"), ("mars", "two different")],
+)
+def test_a_move_that_makes_no_sense_holds_nothing(target, message):
+    with pytest.raises(CommandError, match=message):
+        call_command("pgjobs_move_tenant", ABROAD, "--from=eu", f"--to={target}")
+
+    assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 0}
+
+
+def test_a_move_needs_the_right_to_change_tenants(django_user_model):
+    with pytest.raises(PermissionRequired):
+        TenantMove(django_user_model.objects.create(), ABROAD, source="eu", target="home")
+
+
+#: A statement, a guard in it, what takes its place, and the test that must then fail.
+MUTANTS = {
+    "hold": (
+        "hold_tenant",
+        "::bigint, 0)",
+        "::bigint, NULL)",
+        test_moved_jobs_of_a_group_run_before_newer_ones,
+    ),
+    "order": (
+        "put_belongings",
+        "place DESC",
+        "place",
+        test_moved_jobs_of_a_group_run_before_newer_ones,
+    ),
+    "running": (
+        "take_jobs",
+        "gone.status <> 'running'",
+        "true",
+        test_a_job_that_is_claimed_at_the_last_moment_is_not_taken,
+    ),
+    "fence": (
+        "put_jobs",
+        "job_id, 0,",
+        "job_id, kept.fence_token,",
+        test_cursors_attempts_dead_jobs_and_keys_come_along,
+    ),
+    "parents": (
+        "put_jobs",
+        "'^(job|batch) '",
+        "'^$'",
+        test_a_batch_goes_on_with_the_results_from_before,
+    ),
+    "links": (
+        "list_links",
+        "IS TRUE AS",
+        "AND false AS",
+        test_what_is_linked_with_a_job_that_stays_stays_too,
+    ),
+    "ids": ("pass_id", "WHERE", "WHERE false AND", test_a_new_job_can_wait_for_a_moved_one),
+}
+
+
+@pytest.mark.parametrize("guard", MUTANTS)
+def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
+    name, old, new, test = MUTANTS[guard]
+    assert old in statement(f"move/{name}")
+    changed = {f"move/{name}": statement(f"move/{name}").replace(old, new)}
+    monkeypatch.setattr(
+        "django_pgjobs.store.execute.statement", lambda one: changed.get(one, statement(one))
+    )
+
+    with pytest.raises((AssertionError, IntegrityError, PgJobsError, pytest.fail.Exception)):
+        test(*map(request.getfixturevalue, signature(test).parameters))

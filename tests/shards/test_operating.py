@@ -1,0 +1,179 @@
+"""Acts, commands, metrics and the admin ask all shards, and say when one does not answer."""
+
+from __future__ import annotations
+
+import json
+from io import StringIO
+
+import pytest
+from django.core.management import CommandError, call_command
+from prometheus_client import CollectorRegistry
+
+from django_pgjobs import get_job
+from django_pgjobs.administration.erasure import Person, erase
+from django_pgjobs.administration.filters import UnfinishedFilter
+from django_pgjobs.administration.operations import cancel, cancel_matching, pause
+from django_pgjobs.administration.schedules import put_schedule
+from django_pgjobs.exceptions import ShardUnavailable
+from django_pgjobs.models import AuditEntry, QueueConfig, TenantConfig
+from django_pgjobs.observability.metrics import register
+from django_pgjobs.shards import ask_each, on_shard
+from django_pgjobs.testing import run_jobs
+
+from .conftest import ABROAD, AT_HOME, down
+from .jobs import fail, where
+
+ADMIN = "/admin/django_pgjobs/"
+
+
+@pytest.fixture(autouse=True)
+def ids(shards):
+    """Return the ids of a pending job at home, and of one abroad."""
+    return [where.using(tenant=tenant).enqueue(number=42).id for tenant in (AT_HOME, ABROAD)]
+
+
+def statuses(ids):
+    return [get_job(job_id).status for job_id in ids]
+
+
+def answer_of(*command):
+    call_command(*command, "--json", stdout=(out := StringIO()))
+    return json.loads(out.getvalue())
+
+
+def paused():
+    return ask_each(lambda: QueueConfig.objects.filter(paused=True).count())
+
+
+def test_an_act_by_ids_is_done_and_logged_where_each_job_is(ids):
+    done = cancel(None, [*ids, 5])
+
+    assert (done.cancelled, done.skipped) == (ids, [5])
+    assert ask_each(lambda: AuditEntry.objects.get().details["ids"]) == {
+        "home": ids[:1],
+        "eu": ids[1:],
+    }
+
+
+def test_an_act_by_a_filter_goes_on_past_a_shard_that_is_down(ids):
+    with down("home"), pytest.raises(ShardUnavailable, match="'home'"):
+        cancel_matching(None, UnfinishedFilter())
+
+    assert statuses(ids) == ["pending", "cancelled"]
+
+
+def test_a_queue_is_paused_everywhere_unless_a_shard_is_chosen():
+    pause(None, "mail")
+    with on_shard("eu"):
+        pause(None, "reports")
+
+    assert paused() == {"home": 1, "eu": 2}
+
+
+def test_a_person_is_erased_everywhere():
+    assert erase(None, Person(arguments={"number": 42})).jobs == 2
+
+
+def test_commands_answer_for_the_shards_concerned(ids):
+    put_schedule(None, where, name="nightly", cron="@daily", tenant=ABROAD)
+
+    assert list(answer_of("pgjobs_stats")) == ["home", "eu"]
+    assert list(answer_of("pgjobs_list", "--shard", "eu")) == ["eu"]
+    assert list(answer_of("pgjobs_schedules", "nightly", "--pause")) == ["eu"]
+    assert answer_of("pgjobs_why", ids[1])["eu"]["status"] == "pending"
+    assert answer_of("pgjobs_cancel", *ids)["eu"]["cancelled"] == ids[1:]
+    with pytest.raises(CommandError, match="There is no shard 'ue'"):
+        answer_of("pgjobs_stats", "--shard", "ue")
+
+
+def test_a_command_does_the_others_and_fails_when_a_shard_is_down():
+    with down("home"), pytest.raises(CommandError, match=r"home: .* cannot be reached"):
+        answer_of("pgjobs_pause", "mail")
+
+    assert paused() == {"home": 0, "eu": 1}
+
+
+def test_maintenance_does_the_bulk_acts_of_each_shard(ids):
+    answer_of("pgjobs_cancel", "--all", "--background")
+
+    call_command("pgjobs_maintain", "--once")
+
+    assert statuses(ids) == ["cancelled", "cancelled"]
+
+
+def test_health_and_metrics_tell_of_each_shard():
+    register(registry := CollectorRegistry())
+
+    with down("home"):
+        with pytest.raises(SystemExit, match="1"):
+            call_command("pgjobs_health", stdout=(out := StringIO()))
+        assert registry.get_sample_value("pgjobs_up", {"shard": "home"}) == 0
+        labels = {"queue": "default", "shard": "eu"}
+        assert registry.get_sample_value("pgjobs_queue_pending_jobs", labels) == 1
+
+    health = json.loads(out.getvalue())
+    assert health["problems"][0].startswith("home: The database 'home' cannot be reached")
+    assert health["shards"]["eu"]["queues"][0]["pending"] == 1
+
+
+class TestAdmin:
+    def test_the_overview_has_the_problems_of_all(self, admin_client):
+        fail.using(tenant=ABROAD).enqueue()
+        run_jobs(raise_errors=False)
+
+        with down("home"):
+            page = admin_client.get(ADMIN)
+
+        (silence, _), (deaths, remedy), *_ = page.context["problems"]
+        assert silence.text == "The shard home does not answer."
+        assert deaths.text.startswith("eu: ")
+        assert remedy.address.endswith("&shard=eu")
+
+    def test_a_link_stays_on_the_shard_of_its_page(self, admin_client, ids):
+        page = admin_client.get(
+            f"{ADMIN}activejob/", headers={"Referer": f"{ADMIN}?shard=eu"}, follow=True
+        )
+
+        assert page.redirect_chain[-1][0].endswith("shard=eu")
+        assert [f"/{job_id}/" in page.text for job_id in ids] == [False, True]
+
+    @pytest.mark.parametrize("path", ["activejob/{}/change/?shard=home", "activejob/?q={}"])
+    def test_a_job_is_found_by_its_id(self, admin_client, ids, path):
+        page = admin_client.get(ADMIN + path.format(ids[1]), follow=True)
+
+        assert page.redirect_chain[-1][0].endswith("shard=eu")
+        assert f"/{ids[1]}/" in page.text
+
+    def test_every_tab_opens_on_a_shard(self, admin_client):
+        for tab in admin_client.get(ADMIN).context["tabs"][1:]:
+            page = admin_client.get(tab.address, {"shard": "eu"})
+
+            assert 'aria-current="true">Shard eu<' in page.text, tab
+
+    def test_a_form_is_saved_to_its_shard_or_not_at_all(self, admin_client):
+        values = {"tenant_id": ABROAD, "quota_weight": 20, "priority_boost": 0}
+
+        assert admin_client.post(f"{ADMIN}tenantconfig/add/", values).status_code == 400
+        assert admin_client.post(f"{ADMIN}tenantconfig/add/?shard=x", values).status_code == 404
+        assert "shard=eu" in admin_client.post(f"{ADMIN}tenantconfig/add/?shard=eu", values).url
+
+        assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 1}
+
+    def test_a_bulk_act_counts_and_changes_the_jobs_of_all(self, admin_client, ids):
+        address = f"{ADMIN}activejob/cancel/?shard=eu"
+
+        question = admin_client.get(address).text
+        admin_client.post(address, {"reason": "Sent twice."})
+
+        assert "Cancel 2 jobs" in question
+        assert "home: 1; eu: 1" in question
+        assert statuses(ids) == ["cancelled", "cancelled"]
+
+    def test_a_page_of_a_shard_that_is_down_leads_to_the_overview(self, admin_client):
+        with down("eu"):
+            page = admin_client.get(f"{ADMIN}jobworker/?shard=eu", follow=True)
+
+        assert "The shard eu does not answer." in page.text
+
+    def test_a_stranger_learns_nothing_of_shards(self, client, ids):
+        assert "shard" not in client.get(f"{ADMIN}activejob/{ids[1]}/change/").url

@@ -1,0 +1,230 @@
+"""Jobs go to their shard, in the caller's transaction there, and are found by their ids."""
+
+from __future__ import annotations
+
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import call_command
+from django.db import transaction
+
+from django_pgjobs import enqueue_batch, enqueue_many, get_job
+from django_pgjobs.administration.declared_schedules import synchronise
+from django_pgjobs.administration.schedules import pause_schedule, put_schedule
+from django_pgjobs.checks import check_settings
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.exceptions import EnqueueError, JobNotFound, ShardUnavailable
+from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.observability.schema import explain_unusable
+from django_pgjobs.shards import ask_each, shard_for, shard_of
+from django_pgjobs.testing import advance, assert_not_enqueued, enqueued, run_jobs
+from tests.fix_database import database
+
+from .conftest import ABROAD, AT_HOME, alias_for, down, layout
+from .jobs import call_home, gather, hand_on, resume, where
+
+pytestmark = pytest.mark.usefixtures("shards")
+
+abroad = where.using(tenant=ABROAD)
+
+
+def by_directory(tenant):
+    return {20: "eu", 21: "mars"}.get(tenant)
+
+
+@pytest.mark.parametrize(
+    ("options", "alias", "number"),
+    [
+        ({}, "home", 0),
+        ({"tenant": AT_HOME}, "home", 0),
+        ({"tenant": ABROAD}, "eu", 3),
+        ({"tenant": 20}, "eu", 3),
+        ({"tenant": AT_HOME, "queue": "events"}, "eu", 3),
+    ],
+)
+def test_a_job_runs_on_the_shard_of_its_queue_or_tenant(settings, options, alias, number):
+    settings.PGJOBS = layout(ABROAD, SHARD_OF_TENANT=f"{__name__}.by_directory")
+
+    job = where.using(**options).enqueue()
+    run_jobs()
+
+    assert (shard_for(**options), shard_of(job.id), get_job(job.id).result) == (alias,) * 3
+    assert job.id % 100 == number
+
+
+def test_a_function_that_names_no_shard_is_an_error(settings):
+    settings.PGJOBS = layout(SHARD_OF_TENANT=f"{__name__}.by_directory")
+
+    with pytest.raises(ImproperlyConfigured, match="'mars' for tenant 21"):
+        where.using(tenant=21).enqueue()
+
+
+WAYS = {
+    "one": abroad.enqueue,
+    "many": lambda: enqueue_many([abroad.prepare()]),
+    "batch": lambda: enqueue_batch([abroad.prepare()]),
+}
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_a_job_is_rolled_back_with_the_transaction_of_its_shard(way):
+    with transaction.atomic(using="eu"):
+        WAYS[way]()
+        assert len(enqueued(where)) == 1
+        transaction.set_rollback(True, using="eu")
+
+    assert_not_enqueued()
+
+
+@pytest.mark.parametrize("way", WAYS)
+@pytest.mark.parametrize("other", ["home", "default"])
+def test_a_job_is_refused_beside_a_transaction_elsewhere(way, other):
+    with transaction.atomic(using=other):
+        with pytest.raises(EnqueueError, match=f"shard 'eu', but the open .* on '{other}'"):
+            WAYS[way]()
+
+        assert_not_enqueued()
+
+
+def test_an_atomic_job_has_its_transaction_on_its_shard():
+    hand_on.using(tenant=ABROAD).enqueue(tenant=ABROAD)
+
+    run_jobs(crash_after="handler")
+
+    assert_not_enqueued(where)
+    assert [run.name for run in run_jobs()] == [hand_on.name, where.name]
+
+
+def test_a_bulk_is_spread_and_answered_in_order():
+    jobs = enqueue_many(one.prepare() for one in (abroad, where, abroad, where))
+
+    assert [shard_of(job.id) for job in jobs] == ["eu", "home", "eu", "home"]
+
+
+def test_a_bulk_that_one_shard_refuses_is_written_to_none():
+    parent = abroad.enqueue()
+
+    with pytest.raises(EnqueueError, match="on another shard"):
+        enqueue_many([abroad.prepare(), where.using(after=parent).prepare()])
+
+    assert len(enqueued(where)) == 1
+
+
+def test_a_batch_cannot_span_shards():
+    with pytest.raises(EnqueueError, match="belong on eu and home"):
+        enqueue_batch([abroad.prepare()], on_success=gather.prepare())
+
+
+def test_handlers_find_their_parents_and_cursors():
+    batch = enqueue_batch([abroad.prepare()], always=gather.using(tenant=ABROAD).prepare())
+    assert run_jobs()[-1].result == ["eu"]
+    assert batch.progress().completed == 1
+
+    resume.using(tenant=ABROAD).enqueue()
+    run_jobs(raise_errors=False)
+    advance("1h")
+
+    assert run_jobs()[0].result == "from eu to eu"
+
+
+def test_a_test_runs_what_the_last_shard_enqueues_on_the_first():
+    call_home.using(tenant=ABROAD).enqueue()
+
+    assert [run.result for run in run_jobs()] == [None, "home"]
+
+
+def test_a_schedule_is_on_the_shard_of_its_jobs():
+    rows = [
+        put_schedule(None, where, name="x", cron="@hourly", tenant=one)
+        for one in (AT_HOME, ABROAD)
+    ]
+
+    advance("1h", schedules=["x"])
+    pause_schedule(None, rows[1].pk)
+
+    assert [run.result for run in run_jobs()] == ["home", "eu"]
+    assert [CronSchedule.objects.using(one).get().enabled for one in ("home", "eu")] == [
+        True,
+        False,
+    ]
+
+
+def test_a_declared_schedule_is_on_one_shard_only(declare):
+    @declare(name="tests.flush", queue="events", cron="@hourly")
+    def flush():
+        pass
+
+    synchronise(registry)
+
+    assert ask_each(lambda: CronSchedule.objects.filter(name="tests.flush").count()) == {
+        "home": 0,
+        "eu": 1,
+    }
+
+
+def test_a_job_on_a_shard_that_is_down_is_not_called_missing():
+    here, there = where.enqueue(), abroad.enqueue()
+
+    with down("home"):
+        assert get_job(there.id).status == "pending"
+        with pytest.raises(ShardUnavailable, match="'home' does not answer"):
+            get_job(here.id)
+    with pytest.raises(JobNotFound):
+        get_job(here.id + 100)
+
+
+def test_migrate_makes_a_shard_of_a_database_with_jobs(settings, conninfo):
+    with database(conninfo, "old", empty=True) as address, alias_for("old", address):
+        settings.PGJOBS = {"DATABASE": "old"}
+        call_command("migrate", "django_pgjobs", database="old", verbosity=0)
+        before = [where.enqueue().id for _ in range(3)]
+        settings.PGJOBS = layout(DATABASE="old")
+        assert "Run manage.py migrate --database old" in explain_unusable("old")
+
+        for _ in range(2):
+            call_command("migrate", "django_pgjobs", database="old", verbosity=0)
+            where.enqueue()
+
+        assert explain_unusable("old") is None
+        assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == [
+            *before,
+            10**12,
+            10**12 + 100,
+        ]
+        assert shard_of(before[-1]) == "old"
+
+
+def test_a_shard_with_another_number_is_not_used(settings):
+    settings.PGJOBS = layout(SHARDS={"eu": {"NUMBER": 4}})
+
+    assert "is shard number 3, but the settings say 4" in explain_unusable("eu")
+
+
+@pytest.mark.parametrize(
+    ("given", "message"),
+    [
+        (["eu"], "must be a dict such as"),
+        ({"eu": 3}, "must be a dict with a 'NUMBER'"),
+        ({"eu": {}}, "from 1 to 99"),
+        ({"eu": {"NUMBER": 100}}, "from 1 to 99"),
+        ({"home": {"NUMBER": 1}}, "must be 0 for"),
+        ({"eu": {"NUMBER": 1, "QUEUE": []}}, "'QUEUES'"),
+        ({"eu": {"NUMBER": 1, "QUEUES": "mail"}}, "must be a list of str"),
+        ({"eu": {"NUMBER": 1}, "default": {"NUMBER": 1}}, "both have 1 in NUMBER"),
+        ({"eu": {"NUMBER": 1, "TENANTS": [5]}, "home": {"TENANTS": [5]}}, "both have 5"),
+        ({"mars": {"NUMBER": 1}}, "not in DATABASES"),
+    ],
+)
+def test_wrong_settings_are_explained(settings, given, message):
+    settings.PGJOBS = layout(SHARDS=given)
+
+    (problem,) = check_settings()
+
+    assert message in problem.msg
+
+
+def test_shards_need_the_router(settings):
+    assert check_settings() == []
+
+    settings.DATABASE_ROUTERS = []
+
+    assert {problem.id for problem in check_settings()} == {"pgjobs.E012"}

@@ -1,0 +1,44 @@
+"""The claimers of a worker's shards take turns at the room in its pools."""
+
+from __future__ import annotations
+
+from django_pgjobs.worker.capacity import TURN_AT_MOST, Turns
+
+
+def room():
+    return True
+
+
+def test_one_claims_at_a_time_and_then_goes_to_the_end():
+    turns = Turns(clock=lambda: 0)
+    assert [turns.take(shard, room) for shard in "abc"] == [True, False, False]
+
+    turns.end("a", wants_more=True)
+
+    assert [turns.take(shard, room) for shard in "acb"] == [False, False, True]
+
+
+def test_a_shard_to_steal_from_waits_until_the_own_one_is_empty():
+    turns = Turns(last=["other"], clock=lambda: 0)
+    assert turns.take("own", room)
+    assert not turns.take("other", room)
+
+    turns.end("own", wants_more=True)
+    assert not turns.take("other", room)
+
+    turns.end("own", wants_more=False)
+    assert turns.take("other", room)
+    assert not turns.take("own", room)
+
+
+def test_one_whose_pool_is_full_holds_up_no_other():
+    turns = Turns(clock=lambda: 0)
+
+    assert not turns.take("a", lambda: False)
+    assert turns.take("b", room)
+
+
+def test_a_claim_that_hangs_loses_its_turn():
+    turns = Turns(clock=iter([0, TURN_AT_MOST / 2, TURN_AT_MOST]).__next__)
+
+    assert [turns.take(shard, room) for shard in "abb"] == [True, False, True]
