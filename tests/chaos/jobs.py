@@ -56,6 +56,13 @@ def quick(context: JobContext, token: str) -> str:
     return token
 
 
+@job(max_attempts=6, queue="bulk")
+def drop(context: JobContext, token: str) -> None:
+    """Do nothing much, in a queue whose claims the pool of one process does not keep small."""
+    note(context, "start")
+    note(context, "end")
+
+
 @job(max_attempts=6)
 async def quick_async(context: JobContext, token: str) -> None:
     """Do nothing much, in a coroutine."""

@@ -173,7 +173,7 @@ class Producer:
         from tests.chaos import jobs
 
         missing = BACKLOG - ActiveJob.objects.filter(tenant_id__in=FLOODED).count()
-        each = [jobs.quick.using(tenant=tenant).prepare(token=token) for tenant in FLOODED]
+        each = [jobs.drop.using(tenant=tenant).prepare(token=token) for tenant in FLOODED]
         return enqueue_many(each * (missing // len(each)))
 
     def _gated_jobs(self, token: str) -> list[EnqueuedJob]:

@@ -57,9 +57,9 @@ JOBS_A_KEY = 1_000
 GATED = """
 WITH enqueued AS (
     INSERT INTO jobs_active (epoch, created_at, scheduled_at, status, job_name, max_attempts,
-        group_key, payload)
+        queue_name, group_key, payload)
     SELECT jobs_epoch.last_value, now(), now(), 'pending',
-        'tests.chaos.jobs.' || CASE WHEN n %% 3 = 0 THEN 'limited' ELSE 'ordered' END, 100,
+        'tests.chaos.jobs.' || CASE WHEN n %% 3 = 0 THEN 'limited' ELSE 'ordered' END, 100, 'bulk',
         CASE WHEN n %% 3 > 0 THEN (n / 3 %% %(groups)s)::text END,
         CASE WHEN n %% 3 = 0 THEN jsonb_build_object('key', n / 3 %% %(keys)s,
                 'milliseconds', %(milliseconds)s::integer)
