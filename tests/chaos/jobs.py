@@ -16,7 +16,7 @@ from contextlib import contextmanager
 from datetime import timedelta
 from time import monotonic
 
-from django.db import connection
+from django.db import connection, transaction
 
 from django_pgjobs import Cancel, JobContext, Limit, Retry, Snooze, job
 from tests.ledger import VARIABLE, note
@@ -24,7 +24,7 @@ from tests.ledger import VARIABLE, note
 #: How many jobs of the kind ``limited`` may run at once, for each key.
 AT_A_TIME = 3
 
-#: Class of the session locks that stand for them.
+#: Class of the advisory locks that stand for them.
 LIMITED = 7_201
 
 #: The limits of ``metered``.
@@ -290,24 +290,19 @@ def ordered(context: JobContext, key: int, number: int) -> None:
 
 @contextmanager
 def a_place(context: JobContext, key: int) -> Iterator[None]:
-    """Hold one of the few session locks that stand for the limit, while the block runs.
+    """Hold one of the few advisory locks that stand for the limit, while the block runs.
 
     They belong to the handler's own connection, so the server frees those of a killed process. The
     limit knows nothing of them.
     """
-    with connection.cursor() as cursor:
+    with transaction.atomic(), connection.cursor() as cursor:
         for place in range(key * AT_A_TIME, (key + 1) * AT_A_TIME):
-            cursor.execute("SELECT pg_try_advisory_lock(%s, %s)", [LIMITED, place])
+            cursor.execute("SELECT pg_try_advisory_xact_lock(%s, %s)", [LIMITED, place])
             if cursor.fetchone() == (True,):
                 break
         else:
             complain(context, f"more than {AT_A_TIME} limited jobs run")
-            place = None
-        try:
-            yield
-        finally:
-            if place is not None:
-                cursor.execute("SELECT pg_advisory_unlock(%s, %s)", [LIMITED, place])
+        yield
 
 
 def complain(context: JobContext, what: str) -> None:

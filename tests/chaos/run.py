@@ -66,6 +66,7 @@ WITH enqueued AS (
             ELSE jsonb_build_object('key', n / 3 %% %(groups)s, 'number', row_number()
                 OVER (PARTITION BY n %% 3 > 0, n / 3 %% %(groups)s ORDER BY n)) END
     FROM jobs_epoch, generate_series(1, %(jobs)s) AS n
+    ORDER BY n
     RETURNING id, group_key
 ),
 placed AS (
@@ -156,6 +157,8 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
         gated: the jobs have a limit or belong to groups.
     """
     with site(folder, workers=4, maintenance=1, has_network=False) as made:
+        # A new connection would cost many times as much as the job that needs it.
+        made.environment["PGJOBS_CHAOS_CONN_MAX_AGE"] = "600"
         with made.connect() as connection:
             connection.execute(GATED_TABLES)
             if gated:

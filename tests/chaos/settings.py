@@ -21,6 +21,7 @@ TEMPLATES = []
 TASKS = {}
 
 DATABASES["default"]["OPTIONS"] = {"connect_timeout": 5}
+DATABASES["default"]["CONN_MAX_AGE"] = int(os.environ.get("PGJOBS_CHAOS_CONN_MAX_AGE", "0"))
 
 PGJOBS = {
     "LEASE_DURATION": timedelta(seconds=3),
