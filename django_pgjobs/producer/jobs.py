@@ -75,7 +75,8 @@ class JobRequest(Generic[P]):
             InvalidPayload: the arguments do not fit the handler, or cannot be stored.
                 Nothing was written; the transaction is usable.
         """
-        return enqueue_one(self.prepare(*args, **kwargs).row)
+        arguments = self.definition.bind(args, kwargs)
+        return enqueue_one(new_job(self.definition, self.options, arguments))
 
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""

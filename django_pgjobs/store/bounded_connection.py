@@ -9,10 +9,13 @@ one is made.
 from __future__ import annotations
 
 from collections.abc import Generator
+from functools import cached_property
 from time import monotonic
 from typing import Any, TypeVar
 
 import psycopg
+
+from .placeholders import NumberedCursor
 
 Answer = TypeVar("Answer")
 
@@ -25,6 +28,11 @@ class BoundedConnection(psycopg.Connection[Any]):
     """
 
     response_timeout: float
+
+    @cached_property
+    def idle_cursors(self) -> dict[str, NumberedCursor]:
+        """The cursor of each statement: it has the adapters that a new one would look up."""
+        return {}
 
     def wait(self, gen: Generator[Any, Any, Answer], *args: Any, **options: Any) -> Answer:
         """As in psycopg, with a timeout.

@@ -48,6 +48,11 @@ def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
 
 def run(connection: Executor, name: str, params: Mapping[str, Any]) -> list[tuple[Any, ...]]:
     """Execute the statement ``name`` and return its rows as they are."""
+    if type(connection) is BoundedConnection:
+        kept = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
+        found = kept.execute(statement(name), params).fetchall()
+        connection.idle_cursors[name] = kept
+        return found
     with cursor_of(connection) as cursor:
         cursor.execute(statement(name), params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
