@@ -199,13 +199,13 @@ class Claimer(ServiceThread):
             jobs += self._chunks.fill(self._session.connection, jobs)
             admitted = self._admission.admit(self._session.connection, jobs)
             self._begin(admitted)
-            self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
             self._idle.note_work()
             if self._idle.should_withdraw():
                 self._withdraw()
             if self._idle.is_advertised:
                 # Yield the GIL, or the handlers would begin only after the next claim.
                 self._stopping.wait(_BEGIN_FIRST)
+            self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
         return jobs
 
     def _after_claim(self) -> None:
