@@ -297,7 +297,7 @@ def _problems(definition: JobDefinition) -> list[str]:
     if not isinstance(definition.group_by, tuple):
         problems.append(f"group_by must be the name of an argument, not {definition.group_by!r}.")
     problems += unique_problems(definition)
-    problems += _hook_problems(definition.on_failure)
+    problems += _hook_problems(definition.on_failure, definition.payload_version)
     problems += _version_problems(definition.payload_version, definition.upcast)
     if type(definition.atomic) is not bool:
         problems.append(f"atomic must be True or False, not {definition.atomic!r}.")
@@ -326,17 +326,17 @@ def _version_problems(version: Any, upcast: Any) -> list[str]:
     return []
 
 
-def _hook_problems(hook: Any) -> list[str]:
+def _hook_problems(hook: Any, version: int) -> list[str]:
     if hook is None:
         return []
     if not isinstance(hook, JobDefinition):
         return [f"on_failure must be what @job returned, not {hook!r}."]
     if hook.group_by or hook.unique_by is not None:
         return [f"on_failure cannot be {hook.name!r}, which has group_by or is unique."]
-    if hook.upcast is not None:
+    if hook.upcast is not None and hook.payload_version != version:
         return [
             f"on_failure cannot be {hook.name!r}, which has upcast: it gets the arguments of the "
-            "failed job without their version."
+            "failed job with their version, so both need the same payload_version."
         ]
     return []
 
