@@ -498,6 +498,16 @@ class TestBatches:
         assert self.tags(worker.drain()) == {"failure", "always"}
 
 
+def test_a_callback_does_not_keep_a_later_member_from_their_group(worker):
+    ordered = noop.using(group="k")
+    batch = enqueue_batch([noop.prepare()], always=ordered.prepare())
+    member = ordered.using(batch=batch).enqueue()
+
+    _, second, _ = worker.drain()
+
+    assert second.id == member.id
+
+
 class TestOutsiders:
     """Jobs that hold the keys of members."""
 

@@ -89,6 +89,27 @@ def test_a_job_takes_as_much_as_its_argument_says_and_never_more_than_there_is(c
     assert [job.id for job in worker.drain()] == [jobs[2].id, jobs[3].id]
 
 
+def test_a_job_is_not_unblocked_for_less_room_than_it_needs(connection):
+    """Else it would be claimed and refused again and again."""
+    worker = Turns(connection, registry_of(limits=[Limit("x", at_a_time=4, cost="cost")]))
+    for cost in (2, 2, 4):
+        factories.pending_job(payload={"cost": cost})
+    first, second = worker.begin()
+
+    worker.end(first)
+    assert held() == {"limit x": 1}
+    worker.end(second)
+    assert held() == {}
+
+
+@pytest.mark.parametrize("bound", ["at_a_time", "per_hour"])
+def test_a_limit_holds_before_its_first_use(connection, bound):
+    """A sum of no rows is null, which must not pass for no bound."""
+    factories.pending_jobs(3)
+
+    assert len(Turns(connection, registry_of(limits=[Limit("x", **{bound: 1})])).begin()) == 1
+
+
 def test_a_job_gets_all_its_limits_or_none(connection):
     wide, narrow = Limit("wide", at_a_time=2), Limit("narrow", at_a_time=1)
     worker = Turns(connection, registry_of(limits=[wide, narrow]))
