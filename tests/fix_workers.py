@@ -268,7 +268,7 @@ def running_processes(
     connection: psycopg.Connection[Any],
     environment: dict[str, str] | None = None,
 ) -> Iterator[Processes]:
-    """Start processes; end those that still run at the end, and print their logs."""
+    """Start processes; at the end kill them, print their logs and check the invariants of gates."""
     running = Processes(folder, database_url, connection, environment or {})
     try:
         yield running
@@ -280,3 +280,6 @@ def running_processes(
             # pytest shows it when the test has failed.
             print(f"--- {process.log.name}: exit code {process.popen.returncode}")
             print(process.output()[-20_000:])
+    # These hold at any moment, however a test has ended its processes.
+    if not running.connection.closed:
+        assert check_invariants(running.connection, only="(gates)") == []

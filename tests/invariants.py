@@ -67,6 +67,7 @@ def check_invariants(
     ledger: bool = False,
     quiet: bool = False,
     clock: bool = True,
+    only: str = "",
 ) -> list[Violation]:
     """Return the violations.
 
@@ -75,11 +76,12 @@ def check_invariants(
         ledger: producers and handlers kept a ledger, see ``make_ledger``.
         quiet: everything should have ended by now.
         clock: the server's clock has only gone forwards.
+        only: check those with this text in their names, such as ``(gates)``.
     """
     given = {"ledger": ledger, "quiet": quiet, "clock": clock}
     violations = []
     for invariant in invariants():
-        if all(given[need] for need in invariant.needs):
+        if only in invariant.name and all(given[need] for need in invariant.needs):
             rows = connection.execute(invariant.query).fetchmany(3)
             if rows:
                 violations.append(Violation(invariant.name, rows))

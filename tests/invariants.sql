@@ -176,7 +176,7 @@ LEFT JOIN jobs_active ON jobs_active.id = jobs.id
 WHERE jobs.generation = cancelled.generation
     AND jobs.status <> 'cancelled'
     AND jobs_active.cancel_requested IS NOT TRUE
--- name: I19 no more run than a limit allows, unless it has been lowered
+-- name: I19 no more run than a limit allows, unless it has been lowered (gates)
 SELECT seats.gate, sum(seats.cost), rule.at_a_time
 FROM job_seats AS seats
 JOIN jobs_active ON jobs_active.id = seats.job_id AND jobs_active.fence_token = seats.fence_token
@@ -187,7 +187,7 @@ CROSS JOIN LATERAL (
 ) AS rule
 GROUP BY seats.gate, rule.at_a_time
 HAVING sum(seats.cost) > rule.at_a_time
--- name: I20 no more begin in any period than a limit allows
+-- name: I20 no more begin in any period than a limit allows (gates)
 SELECT uses.gate, uses.used_at
 FROM limit_uses AS uses
 CROSS JOIN LATERAL (
@@ -202,7 +202,7 @@ WHERE rule.per_period < (
         AND earlier.used_at > uses.used_at - rule.period
         AND earlier.used_at <= uses.used_at
 )
--- name: I21 one job of a group has begun
+-- name: I21 one job of a group has begun (gates)
 SELECT job_places.gate, count(*)
 FROM job_places
 JOIN jobs_active ON jobs_active.id = job_places.job_id
@@ -218,7 +218,7 @@ WHERE jobs_active.status = 'pending'
         jobs_active.status IN ('scheduled', 'failed', 'retryable')
         AND jobs_active.scheduled_at < now() - interval '30 seconds'
     )
--- name: I22 no job has begun before its parents have ended, unless they were redriven since
+-- name: I22 no job has begun before its parents have ended, unless they were redriven since (gates)
 SELECT job_dependencies.job_id, job_dependencies.parent_id
 FROM job_dependencies
 JOIN jobs ON jobs.id = job_dependencies.job_id
