@@ -113,7 +113,8 @@ def import_products(*, merchant_id: int, lines: list[dict[str, str]]) -> list[st
     for line in lines:
         product = Product(merchant_id=merchant_id, **line)
         try:
-            product.clean_fields()
+            # Checking the merchant would be a query for each line.
+            product.clean_fields(exclude=["merchant"])
             products[product.sku] = product
         except ValidationError as error:
             errors.append(f"{product.sku}: {' '.join(error.messages)}")

@@ -73,8 +73,31 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     assert shop.wait(timeout=30) == 0
 
 
+@pytest.mark.thorough
+def test_an_import_shows_its_progress_and_ends_with_one_mail(shop, database):
+    (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
+    (logs,) = read_until(shop.stdout, r"Its logs +(\S+)/")
+    browser, mail = Browser(site), Path(logs, "mail.log")
+    lines = [f"PA-{number},Paper,{number % 1_000 or 'free'}" for number in range(5_000)]
+
+    with psycopg.connect(database) as connection:
+        # The part with this product waits until the block ends.
+        connection.execute(
+            "INSERT INTO shop_product SELECT (jsonb_populate_record(old, %s)).* "
+            "FROM shop_product AS old WHERE sku = 'NA-QUIJ'",
+            ['{"id": -1, "sku": "PA-4999"}'],
+        )
+        text = "\n".join(["sku,name,price", *lines])
+        page = urlsplit(browser.upload("/merchants/nandu/import/", "file", text)).path
+        wait_for(lambda: "49 of 50 parts, 5 errors" in browser.get(page))
+
+    wait_for(lambda: mail.exists() and "has ended with 5 errors" in mail.read_text())
+    assert "50 of 50 parts, 5 errors" in browser.get(page)
+    assert mail.read_text().count("has ended with 5 errors") == 1
+
+
 def wait_for(condition):
-    end = time.monotonic() + 30
+    end = time.monotonic() + 90
     while not condition():
         assert time.monotonic() < end
         time.sleep(0.1)
