@@ -268,7 +268,7 @@ def running_processes(
     connection: psycopg.Connection[Any],
     environment: dict[str, str] | None = None,
 ) -> Iterator[Processes]:
-    """Start processes; at the end kill them, print their logs and check the invariants of gates."""
+    """Start processes; at the end kill them, print their logs, check the invariants of gates."""
     running = Processes(folder, database_url, connection, environment or {})
     try:
         yield running

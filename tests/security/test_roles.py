@@ -168,7 +168,8 @@ DENIED = {
 def test_each_process_does_its_work_under_its_role(granted, tmp_path):
     with (
         closing(granted.connect("reader")) as reader,
-        running_processes(tmp_path, granted.url, reader) as processes,
+        closing(granted.superuser()) as superuser,
+        running_processes(tmp_path, granted.url, superuser) as processes,
     ):
         run_steps(granted.url_as("producer"), CANARY, "enqueue")
         for step in ("operate", "redrive"):
@@ -182,7 +183,7 @@ def test_each_process_does_its_work_under_its_role(granted, tmp_path):
                 assert "permission denied" not in process.output()
             run_steps(granted.url_as("admin"), CANARY, step)
 
-        assert processes.value("SELECT count(*) FROM jobs_completed") > 110
+        assert reader.execute("SELECT count(*) FROM jobs_completed").fetchone()[0] > 110
 
     for role, statements in DENIED.items():
         with closing(granted.connect(role)) as connection:
