@@ -22,7 +22,6 @@ from django.db import OperationalError
 from .conf import PgJobsSettings, get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
-from .maintenance.maintainer import Maintainer
 from .observability.schema import explain_unusable
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
@@ -97,6 +96,9 @@ class EmbeddedWorker:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
+        # It needs the models, and wsgi.py imports this module before Django is set up.
+        from .maintenance.maintainer import Maintainer  # noqa: PLC0415
+
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
         threads = [self._thread("pgjobs-embedded", self._work)]

@@ -7,10 +7,10 @@ import os
 from django.conf import settings
 from django.core.wsgi import get_wsgi_application
 
+from django_pgjobs.embedded import run_worker_here
+
 os.environ.setdefault("DJANGO_SETTINGS_MODULE", "example_project.settings")
 application = get_wsgi_application()
 
 if settings.SHOP_EMBEDDED_WORKER:
-    from django_pgjobs.embedded import run_worker_here
-
     run_worker_here()

@@ -31,3 +31,15 @@ def test_the_tests_of_the_shop_pass():
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "\nOK" in done.stderr
+
+
+def test_a_web_server_can_load_the_shop_with_a_worker_in_it():
+    # Unlike runserver, it imports wsgi.py before Django is set up.
+    environment = {k: v for k, v in os.environ.items() if k != "DJANGO_SETTINGS_MODULE"}
+
+    subprocess.run(
+        [sys.executable, "-c", "import example_project.wsgi"],
+        cwd=CHECKOUT,
+        env={**environment, "SHOP_EMBEDDED_WORKER": "on"},
+        check=True,
+    )
