@@ -31,7 +31,7 @@ REFRESH_EVERY: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class ShownProgress:
-    """What a user sees of a job or a batch. Never its arguments, result or error.
+    """Public progress of a job or a batch. Never its arguments, result or error.
 
     Attributes:
         state: of the work; with ``done`` and ``failed`` it has ended.
@@ -125,8 +125,8 @@ def _of_job(job: EnqueuedJob) -> ShownProgress:
         case JobStatus.DEAD | JobStatus.CANCELLED:
             return ShownProgress("failed")
         case JobStatus.RUNNING if job.progress is not None:
-            said = job.progress
-            return ShownProgress("running", said.percent, said.current, said.total, said.message)
+            last = job.progress
+            return ShownProgress("running", last.percent, last.current, last.total, last.message)
         case JobStatus.RUNNING:
             return ShownProgress("running")
     return ShownProgress("waiting")

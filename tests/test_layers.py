@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
 
 import pytest
@@ -21,3 +23,16 @@ def test_every_module_imports_from_below_only():
     )
 
     assert result.returncode == 0, result.stdout
+
+
+def test_the_guide_for_contributors_lists_the_layers_that_are_enforced():
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    layers = project["tool"]["importlinter"]["contracts"][0]["layers"]
+    guide = (ROOT / "CONTRIBUTING.md").read_text(encoding="utf-8")
+    section = guide.partition("\n## Layers\n")[2].partition("\n## ")[0]
+
+    listed = re.findall(r"^\| (`.*?`) \| ", section, re.M)
+
+    assert [set(re.findall(r"\w+", row)) for row in listed] == [
+        set(re.findall(r"\w+", layer)) for layer in layers
+    ]

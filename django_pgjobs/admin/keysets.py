@@ -72,7 +72,7 @@ class Keyset:
 
 @dataclass(frozen=True, slots=True)
 class Stretch:
-    """What one look at a table has found.
+    """Rows found by one scan of a table.
 
     Attributes:
         rows: at most as many as were asked for.

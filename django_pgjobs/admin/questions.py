@@ -30,7 +30,7 @@ class ReasonForm(forms.Form):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Asked:
-    """What a page asks about one row.
+    """Confirmation page for one row.
 
     Attributes:
         title: the question.

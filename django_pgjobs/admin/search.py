@@ -38,7 +38,7 @@ class SearchError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """What a search text asks for. A job has to match all of it.
+    """Parsed search text. A job has to match all of it.
 
     Attributes:
         columns: exact values, by column.

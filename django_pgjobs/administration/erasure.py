@@ -112,7 +112,7 @@ _SHORTEST_TEXT: Final = 4
 
 @dataclass(slots=True, kw_only=True)
 class Erasure:
-    """What was erased.
+    """Result of an erasure.
 
     Attributes:
         jobs: finished jobs, and those that were cancelled for it.

@@ -39,7 +39,7 @@ _PASSES: Final = 5
 
 @dataclass(slots=True)
 class Reencryption:
-    """What was encrypted anew.
+    """Result of a re-encryption.
 
     Attributes:
         changed: jobs and schedules.

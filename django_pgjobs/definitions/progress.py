@@ -19,7 +19,7 @@ _LARGEST: Final = 1e15
 
 @dataclass(frozen=True, slots=True)
 class JobProgress:
-    """What the handler of a running job has reported last.
+    """The latest progress report of a running job.
 
     Attributes:
         current: amount of work done.

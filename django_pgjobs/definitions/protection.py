@@ -1,4 +1,4 @@
-"""Which arguments of a job are encrypted, by its declaration or by the setting."""
+"""Encryption policy: the arguments to encrypt, by a job's declaration or by the setting."""
 
 from __future__ import annotations
 

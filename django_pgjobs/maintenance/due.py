@@ -30,7 +30,7 @@ class Missed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """What to do with the due slots of a schedule.
+    """Plan for the due slots of a schedule.
 
     Attributes:
         fire: slots to enqueue a job for, in order.

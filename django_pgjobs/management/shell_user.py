@@ -1,4 +1,4 @@
-"""Whoever runs a command, by the name of his account, for the audit log."""
+"""Shell user: the account that runs a command, for the audit log."""
 
 from __future__ import annotations
 

@@ -11,7 +11,7 @@ from .manager import AliasManager
 
 
 class AuditEntry(models.Model):
-    """What somebody has done to jobs or to their configuration. Never changed, by a trigger."""
+    """Audit log entry: an act on jobs or their configuration. Never changed, by a trigger."""
 
     id = models.BigAutoField(_("id"), primary_key=True)
     acted_at = models.DateTimeField(_("acted at"), db_default=Now())

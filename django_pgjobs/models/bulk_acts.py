@@ -11,7 +11,7 @@ from .manager import AliasManager
 
 
 class BulkAct(models.Model):
-    """What somebody has asked to be done to many jobs, and how far it is."""
+    """Bulk operation on many jobs, with its progress."""
 
     id = models.BigIntegerField(_("id"), primary_key=True)
     act = models.TextField(_("act"))

@@ -9,7 +9,7 @@ from .manager import AliasManager
 
 
 class DatabaseState(models.Model):
-    """What maintenance has found last about the database: a single row."""
+    """Result of the latest inspection of the database: a single row."""
 
     id = models.SmallIntegerField(_("id"), primary_key=True, default=1)
     read_at = models.DateTimeField(_("read at"))

@@ -22,7 +22,7 @@ COUNT_AT_MOST: Final = 10_000
 
 @dataclass(frozen=True, slots=True)
 class Hold:
-    """What holds a job.
+    """The reason why a job is blocked.
 
     Attributes:
         reason: a sentence, with what to do.

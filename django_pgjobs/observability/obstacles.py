@@ -22,7 +22,7 @@ from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """What the sentences about any job need to know.
+    """Facts shared by the diagnoses of all jobs.
 
     Attributes:
         connection: to the tables.

@@ -23,7 +23,7 @@ _TODAY: Final = timedelta(hours=12)
 
 
 class Subject(StrEnum):
-    """What a problem is about, and so where to mend it."""
+    """Subject of a problem, and so where to mend it."""
 
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"

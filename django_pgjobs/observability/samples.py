@@ -51,7 +51,7 @@ class Kind(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Metric:
-    """What is known of a metric without its values."""
+    """Description of a metric, without its values."""
 
     text: str
     labels: tuple[str, ...] = ()

@@ -22,7 +22,7 @@ OUTBOX: Final = Breaker("outbox", by=("target", "host"), minimum=5, period=timed
 
 @dataclass(frozen=True)
 class EventArguments:
-    """What is stored of an event."""
+    """Stored fields of an event."""
 
     target: str
     host: str | None

@@ -24,7 +24,7 @@ _ATTEMPTS: Final = 100
 
 
 class _Target(ABC):
-    """What targets have in common.
+    """Base class of targets.
 
     Args:
         name: in ``PGJOBS["OUTBOX"]``.

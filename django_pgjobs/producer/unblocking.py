@@ -27,7 +27,7 @@ GATES_AT_MOST: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class Unblocked:
-    """What was unblocked.
+    """Result of unblocking.
 
     Attributes:
         queues: jobs that have become pending in each.

@@ -89,7 +89,7 @@ class OrphanedClaim:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """What a staging did: rows made pending, and the time until the next is due."""
+    """Result of staging: rows made pending, and the time until the next is due."""
 
     staged: int
     next_due: timedelta | None

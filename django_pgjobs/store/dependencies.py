@@ -18,7 +18,7 @@ RESOLVE_AT_MOST: Final = 500
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """What a job waits for.
+    """Dependency of a job on another one, or on a batch.
 
     Attributes:
         parent_id: a job or a batch.
@@ -33,7 +33,7 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class AddedDependency:
-    """What a new job waits for, or a parent that does not exist.
+    """The gate of a new job, or a parent that does not exist.
 
     Attributes:
         gate: ``job ID`` or ``batch ID``.
@@ -46,7 +46,7 @@ class AddedDependency:
 
 @dataclass(frozen=True, slots=True)
 class ResolvedJob:
-    """What became of a job whose parent has ended.
+    """New state of a job whose parent has ended.
 
     Attributes:
         queue_name: it was unblocked in this queue.
@@ -81,7 +81,7 @@ class EndedParent:
 
 @dataclass(frozen=True, slots=True)
 class Relative:
-    """What a job waits for, or has waited for; or a job that waits for it.
+    """Neighbour of a job in the dependency graph: a parent or a child.
 
     Attributes:
         id: of the job or batch.

@@ -31,7 +31,7 @@ _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class KeyPolicy:
-    """What an enqueue does about jobs with the same key, beyond returning an unfinished one.
+    """Deduplication policy for jobs with the same key, beyond returning an unfinished one.
 
     Attributes:
         period: so long after its enqueue a job holds its key, also when it has finished.

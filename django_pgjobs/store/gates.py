@@ -34,7 +34,7 @@ class DeclaredLimit:
 
 @dataclass(slots=True)
 class Entry:
-    """What a claimed job needs of a gate in order to begin.
+    """Request of a claimed job to pass a gate.
 
     Attributes:
         gate: ``limit NAME``, ``limit NAME/KEY`` or ``group TENANT/KEY``.

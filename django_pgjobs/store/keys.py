@@ -14,7 +14,7 @@ from .execute import Executor, JobId, execute, fetch_rows, fetch_values
 
 @dataclass(frozen=True, slots=True)
 class KeyHolder:
-    """Who holds the key at ``position`` (from 1) of a call: the caller, where there is no job.
+    """Holder of the key at ``position`` (from 1) of a call: the caller, where there is no job.
 
     Attributes:
         taken_at: when that job was enqueued.
@@ -29,7 +29,7 @@ class KeyHolder:
 
 @dataclass(frozen=True, slots=True)
 class Replaced:
-    """What became of a replacement, at ``position`` (from 1) of a call.
+    """Result of a replacement, at ``position`` (from 1) of a call.
 
     Attributes:
         is_alone: nobody else is enqueueing a job with this key.

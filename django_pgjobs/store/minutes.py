@@ -1,4 +1,4 @@
-"""What each queue did in each minute, for charts and rates."""
+"""Time series: counts for each queue and minute, for charts and rates."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ _RATE_OVER: Final = 5
 
 @dataclass(frozen=True, slots=True)
 class MinuteCount:
-    """What a queue did in a minute.
+    """Counts of one queue in one minute.
 
     Attributes:
         queue_name: of the jobs.

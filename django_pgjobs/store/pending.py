@@ -1,4 +1,4 @@
-"""What is pending in a queue."""
+"""Backlog: the pending jobs of a queue."""
 
 from __future__ import annotations
 

@@ -183,8 +183,8 @@ def _instant(at: object, delay: object, start: F) -> Any:
 
 def _call_of(request: JobRequest[...], wanted: Mapping[str, Any]) -> str:
     options = dataclasses.asdict(request.options)
-    said = {name: value for name, value in options.items() if value != _DEFAULTS[name]}
-    return _call(request.definition.name, said, wanted)
+    given = {name: value for name, value in options.items() if value != _DEFAULTS[name]}
+    return _call(request.definition.name, given, wanted)
 
 
 def _list_unfinished() -> str:
@@ -213,8 +213,8 @@ def _describe(row: ActiveJob) -> str:
         del options["queue"]
     if definition and row.priority == definition.priority:
         del options["priority"]
-    said = {name: value for name, value in options.items() if value}
-    return _call(row.job_name, said, stored_arguments(row))
+    given = {name: value for name, value in options.items() if value}
+    return _call(row.job_name, given, stored_arguments(row))
 
 
 def _call(name: str, options: Mapping[str, Any], arguments: Mapping[str, Any]) -> str:

@@ -36,7 +36,7 @@ ALL_AT_ONCE: Final = Pace()
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """What to do next: so many jobs, none for now, or nothing any more.
+    """The next step: so many jobs, none for now, or nothing any more.
 
     Attributes:
         size: 0 for waiting.

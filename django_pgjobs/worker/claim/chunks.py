@@ -21,7 +21,7 @@ _REACH: Final = 10
 
 
 class Kind(NamedTuple):
-    """What jobs that share a call have in common.
+    """Grouping key: jobs share a call only if it is equal.
 
     Middleware sets up a call by the tenant and the meta of its job: the schema of a tenant, for
     instance. That must never be there for a job that has others.

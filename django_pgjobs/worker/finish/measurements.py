@@ -54,7 +54,7 @@ class _Times:
 
 
 class Measurements:
-    """What a worker has measured since its last heartbeat. Thread-safe."""
+    """Measurements of a worker since its last heartbeat. Thread-safe."""
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
