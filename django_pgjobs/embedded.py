@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from django.core.signals import request_started
 from django.db import OperationalError
@@ -27,6 +27,9 @@ from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.worker import StopReason, Worker
+
+if TYPE_CHECKING:
+    from .maintenance.maintainer import Maintainer
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
@@ -102,13 +105,14 @@ class EmbeddedWorker:
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
         threads = [self._thread("pgjobs-embedded", self._work)]
+        maintainers = []
         for settings in self.options.served if self.maintains else []:
             maintainer = Maintainer.from_settings(settings, registry)
-            atexit.register(maintainer.stop)
+            maintainers.append(maintainer)
             threads.append(self._thread("pgjobs-maintenance", maintainer.run))
         for thread in threads:
             thread.start()
-        atexit.register(self._stop, threads, self.options.settings)
+        atexit.register(self._stop, threads, maintainers, self.options.settings)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
         return threading.Thread(target=self._run_if_usable, args=[run], name=name, daemon=True)
@@ -130,9 +134,16 @@ class EmbeddedWorker:
             logger.error("the embedded worker has ended, another one follows")
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 
-    def _stop(self, threads: list[threading.Thread], settings: PgJobsSettings) -> None:
+    def _stop(
+        self,
+        threads: list[threading.Thread],
+        maintainers: list[Maintainer],
+        settings: PgJobsSettings,
+    ) -> None:
         self._stopping.set()
         if self._worker is not None:
             self._worker.stop()
+        for maintainer in maintainers:
+            maintainer.stop()
         for thread in threads:
             thread.join(settings.shutdown_timeout.total_seconds() + _SLACK)

@@ -21,7 +21,8 @@ while ActiveJob.objects.exists():
 def test_jobs_run_beside_requests_until_the_process_exits(processes):
     job = quick.enqueue()
 
-    site = processes.start("shell", "-c", SITE)
+    # With nothing to finish, the exit does not wait for the timeout.
+    site = processes.start("shell", "-c", SITE, durations={"SHUTDOWN_TIMEOUT": 3600})
 
     assert site.wait() == 0, site.output()
     assert processes.status_of(job.id) == "completed"
