@@ -71,7 +71,7 @@ docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 messages: $(READY) ## bring the translations up to date with the texts
 	$(BIN)/python -m tools.messages
 
-audit: $(READY) ## look for known vulnerabilities in what is installed
+audit: $(READY) ## look for known vulnerabilities in what is installed, and for unsafe code
 	$(BIN)/tox run --quiet -e audit
 
 sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json

@@ -35,6 +35,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"NOT AUDITED: {done.stderr.strip().splitlines()[-1]}")
         return 0
     known = [package for package in packages if "vulns" in package]
+    if not known:
+        print(f"NOT AUDITED: the index knows none of {len(packages)} packages")
+        return 0
     found = [(package, flaw) for package in known for flaw in package["vulns"]]
     for package, flaw in found:
         fixed = ", ".join(flaw["fix_versions"]) or "no version yet"

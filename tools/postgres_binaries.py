@@ -12,6 +12,7 @@ from __future__ import annotations
 import fcntl
 import hashlib
 import os
+import platform
 import pwd
 import shutil
 import subprocess
@@ -28,6 +29,14 @@ CHECKOUT: Final = Path(__file__).resolve().parent.parent
 
 #: Where Debian and Ubuntu install a server, by its major version.
 INSTALLED: Final = Path("/usr/lib/postgresql")
+
+#: SHA-256 of conda-forge's builds for Linux on x86-64: 15.18, 16.14, 17.10 and 18.6.
+CONDA_HASHES: Final = {
+    "15": "d537daabfb12cb967d9b7bea3d190380c813d6cc986f21092555368760e2274c",
+    "16": "0af567e0d84e983b768263e822f5219f2bfdb0417019a86e2218bfc0b36d6776",
+    "17": "b08588046619149cd029eadb9068bfc3730c7dc146ac36a14afcf02e65a10800",
+    "18": "e764d45ed304b00810b66aed3dda1cabfe81e724455ad91217fcb83fc3f9f5c5",
+}
 
 
 class PostgresError(Exception):
@@ -212,7 +221,10 @@ def sources(version: str, target: Path) -> Iterator[tuple[list[str], str]]:
     conda = next(filter(None, map(shutil.which, ("micromamba", "mamba", "conda"))), None)
     if conda:
         options = ["--yes", "--quiet", "--override-channels", "--channel=conda-forge"]
-        yield [conda, "create", *options, f"--prefix={target}", f"postgresql={version}"], "bin"
+        wanted = f"postgresql={version}"
+        if (sys.platform, platform.machine()) == ("linux", "x86_64") and version in CONDA_HASHES:
+            wanted += f"[sha256={CONDA_HASHES[version]}]"
+        yield [conda, "create", *options, f"--prefix={target}", wanted], "bin"
     if version == DEFAULT_VERSION:
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "install", "--quiet"]
         options = ["--no-deps", "--only-binary=:all:", "--require-hashes"]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import platform
 import shutil
 import socket
 import stat
@@ -307,7 +308,9 @@ def test_a_server_is_fetched_once_from_conda_forge(programs, tmp_path):
     assert found == {postgres_binaries.place_of_servers() / "16" / "bin"}
     (line,) = log.read_text().splitlines()
     assert "--override-channels --channel=conda-forge" in line
-    assert line.endswith(" postgresql=16")
+    assert " postgresql=16" in line
+    if (sys.platform, platform.machine()) == ("linux", "x86_64"):
+        assert line.endswith(f"[sha256={postgres_binaries.CONDA_HASHES['16']}]")
 
 
 def test_a_fetch_that_fails_says_why_and_what_to_do(programs):
