@@ -36,6 +36,9 @@ chosen_shard: Final[ContextVar[str | None]] = ContextVar("pgjobs_shard", default
 
 _SHARD_KEYS: Final = ("NUMBER", "TENANTS", "QUEUES", "LISTEN_DATABASE")
 
+#: After an outage a worker looks in the history whether its outcomes were written.
+_LEAST_RETENTION: Final = timedelta(hours=1)
+
 #: Which attempts may keep their log lines.
 LOGS_KEPT: Final = ("failed", "all", "none")
 
@@ -151,6 +154,10 @@ class PgJobsSettings:
     reaper_interval: timedelta = timedelta(seconds=5)
     #: How long finished jobs and attempts are kept; None for ever.
     history_retention: timedelta | None = timedelta(days=90)
+    #: Shorter retentions, by the name of a queue.
+    queue_retention: Mapping[str, timedelta] | None = None
+    #: Shorter retentions, by the name of a job.
+    job_retention: Mapping[str, timedelta] | None = None
     #: Name of this code base, where several share the tables: each removes only the
     #: schedules that it has declared itself.
     schedule_owner: str = "project"
@@ -194,6 +201,8 @@ class PgJobsSettings:
         _check_list("MIDDLEWARE", self.middleware)
         _check_list("META_PROCESSORS", self.meta_processors)
         _check_protection(self)
+        _check_retentions("QUEUE_RETENTION", self.queue_retention, self.history_retention)
+        _check_retentions("JOB_RETENTION", self.job_retention, self.history_retention)
         _check_celery(self)
         if self.tracing not in {None, "parent", "link"}:
             raise ImproperlyConfigured(
@@ -402,6 +411,21 @@ def _check_list(key: str, texts: object, *, of: str = "dotted paths") -> None:
     if not (isinstance(texts, tuple) and all(isinstance(text, str) for text in texts)):
         given = list(texts) if isinstance(texts, tuple) else texts
         raise ImproperlyConfigured(f"PGJOBS[{key!r}] must be a list of {of}, not {given!r}.")
+
+
+def _check_retentions(key: str, retentions: object, of_all: timedelta | None) -> None:
+    if not isinstance(retentions, Mapping | None):
+        raise ImproperlyConfigured(
+            f"PGJOBS[{key!r}] must be a dict of retentions, not {retentions!r}."
+        )
+    longest = LONGEST_DURATION if of_all is None else of_all
+    for name, time in (retentions or {}).items():
+        is_in_range = isinstance(time, timedelta) and _LEAST_RETENTION <= time <= longest
+        if not (isinstance(name, str) and is_in_range):
+            raise ImproperlyConfigured(
+                f"PGJOBS[{key!r}] has {name!r}: {time!r}. Give a name, and a timedelta of at "
+                "least an hour and at most PGJOBS['HISTORY_RETENTION']."
+            )
 
 
 def _check_positive(values: PgJobsSettings) -> None:

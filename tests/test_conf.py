@@ -12,7 +12,9 @@ from django_pgjobs.conf import PgJobsSettings, get_settings
 
 CENTURY = timedelta(days=36_525)
 FIELDS = {field.name.upper(): field for field in dataclasses.fields(PgJobsSettings)}
-DURATIONS = sorted(name for name, field in FIELDS.items() if "timedelta" in str(field.type))
+DURATIONS = sorted(
+    name for name, field in FIELDS.items() if str(field.type).startswith("timedelta")
+)
 COUNTS = sorted(name for name, field in FIELDS.items() if field.type in {"int", "int | None"})
 ZERO_ALLOWED = {"SHUTDOWN_TIMEOUT", "HISTORY_RETENTION", "BACKOFF_BASE"}
 
@@ -95,6 +97,7 @@ def test_a_value_of_the_wrong_type_is_refused(key, value):
     expected = "timedelta" if key in DURATIONS else FIELDS[key].type.removesuffix(" | None")
     items = "names" if key == "CELERY_QUEUES" else "dotted paths"
     expected = expected.replace("tuple[str, ...]", f"list of {items}")
+    expected = expected.replace("Mapping[str, timedelta]", "dict of retentions")
     # What is no list of keys may be a key, and URLs of targets have passwords.
     private = {
         "ENCRYPTION_KEYS": "list of keys",

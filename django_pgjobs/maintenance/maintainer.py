@@ -27,7 +27,7 @@ from .epochs import EpochKeeper
 from .gates import GateKeeper, GatePruner
 from .inspector import Inspector
 from .overdue_schedules import ScheduleWatch
-from .partitions import Partitioner
+from .partitions import HistoryPruner, Partitioner
 from .pauses import PauseKeeper
 from .presence import PresenceKeeper
 from .quotas import QuotaKeeper
@@ -118,6 +118,9 @@ class Maintainer:
                 listen=settings.listen,
             ),
             SlotPruner(retention=settings.history_retention),
+            HistoryPruner(
+                of_queues=settings.queue_retention or {}, of_jobs=settings.job_retention or {}
+            ),
             BulkActor(),
             Expirer(),
             GatePruner(),

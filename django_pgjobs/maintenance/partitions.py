@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
 from typing import Any, Final
@@ -11,9 +11,10 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ..store.administer import purge_jobs
 from ..store.cursors import forget_cursors
 from ..store.dependencies import forget_batches, forget_dependencies, keep_parents
-from ..store.maintain import read_clock
+from ..store.maintain import lock_old_history_of_job, lock_old_history_of_queue, read_clock
 from ..store.partitions import (
     PARTITIONED,
     Partition,
@@ -68,6 +69,35 @@ class Partitioner:
         for table in PARTITIONED:
             changed += _create_past(connection, table, today)
         return Report(touched=changed)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class HistoryPruner:
+    """Deletes, row by row, finished jobs whose retention ends before that of their partition.
+
+    Args:
+        of_queues: retentions by the name of the queue.
+        of_jobs: retentions by the name of the job.
+        interval: between two runs.
+    """
+
+    of_queues: Mapping[str, timedelta]
+    of_jobs: Mapping[str, timedelta]
+    interval: timedelta = timedelta(minutes=1)
+    name: str = "history pruner"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Delete a batch for each retention, with the attempts."""
+        deleted: list[int] = []
+        for lock, retentions in (
+            (lock_old_history_of_queue, self.of_queues),
+            (lock_old_history_of_job, self.of_jobs),
+        ):
+            for name, retention in retentions.items():
+                with connection.transaction():
+                    if ids := lock(connection, name, retention=retention, limit=batch_size):
+                        deleted += [job.id for job in purge_jobs(connection, ids)]
+        return Report(touched=deleted, is_full=len(deleted) >= batch_size)
 
 
 def missing_days(partitions: Sequence[Partition], now: datetime, days_ahead: int) -> list[date]:

@@ -123,3 +123,19 @@ def forget_worker(connection: Executor, *, worker_id: WorkerId) -> None:
 def forget_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[WorkerId]:
     """Remove workers without a heartbeat. See sql/maintain/forget_lost_workers.sql."""
     return fetch_values(connection, "maintain/forget_lost_workers", {"lost_after": lost_after})
+
+
+def lock_old_history_of_queue(
+    connection: Executor, queue: str, *, retention: timedelta, limit: int
+) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_queue.sql."""
+    params = {"queue": queue, "retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_history_of_queue", params)
+
+
+def lock_old_history_of_job(
+    connection: Executor, job_name: str, *, retention: timedelta, limit: int
+) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_job.sql."""
+    params = {"job_name": job_name, "retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_history_of_job", params)

@@ -1,0 +1,54 @@
+"""Retention of single queues and jobs: they go earlier than their partition, and nothing else."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+
+from django_pgjobs import enqueue_batch
+from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.maintenance.maintainer import Maintainer
+from django_pgjobs.maintenance.partitions import HistoryPruner
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
+from django_pgjobs.testing import run_jobs
+from tests import factories
+from tests.app.jobs import echo, noop
+
+DAY = timedelta(days=1)
+
+
+def test_maintenance_deletes_them_with_their_attempts(tables):
+    old = {"completed_at": factories.server_now() - 2 * DAY}
+    factories.dead_job(queue_name="applicants", **old)
+    factories.dead_job(job_name="payslip", **old)
+    kept = {factories.dead_job(**old).pk, factories.dead_job(queue_name="applicants").pk}
+    factories.pending_job(queue_name="applicants")
+    settings = PgJobsSettings(queue_retention={"applicants": DAY}, job_retention={"payslip": DAY})
+
+    assert not Maintainer.from_settings(settings, registry).run_once()
+
+    assert set(CompletedJob.objects.values_list("pk", flat=True)) == kept
+    assert set(JobAttempt.objects.values_list("job_id", flat=True)) == kept
+    assert ActiveJob.objects.filter(queue_name="applicants").exists()
+
+
+def test_a_job_stays_while_it_is_waited_for_or_locked(connection, connect):
+    later = noop.using(delay=DAY)
+    enqueue_batch([echo.prepare(), later.prepare()], on_success=noop.prepare())
+    later.using(after=echo.enqueue()).enqueue()
+    locked, free = echo.enqueue(), echo.enqueue()
+    run_jobs()
+    redrive = connect(autocommit=False)
+    redrive.execute("SELECT FROM jobs_completed WHERE id = %s FOR UPDATE", [locked.id])
+    pruner = HistoryPruner(of_queues={"default": -DAY}, of_jobs={echo.name: -DAY})
+
+    assert pruner.run_once(connection, batch_size=10).touched == [free.id]
+
+
+@pytest.mark.parametrize("given", [DAY, {"a": 7}, {7: DAY}, {"a": 0 * DAY}, {"a": 91 * DAY}])
+def test_a_retention_that_could_not_be_kept_is_refused(given):
+    with pytest.raises(ImproperlyConfigured, match="JOB_RETENTION"):
+        PgJobsSettings(job_retention=given)
