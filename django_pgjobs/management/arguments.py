@@ -13,6 +13,8 @@ def positive(text: str) -> int:
     """Return a whole number of at least 1."""
     if not (text.isascii() and text.isdigit() and int(text) >= 1):
         raise ArgumentTypeError(f"must be a whole number of at least 1, not {text!r}")
+    if int(text) >= 2**31:
+        raise ArgumentTypeError(f"{text} is too large")
     return int(text)
 
 

@@ -9,7 +9,7 @@ from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...models import ActiveJob, JobAttempt
-from ..answers import add_json_option, as_json, write_table
+from ..answers import add_json_option, as_json, printable, write_table
 from ..arguments import positive
 from ..job_facts import facts_of
 from ..preflight import require_schema
@@ -40,7 +40,7 @@ class Command(ShardCommand):
             return
         for name, value in facts.items():
             if value is not None:
-                self.stdout.write(f"{name}: {_text_of(value)}")
+                self.stdout.write(f"{name}: {printable(_text_of(value))}")
         if attempts:
             self.stdout.write("")
             titles = [name.upper() for name in attempts[0]]

@@ -9,6 +9,7 @@ from typing import Any
 
 from ...conf import get_settings
 from ...observability.diagnosis import diagnose
+from ..answers import printable
 from ..arguments import positive
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
@@ -33,4 +34,4 @@ class Command(ShardCommand):
             self.stdout.write(json.dumps(dataclasses.asdict(diagnosis), indent=2))
             return
         for reason in diagnosis.reasons:
-            self.stdout.write(reason)
+            self.stdout.write(printable(reason))
