@@ -12,7 +12,7 @@ from typing import Final
 
 import psycopg
 from django.core.management.base import CommandError
-from django.db import DatabaseError, OperationalError, connections
+from django.db import DatabaseError, OperationalError, ProgrammingError, connections
 
 from ..administration.declared_schedules import compare
 from ..conf import PgJobsSettings
@@ -48,6 +48,8 @@ def require_schema(alias: str) -> None:
         raise CommandError(
             f"The database {alias!r} cannot be reached: {first_line(error)}"
         ) from None
+    except ProgrammingError as error:
+        raise refusal_of(error) from error
     if missing:
         raise CommandError(explain_missing(alias, missing))
 
@@ -77,6 +79,8 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
             _pause(pause, is_stopped)
             pause = min(pause * 2, _LONGEST_PAUSE)
             continue
+        except ProgrammingError as error:
+            raise refusal_of(error) from error
         if problem is not None:
             raise CommandError(problem)
         return
@@ -189,6 +193,18 @@ def _pause(seconds: float, is_stopped: Callable[[], bool]) -> None:
     deadline = monotonic() + seconds
     while monotonic() < deadline and not is_stopped():
         Event().wait(_POLL_EVERY)
+
+
+def refusal_of(error: Exception) -> CommandError:
+    """Return the error of a command for one of the database, with what to do."""
+    match error.__cause__ or error:
+        case psycopg.errors.InsufficientPrivilege():
+            advice = "Use a role with the rights that manage.py pgjobs_roles prints."
+        case psycopg.errors.ReadOnlySqlTransaction():
+            advice = "Connect to the primary."
+        case _:
+            advice = "manage.py pgjobs_doctor examines it."
+    return CommandError(f"The database has refused: {first_line(error)}. {advice}")
 
 
 def first_line(error: Exception) -> str:

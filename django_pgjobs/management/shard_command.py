@@ -9,15 +9,16 @@ from collections.abc import Callable
 from io import StringIO
 from typing import Any
 
+import psycopg
 from django.core.management.base import BaseCommand, CommandError, CommandParser
-from django.db import OperationalError
+from django.db import DatabaseError, OperationalError
 
 from ..conf import get_settings, get_shards
 from ..exceptions import ShardUnavailable
 from ..shards import noting_outage, on_shard, shard_of, shards_in_reach, split_by_shard
 from ..suggestions import suggest
 from .answers import as_json
-from .preflight import first_line
+from .preflight import first_line, refusal_of
 
 
 def add_shard_option(parser: ArgumentParser) -> None:
@@ -105,6 +106,10 @@ class ShardCommand(BaseCommand):
             )
         except ShardUnavailable as error:
             raise CommandError(str(error)) from None
+        except (DatabaseError, psycopg.Error) as error:
+            raise refusal_of(error) from error
+        except UnicodeEncodeError as error:
+            raise CommandError(f"A text is not valid {error.encoding}: {error.reason}.") from None
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
         out, is_json = options.get("stdout") or sys.stdout, options.get("json")
@@ -134,6 +139,8 @@ class ShardCommand(BaseCommand):
             return error
         except (OperationalError, ShardUnavailable) as error:
             return CommandError(first_line(error))
+        except (DatabaseError, psycopg.Error) as error:
+            return refusal_of(error)
         except SystemExit as end:
             return CommandError("It has problems.", returncode=int(end.code)) if end.code else None
         return None

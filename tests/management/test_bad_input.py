@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+from contextlib import closing
+
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import connections
 
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import fail
@@ -26,3 +29,26 @@ def test_an_error_cannot_control_the_terminal(command, capsys):
 def test_a_number_beyond_measure_is_refused():
     with pytest.raises(CommandError, match="too large"):
         call_command("pgjobs_list", f"--limit={10**30}")
+
+
+def test_bytes_that_are_no_text_are_refused():
+    with pytest.raises(CommandError, match="not valid utf-8"):
+        call_command("pgjobs_list", "--queue=\udcff")
+
+
+@pytest.mark.parametrize(
+    ("setting", "command", "advice", "status"),
+    [
+        ("default_transaction_read_only=on", ["pgjobs_pause", "email"], "the primary", 1),
+        ("role=pg_signal_backend", ["pgjobs_list"], "pgjobs_roles", 1),
+        ("role=pg_signal_backend", ["pgjobs_doctor"], "pgjobs_roles", 2),
+    ],
+)
+def test_a_database_that_refuses_is_no_traceback(monkeypatch, setting, command, advice, status):
+    with closing(connections["default"]) as connection, monkeypatch.context() as patch:
+        connection.close()
+        patch.setitem(connection.settings_dict, "OPTIONS", {"options": f"-c {setting}"})
+        with pytest.raises(CommandError, match=advice) as refused:
+            call_command(*command)
+
+    assert refused.value.returncode == status
