@@ -259,6 +259,8 @@ def cursor(db):
     """Return a cursor of Django's connection: roles and policies end with the test."""
     with connections["default"].cursor() as cursor:
         yield cursor
+        # Before PostgreSQL 18 a deferred trigger runs as the role that is set when it fires.
+        cursor.execute("RESET ROLE")
 
 
 def create_role(cursor, role):
