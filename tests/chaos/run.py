@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import subprocess
+from collections import deque
 from collections.abc import Collection, Sequence
 from pathlib import Path
 from threading import Event
@@ -12,7 +13,7 @@ from time import monotonic
 
 from tests.chaos.acts import Chaos
 from tests.chaos.faults import Fault, rolling_upgrade
-from tests.chaos.site import Site, site
+from tests.chaos.site import Place, Site, site
 from tests.chaos.verdict import Verdict, judge, judge_kills
 from tests.fix_workers import ROOT, wait_until
 from tests.ledger import read_ledger
@@ -181,7 +182,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
         for number in range(1, kills + 1):
             while (wait := began + number - monotonic()) > 0:
                 clock.wait(min(wait, 0.1))
-            victim = made.named("worker")[number % 4]
+            victim = _victim(made, number)
             victim.running.kill()
             made.start(victim)
             if not (left := _unfinished(made)):
@@ -202,6 +203,17 @@ def _check_out(revision: str, folder: Path) -> Path:
     archive = subprocess.check_output(["git", "archive", revision, "django_pgjobs"], cwd=ROOT)
     subprocess.run(["tar", "-x"], input=archive, cwd=folder, check=True)
     return folder
+
+
+def _victim(made: Site, turn: int) -> Place:
+    """Return the next worker that has jobs: those of a limit may all be with one of them."""
+    with made.connect() as connection:
+        owners = connection.execute(
+            "SELECT split_part(locked_by, ':', 2) FROM jobs_active WHERE locked_at IS NOT NULL"
+        ).fetchall()
+    workers = deque(made.named("worker"))
+    workers.rotate(-turn)
+    return next((one for one in workers if (str(one.running.pid),) in owners), workers[0])
 
 
 def _unfinished(made: Site) -> int:
