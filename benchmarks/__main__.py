@@ -15,6 +15,7 @@ import psycopg
 os.environ["DJANGO_SETTINGS_MODULE"] = "benchmarks.settings"
 
 from . import (
+    brokers,
     caps,
     enqueueing,
     gates,
@@ -43,6 +44,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "caps": caps.run,
     "gates": gates.run,
     "handlers": handlers.run,
+    "brokers": brokers.run,
     "peers": comparing.run,
 }
 NAMES: Final = [peer.name for peer in PEERS]
