@@ -105,6 +105,7 @@ def _relay_rates(
     for name, (count, key_of) in _KEYS.items():
         events = count // context.pick(1, 5)
         clear(connection)
+        connection.execute("TRUNCATE job_places, job_seats")
         with override_settings(PGJOBS=settings):
             enqueue_many(
                 new_event("orders.placed", {"order_id": number}, to="events", key=key_of(number))

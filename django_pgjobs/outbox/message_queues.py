@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Mapping, Sequence
+from hashlib import sha256
 from typing import Any, Final
 
 from kombu import Connection, Exchange, Producer, Queue
@@ -110,7 +111,22 @@ class _Client:
             retry_policy={"max_retries": 1, "interval_start": 0},
             timeout=_PATIENCE_SECONDS,
             confirm_timeout=_PATIENCE_SECONDS,
+            **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
         if self._returned:
             return EventRefused(f"No queue takes events with the routing key {event.address!r}.")
         return None
+
+
+def _fifo_properties(event: Event) -> dict[str, str]:
+    """Return by what a FIFO queue of SQS keeps the order and drops doubles.
+
+    Without them kombu puts all events into one group, which one consumer at a time can read.
+    """
+    own = f"{event.source}/{event.id}"
+    texts = {
+        "MessageGroupId": own if event.key is None else event.key,
+        "MessageDeduplicationId": own,
+    }
+    # SQS takes at most 128 characters, of ASCII and without spaces.
+    return {name: sha256(text.encode()).hexdigest() for name, text in texts.items()}

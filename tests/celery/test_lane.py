@@ -23,12 +23,15 @@ from tests.app.jobs import echo, echo_async, pay
 from tests.docs.blocks import DOCS, blocks_of
 from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
+from tests.outbox.brokers import LONG_RUN
 from tests.outbox.conftest import broker  # noqa: F401
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
 with_redis = pytest.mark.parametrize("broker", ["redis"], indirect=True)
-with_each = pytest.mark.parametrize("broker", ["redis", "rabbitmq"], indirect=True)
+with_each = pytest.mark.parametrize(
+    "broker", ["redis", "rabbitmq"] if LONG_RUN else ["redis"], indirect=True
+)
 
 
 class Lane:

@@ -11,8 +11,13 @@ from tests.programs import require_program
 
 from .brokers import BROKERS, Broker
 
+_SLOW_TO_START = {"sqs": [pytest.mark.thorough]}
 
-@pytest.fixture(scope="module", params=BROKERS)
+
+@pytest.fixture(
+    scope="module",
+    params=[pytest.param(name, marks=_SLOW_TO_START.get(name, ())) for name in BROKERS],
+)
 def broker(request: Any, tmp_path_factory: Any) -> Iterator[Broker]:
     """Run each broker. Where there is none the test is skipped, but not in CI."""
     program, make = BROKERS[request.param]

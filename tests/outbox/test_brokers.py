@@ -30,3 +30,18 @@ def test_committed_events_arrive_in_order(broker, settings):
     assert {(event["source"], event["type"], event["subject"]) for event in events} == {
         ("shop", "orders.placed", "order 7")
     }
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("broker", ["sqs"], indirect=True)
+def test_a_fifo_queue_drops_doubles_and_has_a_group_for_each_key(broker, settings):
+    settings.PGJOBS = {"OUTBOX": {"events": broker.settings}}
+    for number, key in enumerate(("Käufer 7", "Käufer 8", "Käufer 7", None, None)):
+        publish("orders.placed", number, to="events", key=key)
+
+    run_jobs(crash_after="handler")
+    run_jobs()
+
+    events = sorted(broker.receive("orders.placed"), key=lambda event: event["data"])
+    groups = [event["group"] for event in events]
+    assert [groups.index(group) for group in groups] == [0, 1, 0, 3, 4]

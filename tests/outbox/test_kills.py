@@ -1,80 +1,96 @@
-"""Events survive whatever is killed on their way: the worker, the broker, database sessions."""
+"""Events survive whatever is killed on their way: the relay, the broker, the database server.
+
+``make brokers`` runs this at length, with each broker.
+"""
 
 from __future__ import annotations
 
 import json
-from itertools import cycle
+from collections import Counter
 
 import pytest
-from django.db import transaction
+from django.db import connections
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration.operations import close_breaker
-from django_pgjobs.models import Breaker
+from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
 from django_pgjobs.outbox import new_event
+from tests.acceptance.conftest import own_processes, own_server  # noqa: F401
 from tests.fix_workers import wait_until
+from tests.shards.conftest import alias_for
 
-pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
+from .brokers import BROKERS, LONG_RUN
 
-KEYS = 100
-AT_ONCE = 500
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(1800)]
 
-TERMINATE = """
-    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-    WHERE application_name LIKE 'pgjobs %' AND datname = current_database()
-"""
-
-
-def completed(processes):
-    """Return how many are sent. Somebody is there who closes the circuit breaker at once."""
-    for name in Breaker.objects.exclude(state="closed").values_list("name", flat=True):
-        close_breaker(None, name)
-    return processes.value("SELECT count(*) FROM jobs_completed WHERE status = 'completed'")
+EVENTS = LONG_RUN or 900
+KEYS = 50 if LONG_RUN else 15
+VICTIMS = ("relay", "broker", "database") * (3 if LONG_RUN else 1)
 
 
-@pytest.mark.parametrize(
-    ("broker", "events"),
-    [
-        ("redis", 1_000),
-        *(
-            pytest.param(name, 10_000, marks=pytest.mark.thorough)
-            for name in ("redis", "rabbitmq", "nats")
-        ),
-    ],
-    indirect=["broker"],
-)
-def test_none_is_lost_and_those_of_a_key_stay_in_order(broker, processes, settings, events):
-    settings.PGJOBS = {"OUTBOX": {"events": broker.settings}}
-    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(settings.PGJOBS)
-    address = f"orders.{events}"
-    published = {}
-    for first in range(0, events, AT_ONCE):
-        numbers = range(first, first + AT_ONCE)
-        with transaction.atomic():
-            jobs = enqueue_many(
-                new_event("orders.placed", n, to="events", key=f"{n % KEYS}", address=address)
-                for n in numbers
-            )
-        published |= zip((str(job.id) for job in jobs), numbers, strict=True)
+class Site:
+    """A relay between a broker and a database server of the test's own."""
 
-    worker = processes.worker("--maintain")
-    victims = cycle(("worker", "broker", "sessions"))
-    for sent, victim in zip(range(events // 4, events, events // 4), victims, strict=False):
-        wait_until(lambda: completed(processes) >= sent, f"{sent} are sent")  # noqa: B023
+    def __init__(self, broker, server, processes):
+        self.broker, self.server, self.processes = broker, server, processes
+        self.relay = processes.worker("--maintain")
+
+    def kill(self, victim):
         match victim:
-            case "worker":
-                worker.kill()
-                worker = processes.worker("--maintain")
+            case "relay":
+                self.relay.kill()
             case "broker":
-                broker.server.kill()
-                broker.server.start()
-            case "sessions":
-                processes.connection.execute(TERMINATE)
-    wait_until(lambda: completed(processes) == events, "all are sent")
+                self.broker.crash()
+            case "database":
+                self.server.restart("immediate")
+                connections["own"].close()
 
-    received = {event["id"]: event["data"] for event in broker.receive(address)}
-    assert received == published
+    def unsent(self):
+        """Return how many events are left. As a supervisor would, replace a relay that is gone."""
+        if self.relay.popen.poll() is not None:
+            self.relay = self.processes.worker("--maintain")
+        if not LONG_RUN:
+            # By itself it takes half a minute.
+            for breaker in Breaker.objects.exclude(state="closed"):
+                close_breaker(None, breaker.name)
+        return ActiveJob.objects.count()
+
+    def wait_for(self, unsent):
+        wait_until(lambda: self.unsent() <= unsent, f"{unsent} are left", patience=300)
+
+
+@pytest.fixture
+def site(broker, own_server, own_processes, settings, django_db_blocker):  # noqa: F811
+    outbox = {"OUTBOX": {"events": broker.settings}}
+    own_processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(outbox)
+    settings.PGJOBS = {**outbox, "DATABASE": "own"}
+    with django_db_blocker.unblock(), alias_for("own", own_server.url()):
+        yield Site(broker, own_server, own_processes)
+
+
+@pytest.mark.parametrize("broker", BROKERS if LONG_RUN else ["redis"], indirect=True)
+def test_none_is_lost_and_those_of_a_key_stay_in_order(broker, site, capsys):
+    published = {}
+    for turn, victim in enumerate(VICTIMS, 1):
+        numbers = range(len(published), EVENTS * turn // len(VICTIMS))
+        jobs = enqueue_many(
+            new_event("orders.placed", n, to="events", key=f"{n % KEYS}") for n in numbers
+        )
+        published |= zip((str(job.id) for job in jobs), numbers, strict=True)
+        # In the midst of its work.
+        site.wait_for(unsent=len(numbers) * 2 // 3)
+        site.kill(victim)
+    site.wait_for(unsent=0)
+
+    deliveries = broker.receive("orders.placed")
+    received = {event["id"]: event for event in deliveries}
+    assert {event_id: event["data"] for event_id, event in received.items()} == published
+    assert all(event == received[event["id"]] for event in deliveries)
     for key in range(KEYS):
         # A second delivery does not change the place of the first.
-        in_order = [number for number in received.values() if number % KEYS == key]
-        assert in_order == list(range(key, events, KEYS))
+        in_order = [event["data"] for event in received.values() if event["subject"] == f"{key}"]
+        assert in_order == list(range(key, EVENTS, KEYS))
+    if LONG_RUN:
+        outcomes = dict(Counter(JobAttempt.objects.values_list("outcome", flat=True)))
+        with capsys.disabled():
+            print(f"{EVENTS} events, {len(deliveries) - EVENTS} doubles; attempts: {outcomes}")
