@@ -13,7 +13,7 @@ from typing import Final
 
 from django.db import Error, connections
 
-from ..conf import get_settings
+from ..conf import get_shards
 from ..definitions.payload_files import delete_files, list_files
 from ..exceptions import OperationError, StorageUnavailable
 from ..models import ActiveJob
@@ -74,7 +74,7 @@ def _files_in(alias: str) -> Iterator[str]:
     try:
         has_jobs = ActiveJob._meta.db_table in connection.introspection.table_names()
         # Where the tables must be, their absence is an error, and no proof that files are unused.
-        if not has_jobs and alias != get_settings().database:
+        if not has_jobs and alias not in get_shards():
             return
         require_all_rows(alias)
         after: int | None = 0

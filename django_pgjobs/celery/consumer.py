@@ -21,6 +21,8 @@ from ..definitions.payloads import encode
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..producer.enqueueing import insert_one
+from ..producer.routing import on_common_shard
+from ..shards import on_shard
 from ..store.claim import ClaimedJob
 from ..store.enqueue import NewJob, enqueue_jobs, reserve_ids
 from ..store.execute import FenceToken, JobId, WorkerId
@@ -50,10 +52,11 @@ def run(task: Any, **fields: Any) -> None:
     # It may be what has killed the last process. Our workers count that, and Celery's do not.
     is_suspect = task.request.delivery_info.get("redelivered")
     try:
-        if belongs_to_lane(job) and not is_suspect:
-            _run(keyed, WorkerId(task.request.hostname))
-        else:
-            insert_one(keyed)
+        with on_common_shard([job]):
+            if belongs_to_lane(job) and not is_suspect:
+                _run(keyed, WorkerId(task.request.hostname))
+            else:
+                insert_one(keyed)
     except Error as error:
         # The message is all there is of the job, until the database has taken it.
         connections.close_all()
@@ -65,7 +68,10 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
     reserved = reserve_ids(connection, count=1)
     claimed = _as_claimed(job, reserved.ids[0], reserved.now)
     attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
-    match _execution(worker_id).run(attempt):
+    # As in our workers, the handler is not bound to the shard of its job.
+    with on_shard(None):
+        outcome = _execution(worker_id).run(attempt)
+    match outcome:
         case Success() as success:
             record_job(connection, job, success, worker_id=worker_id, began_at=reserved.now)
         case Ending() as ending:
@@ -104,6 +110,7 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
         payload=job.payload,
         payload_version=job.payload_version,
         meta=job.meta and encode(json.loads(job.meta) | times),
+        shard=get_settings().database,
     )
 
 

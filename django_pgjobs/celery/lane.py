@@ -34,6 +34,7 @@ from ..definitions.payloads import encode
 from ..definitions.registry import registry
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
+from ..producer.routing import on_common_shard
 from ..store.enqueue import NewJob
 
 logger = logging.getLogger("django_pgjobs")
@@ -71,12 +72,14 @@ def send(prepared: PreparedJob) -> None:
 
     Raises:
         TypeError: it was not.
+        EnqueueError: as from an enqueue.
     """
     if not isinstance(prepared, PreparedJob):
         raise TypeError(f"send takes what prepare() returns, not {prepared!r}.")
     job = prepared.row
     if belongs_to_lane(job):
-        transaction.on_commit(partial(_publish_or_enqueue, job), using=get_settings().database)
+        with on_common_shard([job]):
+            transaction.on_commit(partial(_publish_or_enqueue, job), using=get_settings().database)
     else:
         enqueue_one(job)
 
@@ -86,10 +89,10 @@ def hand_over(get_result: GetResult) -> GetResult:
     """Return the middleware that sends a job to the broker instead of running it."""
 
     def middleware(context: JobContext) -> Any:
-        return (_may_leave(context) and _hand_over(context.id)) or get_result(context)
+        return (_may_leave(context) and _hand_over(context)) or get_result(context)
 
     async def amiddleware(context: JobContext) -> Any:
-        receipt = _may_leave(context) and await sync_to_async(_hand_over)(context.id)
+        receipt = _may_leave(context) and await sync_to_async(_hand_over)(context)
         return receipt or await get_result(context)
 
     return amiddleware if iscoroutinefunction(get_result) else middleware
@@ -101,20 +104,24 @@ def _may_leave(context: JobContext) -> bool:
     return is_wanted and context.attempt == 1 and context.slot is None
 
 
-def _hand_over(job_id: int) -> dict[str, str] | None:
+def _hand_over(context: JobContext) -> dict[str, str] | None:
     """Send a running job to the broker; return its result then, or None if it has to stay."""
     # There are no models yet when this module is imported.
     from ..models import ActiveJob  # noqa: PLC0415
 
     # From the row and not from the context, in which the arguments are decrypted.
-    rows = ActiveJob.objects.filter(pk=job_id).annotate(queue=F("queue_name"))
+    rows = (
+        ActiveJob.objects.using(context.database)
+        .filter(pk=context.id)
+        .annotate(queue=F("queue_name"))
+    )
     row: Any = rows.values(
         *_SENT, "expires_at", "idempotency_key", "group_key", "batch_id"
     ).first()
     if row is None:
         return None
     texts = {name: encode(row[name]) for name in ("payload", "meta") if row[name] is not None}
-    job, key = NewJob(**(row | texts)), f"celery-{job_id}"
+    job, key = NewJob(**(row | texts)), f"celery-{context.id}"
     return {"handed_over_as": key} if belongs_to_lane(job) and _publish(job, key) else None
 
 

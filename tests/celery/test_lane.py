@@ -13,7 +13,7 @@ from django.db import transaction
 from django.utils.module_loading import import_string
 
 from django_pgjobs import JobContext, enqueue_many
-from django_pgjobs.celery import send
+from django_pgjobs.celery import consumer, send
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
@@ -25,6 +25,7 @@ from tests.fix_workers import wait_until
 from tests.invariants import check_invariants
 from tests.outbox.brokers import LONG_RUN
 from tests.outbox.conftest import broker  # noqa: F401
+from tests.shards.conftest import ABROAD, addresses, shards  # noqa: F401
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -68,6 +69,10 @@ class Lane:
         with self.app.connection() as connection:
             queue = self.app.amqp.queues[self.name](connection.default_channel)
             return queue.queue_declare().message_count
+
+    def receive(self):
+        with self.app.connection() as connection:
+            return connection.default_channel.basic_get(self.name, no_ack=True)
 
     def wait_for_history(self, jobs):
         wait_until(lambda: CompletedJob.objects.count() >= jobs, f"{jobs} jobs have ended")
@@ -114,8 +119,7 @@ def test_the_broker_gets_arguments_as_they_are_stored(lane):
 
     run_jobs()
 
-    with lane.app.connection() as connection:
-        message = connection.default_channel.basic_get(lane.name, no_ack=True)
+    message = lane.receive()
     assert job.result == {"handed_over_as": message.headers["id"]}
     assert json.loads(message.payload[1]["payload"])["iban"].keys() == {"$encrypted"}
     assert "employee" not in str(message.headers)
@@ -152,6 +156,22 @@ def test_what_needs_its_row_stays(lane, declare):
     run_jobs()
 
     assert (results(), lane.waiting()) == (["here"] * 12, 0)
+
+
+@with_redis
+@pytest.mark.usefixtures("shards")
+def test_a_job_leaves_with_the_commit_of_its_shard_and_comes_back_to_it(lane):
+    with transaction.atomic(using="eu"):
+        send(echo.using(tenant=ABROAD).prepare(1))
+        assert lane.waiting() == 0
+    echo.using(tenant=ABROAD).enqueue(2)
+    run_jobs()
+    assert lane.waiting() == 2
+    lane.configure(CELERY_QUEUES=[])
+
+    consumer.run.apply(kwargs=lane.receive().payload[1], throw=True)
+
+    assert ActiveJob.objects.using("eu").count() == 1
 
 
 @pytest.mark.parametrize(
