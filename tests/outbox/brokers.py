@@ -276,6 +276,8 @@ def _by_aiokafka(servers: str, server: BrokerServer | None = None, **options: An
             bootstrap_servers=servers,
             auto_offset_reset="earliest",
             enable_auto_commit=False,
+            # Tansu returns nothing if it takes longer to list its log.
+            fetch_max_wait_ms=10_000 if LONG_RUN else 500,
         )
         found: list[dict[str, Any]] = []
         async with consumer, asyncio.timeout(PATIENCE * (10 if LONG_RUN else 1)):
