@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.explain import explain, statement_names
+from ..store.explain import explain, routine_statements
 from ..store.observe import read_table_sizes
 
 Plan = dict[str, Any]
@@ -93,7 +93,7 @@ def judge_statements(connection: psycopg.Connection[Any], *, queue: str) -> list
     }
     return [
         Verdict(name, list(dict.fromkeys(_problems_of(explain(connection, name, values), large))))
-        for name in statement_names()
+        for name in routine_statements()
     ]
 
 

@@ -10,9 +10,12 @@ import psycopg
 
 from ..sql import statement, statement_names
 
-__all__ = ["explain", "statement_names"]
-
 _PLACEHOLDER = re.compile(r"%\((\w+)\)s")
+
+
+def routine_statements() -> list[str]:
+    """Return the names of all statements but those of a tenant's move, which may read all rows."""
+    return [name for name in statement_names() if not name.startswith("move/")]
 
 
 def explain(

@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs.observability.plans import judge_statements
-from django_pgjobs.store.explain import statement_names
+from django_pgjobs.store.explain import routine_statements
 
 
 def fill(connection, jobs: int, *, analyze: bool = True) -> None:
@@ -29,7 +29,7 @@ def test_every_statement_is_planned_well(connection):
 
     verdicts = judge_statements(connection, queue="default")
 
-    assert [verdict.name for verdict in verdicts] == statement_names()
+    assert [verdict.name for verdict in verdicts] == routine_statements()
     assert [verdict for verdict in verdicts if verdict.problems] == []
 
 
@@ -59,9 +59,9 @@ def test_the_command_lists_every_statement(tables, capsys):
     call_command("pgjobs_explain")
 
     lines = capsys.readouterr().out.splitlines()
-    assert [line.split()[-1] for line in lines] == statement_names()
+    assert [line.split()[-1] for line in lines] == routine_statements()
     call_command("pgjobs_explain", "--json")
-    assert [one["name"] for one in json.loads(capsys.readouterr().out)] == statement_names()
+    assert [one["name"] for one in json.loads(capsys.readouterr().out)] == routine_statements()
 
 
 def test_the_command_fails_when_a_plan_is_bad(connection, capsys):
