@@ -21,6 +21,7 @@ from ..administration.actors import is_in_reach, may
 from ..administration.audit import record
 from ..administration.tenants import is_own, tenants_of, within
 from ..conf import get_settings
+from ..shards import shard_of_tenant
 from ..store.hidden_values import bound_on_server
 from .addresses import address_of
 from .shards import on_its_shard
@@ -255,6 +256,10 @@ class ConfigAdmin(GuardedAdmin):
                 tenants=_tenants_of(obj),
                 details=written,
             )
+        tenant = getattr(obj, "tenant_id", None)
+        if tenant and (home := shard_of_tenant(tenant)) != alias:
+            text = _("Tenant %(tenant)s is on the shard %(shard)s. This has no effect there.")
+            self.message_user(request, text % {"tenant": tenant, "shard": home}, messages.WARNING)
 
     def written_fields(self, form: Any) -> list[str]:
         """Return the fields to write when a row is changed."""

@@ -11,14 +11,20 @@ from django.forms.fields import InvalidJSONInput
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..administration.schedule_columns import encrypted_columns, readable_payload
+from ..administration.schedule_columns import encrypted_columns, place_schedule, readable_payload
 from ..conf import get_settings
 from ..definitions.definition import MAX_NAME_BYTES
 from ..definitions.encryption import encrypt_arguments, encrypted_names, upcast_arguments
 from ..definitions.payloads import decode_payload, encode_payload
 from ..definitions.registry import registry
 from ..definitions.schedules import ScheduleOptions
-from ..exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
+from ..exceptions import (
+    EncryptionKeyMissing,
+    InvalidPayload,
+    InvalidSchedule,
+    OperationError,
+    UndecodablePayload,
+)
 from ..models import CronSchedule
 
 #: Fields of the form, and the options of ScheduleOptions that they set.
@@ -127,6 +133,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         if not self.errors:
             _refuse_invalid(**{_OPTIONS[name]: values[name] for name in _OPTIONS})
             self._check_arguments(values)
+            _refuse_misplaced(values)
         return values
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
@@ -175,6 +182,18 @@ def _name(name: str) -> str:
     if len(name.encode()) > MAX_NAME_BYTES:
         raise ValidationError(_("A name has at most %d bytes.") % MAX_NAME_BYTES)
     return name
+
+
+def _refuse_misplaced(values: dict[str, Any]) -> None:
+    try:
+        shard = place_schedule(
+            values["name"], values["tenant_id"], values["queue_name"], values["job_name"]
+        )
+    except OperationError as error:
+        raise ValidationError(str(error)) from None
+    if shard != get_settings().database:
+        text = _("This schedule belongs on the shard %(shard)s. Choose that one first.")
+        raise ValidationError(text % {"shard": shard})
 
 
 def _refuse_invalid(**options: Any) -> None:

@@ -44,11 +44,13 @@ def shard_of_page(request: HttpRequest) -> str:
     alias = QueryDict(request.META.get("QUERY_STRING")).get(PARAMETER)
     # The overview is a view of Django's, which cannot be redirected to an address with the shard.
     if alias is None and request.path != overview_address(request):
-        if request.method == "POST" and "Referer" not in request.headers:
+        origin, _mark, query = request.headers.get("Referer", "").partition("?")
+        alias = QueryDict(query).get(PARAMETER)
+        is_known = alias is not None or origin.endswith(overview_address(request))
+        if request.method == "POST" and not is_known:
             raise BadRequest(
                 "The form names no shard. Set SECURE_REFERRER_POLICY = 'same-origin'."
             )
-        alias = QueryDict(request.headers.get("Referer", "").partition("?")[2]).get(PARAMETER)
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
     return alias or next(iter(get_shards()))
@@ -86,8 +88,10 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             return view(request, *args, **kwargs)
         try:
             alias = _shard_of_job(page, request, kwargs) or shard_of_page(request)
-            if request.method == "GET" and request.GET.get(PARAMETER) != alias:
-                return HttpResponseRedirect(with_shard(_without_shard(request), alias))
+            if request.GET.get(PARAMETER) != alias:
+                # A form too: the page that answers it may have the next one.
+                address = with_shard(_without_shard(request), alias)
+                return HttpResponseRedirect(address, preserve_request=request.method == "POST")
             request.GET = _query_of(request)  # type: ignore[assignment]
             return ask_each(lambda: _finished(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:

@@ -18,6 +18,7 @@ from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..models import TenantConfig
 from ..store.lists import TenantRow, list_tenants
+from ..store.shards import list_held_tenants
 from .addresses import address_of
 from .base import BIGINT, ConfigAdmin
 from .lists import ListPage
@@ -101,6 +102,12 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         """Lock the key of an existing row: changing it would insert a second row."""
         return ("tenant_id",) if obj else ()
 
+    def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return super().has_change_permission(request, obj) and not _is_held(obj)
+
+    def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return super().has_delete_permission(request, obj) and not _is_held(obj)
+
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
@@ -125,6 +132,14 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
             "may_add": self.has_add_permission(request),
             "counted": COUNT_AT_MOST,
         }
+
+
+def _is_held(row: TenantConfig | None) -> bool:
+    """Return whether a tenant is being moved: its cap is all that keeps its jobs from running."""
+    settings = get_settings()
+    if row is None or not settings.shards:
+        return False
+    return row.pk in list_held_tenants(connections[settings.database])
 
 
 def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:

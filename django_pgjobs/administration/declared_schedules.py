@@ -21,8 +21,9 @@ from ..definitions.schedules import Schedule
 from ..exceptions import InvalidSchedule
 from ..models import CronSchedule
 from ..store.hidden_values import bound_on_server
+from ..store.shards import list_held_tenants
 from .all_shards import on_all_shards
-from .schedule_columns import changed_columns, encrypted_columns, shard_of_schedule
+from .schedule_columns import changed_columns, encrypted_columns, find_schedule, shard_of_schedule
 
 _TIMING = frozenset({"cron_expression", "timezone"})
 
@@ -91,9 +92,8 @@ def compare(registry: Registry) -> Changes:
 
 class _Synchronisation:
     def __init__(self, schedules: Iterable[Schedule], alias: str) -> None:
-        self._declared = {
-            schedule.key: schedule for schedule in schedules if _shard_of(schedule) == alias
-        }
+        self._declared = {schedule.key: schedule for schedule in schedules}
+        self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
         self._rows = CronSchedule.objects.using(alias)
         self._alias = alias
         self._owner = get_settings().schedule_owner
@@ -105,7 +105,8 @@ class _Synchronisation:
         # Waits for a maintenance process that fires them, and makes it wait.
         concerned = self._rows.select_for_update().filter(Q(owner=self._owner) | Q(name__in=names))
         rows = {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
-        for key, schedule in sorted(self._declared.items()):
+        here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
+        for key, schedule in sorted(here.items()):
             columns = _columns(schedule)
             if key not in rows:
                 self._create(key, columns)
@@ -114,9 +115,16 @@ class _Synchronisation:
             else:
                 self._update(rows[key], columns)
         for key, row in rows.items():
-            if key not in self._declared and row.owner == self._owner and row.removed_at is None:
+            if key not in here and row.owner == self._owner and row.removed_at is None:
                 self._remove(row)
         return self._changes
+
+    def _belongs_here(self, schedule: Schedule) -> bool:
+        tenant, queue = schedule.options.tenant, schedule.options.queue
+        # The move takes it along. A new row would know neither its pause nor its last slot.
+        if tenant in self._held and (found := find_schedule(*schedule.key)):
+            return self._alias in found
+        return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias
 
     def _create(self, key: tuple[str, int], columns: dict[str, Any]) -> None:
         name, tenant = key
@@ -145,11 +153,6 @@ class _Synchronisation:
     def _remove(self, row: CronSchedule) -> None:
         self._rows.filter(pk=row.pk).update(removed_at=Now(), queued_slot_at=None)
         self._changes.removed.append(row.name)
-
-
-def _shard_of(schedule: Schedule) -> str:
-    options = schedule.options
-    return shard_of_schedule(options.tenant, options.queue, schedule.job_name)
 
 
 def _columns(schedule: Schedule) -> dict[str, Any]:

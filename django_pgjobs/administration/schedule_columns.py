@@ -1,4 +1,4 @@
-"""Arguments of schedules in their rows: encrypted where those of the job are."""
+"""Rows of schedules: their shard, and their arguments, encrypted where those of the job are."""
 
 from __future__ import annotations
 
@@ -6,13 +6,22 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from django.db.models import QuerySet
+
+from ..conf import get_settings, get_shards
 from ..definitions.encryption import decrypt_arguments, encrypted_names
 from ..definitions.payloads import encode
 from ..definitions.registry import registry
-from ..exceptions import EncryptionKeyMissing, InvalidPayload, InvalidSchedule, UndecodablePayload
+from ..exceptions import (
+    EncryptionKeyMissing,
+    InvalidPayload,
+    InvalidSchedule,
+    OperationError,
+    UndecodablePayload,
+)
 from ..models import CronSchedule
 from ..producer.safeguards import safeguard
-from ..shards import shard_for
+from ..shards import ask_each, shard_for
 
 
 def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, Any]:
@@ -59,3 +68,37 @@ def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
     """Return the shard of a schedule: the one on which its jobs belong."""
     definition = registry.find(job_name)
     return shard_for(tenant=tenant, queue=queue or (definition.queue if definition else None))
+
+
+def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
+    """Return a schedule by the alias of each shard on which it is in use.
+
+    Raises:
+        ShardUnavailable: it may be on a shard that does not answer.
+    """
+    found = ask_each(lambda: _in_use(name, tenant).first(), get_shards())
+    return {alias: row for alias, row in found.items() if row is not None}
+
+
+def place_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
+    """Return the shard to write a schedule to: where it is, for a second row would fire too.
+
+    Raises:
+        OperationError: with this queue or job it would belong on another shard than before.
+        ShardUnavailable: it may be on a shard that does not answer.
+    """
+    home = shard_of_schedule(tenant, queue, job_name)
+    if not get_settings().shards or _in_use(name, tenant).using(home).exists():
+        return home
+    for alias, row in find_schedule(name, tenant).items():
+        if shard_of_schedule(tenant, row.queue_name, row.job_name) != home:
+            raise OperationError(
+                f"The schedule {name!r} is on the shard {alias!r}, but its jobs would belong on "
+                f"{home!r}. Delete it, and make it anew."
+            )
+        return alias
+    return home
+
+
+def _in_use(name: str, tenant: int) -> QuerySet[CronSchedule]:
+    return CronSchedule.objects.filter(name=name, tenant_id=tenant, removed_at=None)

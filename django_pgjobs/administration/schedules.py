@@ -31,7 +31,7 @@ from .actors import name_of, require
 from .all_shards import shard_of_row
 from .audit import record
 from .operations import KeyLocked, keys_unlocked
-from .schedule_columns import changed_columns, encrypted_columns, shard_of_schedule
+from .schedule_columns import changed_columns, encrypted_columns, place_schedule, shard_of_schedule
 from .tenants import is_own, tenants_of, within
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
@@ -170,7 +170,8 @@ def put_schedule(
             tenant.
         UnknownJob: no job of that name is registered in this process.
         InvalidSchedule: the schedule is invalid.
-        OperationError: code declares a schedule of that name.
+        OperationError: code declares a schedule of that name, or it would change its shard.
+        ShardUnavailable: it may be on a shard that does not answer.
     """
     require(actor, CHANGE_SCHEDULE)
     # Whoever writes a schedule runs any job that he likes.
@@ -190,13 +191,15 @@ def put_schedule(
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
     key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
     written = encrypted_columns(columns, schedule.options.tenant)
-    shard = shard_of_schedule(schedule.options.tenant, columns["queue_name"], columns["job_name"])
+    route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
-        on_shard(shard),
+        on_shard(place_schedule(schedule.name, *route)),
         transaction.atomic(using=_alias()),
         bound_on_server(connections[_alias()]),
     ):
         row, is_new = _rows().select_for_update().get_or_create(**key, defaults=written)
+        if is_new and _alias() != shard_of_schedule(*route):
+            raise OperationError(f"The schedule {name!r} was moved at this moment. Try again.")
         if row.owner:
             raise OperationError(
                 f"The schedule {name!r} is declared in the code of {row.owner!r}. Change it there."

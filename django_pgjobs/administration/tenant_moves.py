@@ -124,6 +124,10 @@ class TenantMove:
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
         began = monotonic()
+        # A claim from before the hold does not obey it, and its jobs are not seen to run yet.
+        earlier = moves.list_claimers(connections[self.source])
+        while earlier := earlier & moves.list_claimers(connections[self.source]):
+            self._pause(began, "A worker is still claiming jobs")
         while ids := list(running.values_list("pk", flat=True)[:1]):
             self._pause(began, f"Job {ids[0]} is still running")
 
@@ -220,6 +224,9 @@ class TenantMove:
             for row in rows.select_for_update().order_by("pk")
             if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
         ]
+        # What is left there from an earlier stay would take their place, and never fire.
+        names = list(rows.filter(pk__in=schedule_ids).values_list("name", flat=True))
+        rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
         ids, stayed = self._choose_jobs(source)
         moved = Moved(schedules=len(schedule_ids), stayed=stayed)
         for part in _parts(ids):

@@ -23,7 +23,7 @@ def publish(
     address: str | None = None,
     tenant: int | None = None,
 ) -> EnqueuedJob:
-    """Publish an event, if the transaction commits that is open on ``PGJOBS["DATABASE"]``.
+    """Publish an event, if the transaction commits that is open on the database of its job.
 
     It arrives at least once: after a crash perhaps twice, with the same id.
 

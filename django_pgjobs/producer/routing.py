@@ -13,6 +13,7 @@ from ..exceptions import EnqueueError
 from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
 from .enqueued import EnqueuedJob
+from .options import current_tenant
 
 
 def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
@@ -21,9 +22,9 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
     Raises:
         EnqueueError: they belong on different shards, or the caller's transaction is on another.
     """
-    if not (jobs and get_settings().shards):
+    if not get_settings().shards:
         return nullcontext()
-    aliases = list(_route(jobs))
+    aliases = list(_route(jobs)) or [_shard_of_caller()]
     if len(aliases) > 1:
         raise EnqueueError(
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
@@ -65,6 +66,15 @@ def _route(jobs: Sequence[NewJob]) -> dict[str, list[int]]:
     return dict(sorted(positions.items()))
 
 
+def _shard_of_caller() -> str:
+    """Return the shard of an empty batch: that on which the caller can enqueue what follows it."""
+    home = shard_for(tenant=current_tenant(get_settings().current_tenant))
+    # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
+    first, *others = get_shards()
+    candidates = [*sorted(others, key=lambda alias: alias != home), first]
+    return next(filter(_has_transaction, candidates), home)
+
+
 def _check_transactions(aliases: Iterable[str]) -> None:
     """Refuse a job that would commit at once while its caller believes it can be rolled back."""
     busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if _has_transaction(alias)]
@@ -78,6 +88,10 @@ def _check_transactions(aliases: Iterable[str]) -> None:
 
 
 def _has_transaction(alias: str) -> bool:
+    connection = connections[alias]
+    if not connection.in_atomic_block:
+        # Not get_autocommit(), which would connect to each shard.
+        return connection.connection is not None and not connection.autocommit
     # Not those that a TestCase opens on every database: tests should fail as production does.
-    blocks = connections[alias].atomic_blocks
+    blocks = connection.atomic_blocks
     return any(not getattr(block, "_from_testcase", False) for block in blocks)

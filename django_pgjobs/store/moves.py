@@ -59,6 +59,11 @@ def release_tenant(connection: Executor, tenant_id: int) -> bool:
     return bool(fetch_values(connection, "move/release_tenant", {"tenant_id": tenant_id}))
 
 
+def list_claimers(connection: Executor) -> set[str]:
+    """Return the transactions that may be claiming. See sql/move/list_claimers.sql."""
+    return set(fetch_values(connection, "move/list_claimers", {}))
+
+
 def lock_jobs_of_tenant(connection: Executor, tenant_id: int, pinned: list[str]) -> list[int]:
     """Return the jobs that should move. See sql/move/lock_jobs_of_tenant.sql."""
     params = {"tenant_id": tenant_id, "pinned": pinned}

@@ -11,10 +11,12 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import Error, IntegrityError, connections
 
-from django_pgjobs import enqueue_batch, get_job
+from django_pgjobs import enqueue_batch, get_job, schedule
+from django_pgjobs.administration.declared_schedules import synchronise
 from django_pgjobs.administration.operations import redrive
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
 from django_pgjobs.models import ActiveJob, CronSchedule, JobAttempt, Quota, TenantConfig
 from django_pgjobs.shards import ask_each, shard_of
@@ -28,6 +30,11 @@ from .jobs import fail, gather, hourly, resume, where
 pytestmark = pytest.mark.usefixtures("shards")
 
 its = where.using(tenant=ABROAD)
+
+CLAIM = (
+    "UPDATE jobs_active SET status = 'running', fence_token = 1, locked_by = 'w', "
+    "locked_at = now(), lease_expires = now()"
+)
 
 
 @pytest.fixture
@@ -110,6 +117,39 @@ def test_moved_jobs_of_a_group_run_before_newer_ones(switch):
     assert [run.arguments["number"] for run in run_jobs()] == [0, 1, 2, 3]
 
 
+def test_a_group_keeps_its_order_while_processes_disagree_on_the_shard(switch, settings):
+    switch().hold()
+    for number in range(5):
+        settings.PGJOBS = layout() if number % 2 else layout(ABROAD)
+        its.using(group="ledger").enqueue(number)
+
+    switch().run()
+
+    assert [run.arguments["number"] for run in run_jobs()] == [0, 1, 2, 3, 4]
+
+
+def test_a_late_job_that_is_moved_after_its_group_does_not_overtake_it(switch, settings):
+    for number in range(3):
+        settings.PGJOBS = layout(ABROAD)
+        its.using(group="ledger").enqueue(number)
+        switch().run()
+
+    assert [run.arguments["number"] for run in run_jobs()] == [0, 1, 2]
+
+
+def test_a_job_that_has_begun_keeps_its_turn_there_and_back(switch, settings):
+    later = its.using(group="ledger", delay=timedelta(hours=1)).enqueue()
+    begun = resume.using(tenant=ABROAD, group="ledger").enqueue()
+    run_jobs(raise_errors=False)
+
+    switch().run()
+    settings.PGJOBS = layout(ABROAD)
+    TenantMove(None, ABROAD, source="home", target="eu").run()
+    advance("2h")
+
+    assert [run.id for run in run_jobs()] == [begun.id, later.id]
+
+
 def test_a_new_job_can_wait_for_a_moved_one(switch):
     with connections["eu"].cursor() as cursor:
         cursor.execute("SELECT setval('jobs_id', nextval('jobs_id') + 100000000000)")
@@ -152,7 +192,9 @@ def test_schedules_cap_weight_and_quotas_come_along(switch, is_there):
     Quota.objects.using("eu").create(tenant_id=ABROAD, max_pending_jobs=5)
     move = switch()
     if is_there:
-        put_schedule(None, where, name="x", cron="@daily", tenant=ABROAD)
+        CronSchedule.objects.create(
+            name="x", tenant_id=ABROAD, job_name=where.name, cron_expression="@daily"
+        )
 
     move.hold()
     move.run()
@@ -162,6 +204,65 @@ def test_schedules_cap_weight_and_quotas_come_along(switch, is_there):
     assert not CronSchedule.objects.get().enabled
     assert TenantConfig.objects.values_list("max_concurrent_jobs", "quota_weight").get() == (2, 30)
     assert Quota.objects.get().max_pending_jobs == 5
+
+
+def test_a_schedule_that_is_written_during_a_move_fires_once(switch):
+    put_schedule(None, where, name="x", cron="@hourly", tenant=ABROAD)
+    move = switch()
+    move.hold()
+
+    put_schedule(None, where, name="x", cron="@hourly", tenant=ABROAD, arguments={"number": 2})
+    advance("1h", schedules=["x"])
+    move.run()
+
+    assert [run.arguments for run in run_jobs()] == [{"number": 2}]
+
+
+@pytest.mark.parametrize("was_there", [False, True])
+def test_a_deploy_during_a_move_resumes_no_schedule(switch, settings, declare, was_there):
+    def states():
+        rows = CronSchedule.objects.filter(tenant_id=ABROAD, removed_at=None)
+        return dict(rows.values_list("name", "enabled"))
+
+    @declare(name="tests.wages")
+    def pay():
+        pass
+
+    schedule(pay, name="old", cron="@hourly", tenant=ABROAD)
+    if was_there:
+        switch()
+        synchronise(registry)
+        settings.PGJOBS = layout(ABROAD)
+    synchronise(registry)
+    pause_schedule(None, CronSchedule.objects.using("eu").get(name="old").pk)
+    switch().hold()
+
+    schedule(pay, name="new", cron="@hourly", tenant=ABROAD)
+    synchronise(registry)
+    assert ask_each(states) == {"home": {"new": True}, "eu": {"old": False}}
+
+    switch().run()
+    assert ask_each(states) == {"home": {"new": True, "old": False}, "eu": {}}
+
+
+def test_a_hold_waits_for_a_claim_that_has_not_seen_it(switch, addresses):
+    its.enqueue()
+
+    with psycopg.connect(addresses["eu"]) as worker:
+        worker.execute(CLAIM + " WHERE NOT EXISTS (TABLE tenant_config)")
+        with pytest.raises(OperationError, match="still claiming"):
+            switch().hold()
+
+
+def test_the_admin_does_not_lift_a_hold(switch, admin_client):
+    its.enqueue()
+    switch().hold()
+    values = {"max_concurrent_jobs": 5, "quota_weight": 10, "priority_boost": 0, "post": "yes"}
+
+    for page in ("change", "delete"):
+        admin_client.post(f"/admin/django_pgjobs/tenantconfig/{ABROAD}/{page}/?shard=eu", values)
+
+    assert run_jobs() == []
 
 
 def test_a_running_job_is_waited_for_and_the_hold_is_a_problem(switch):
@@ -183,10 +284,7 @@ def test_a_job_that_is_claimed_at_the_last_moment_is_not_taken(switch, addresses
     def claim_first(execute, text, *rest):
         if "lock_jobs_of_tenant" in text:
             with psycopg.connect(addresses["eu"]) as worker:
-                worker.execute(
-                    "UPDATE jobs_active SET status = 'running', fence_token = 1, locked_by = 'w', "
-                    "locked_at = now(), lease_expires = now()"
-                )
+                worker.execute(CLAIM)
         return execute(text, *rest)
 
     with connections["eu"].execute_wrapper(claim_first), pytest.raises(OperationError):
@@ -272,8 +370,8 @@ MUTANTS = {
     ),
     "order": (
         "put_belongings",
-        "place DESC",
-        "place",
+        "since DESC",
+        "since",
         test_moved_jobs_of_a_group_run_before_newer_ones,
     ),
     "running": (

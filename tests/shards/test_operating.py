@@ -6,6 +6,7 @@ import json
 from io import StringIO
 
 import pytest
+from django.core.files.storage import storages
 from django.core.management import CommandError, call_command
 from prometheus_client import CollectorRegistry
 
@@ -14,13 +15,15 @@ from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.operations import cancel, cancel_matching, pause
 from django_pgjobs.administration.schedules import put_schedule
-from django_pgjobs.exceptions import ShardUnavailable
-from django_pgjobs.models import AuditEntry, QueueConfig, TenantConfig
+from django_pgjobs.administration.sweeping import sweep
+from django_pgjobs.exceptions import OperationError, ShardUnavailable
+from django_pgjobs.models import AuditEntry, CronSchedule, QueueConfig, TenantConfig
 from django_pgjobs.observability.metrics import register
 from django_pgjobs.shards import ask_each, on_shard
 from django_pgjobs.testing import run_jobs
+from tests.fix_database import database
 
-from .conftest import ABROAD, AT_HOME, down
+from .conftest import ABROAD, AT_HOME, alias_for, down, layout
 from .jobs import fail, where
 
 ADMIN = "/admin/django_pgjobs/"
@@ -72,6 +75,20 @@ def test_a_queue_is_paused_everywhere_unless_a_shard_is_chosen():
 
 def test_a_person_is_erased_everywhere():
     assert erase(None, Person(arguments={"number": 42})).jobs == 2
+
+
+def test_nothing_is_swept_while_a_shard_lacks_its_tables(settings, conninfo):
+    memory = {"BACKEND": "django.core.files.storage.InMemoryStorage"}
+    settings.STORAGES = {**settings.STORAGES, "jobs": memory}
+    settings.PGJOBS = layout(PAYLOAD_STORAGE="jobs", SHARDS={"new": {"NUMBER": 1}})
+    storages["jobs"].save(f"pgjobs/2020-01-01/{'0' * 32}.json", StringIO("1"))
+
+    with (
+        database(conninfo, "new", empty=True) as address,
+        alias_for("new", address),
+        pytest.raises(OperationError, match="'new' may have jobs"),
+    ):
+        sweep()
 
 
 def test_commands_answer_for_the_shards_concerned(ids):
@@ -158,6 +175,45 @@ class TestAdmin:
         assert "shard=eu" in admin_client.post(f"{ADMIN}tenantconfig/add/?shard=eu", values).url
 
         assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 1}
+
+    def test_a_form_is_not_sent_to_the_first_shard_for_want_of_a_name(self, admin_client):
+        address = f"{ADMIN}tenantconfig/add/"
+
+        cut = admin_client.post(address, headers={"Referer": "http://testserver/"})
+        whole = admin_client.post(address, headers={"Referer": f"{address}?shard=eu"})
+
+        assert cut.status_code == 400
+        assert (whole.status_code, whole.url) == (307, f"{address}?shard=eu")
+
+    def test_a_cap_on_another_shard_than_its_tenant_is_pointed_out(self, admin_client):
+        values = {"tenant_id": ABROAD, "quota_weight": 20, "priority_boost": 0}
+
+        page = admin_client.post(f"{ADMIN}tenantconfig/add/?shard=home", values, follow=True)
+
+        assert "Tenant 7 is on the shard eu." in page.text
+
+    def test_a_schedule_is_added_only_where_its_jobs_belong(self, admin_client):
+        values = {
+            "name": "x",
+            "job_name": where.name,
+            "tenant_id": ABROAD,
+            "cron_expression": "@daily",
+            "timezone": "UTC",
+            "catch_up": "skip",
+            "catch_up_limit": 1,
+            "overlap": "allow",
+            "jitter": "0",
+        }
+
+        for alias in ("home", "eu"):
+            admin_client.post(f"{ADMIN}cronschedule/add/?shard={alias}", values)
+
+        assert ask_each(CronSchedule.objects.count) == {"home": 0, "eu": 1}
+
+    def test_an_export_has_the_jobs_of_its_shard(self, admin_client, ids):
+        text = admin_client.get(f"{ADMIN}activejob/?csv=1&shard=eu").getvalue().decode()
+
+        assert [str(job_id) in text for job_id in ids] == [False, True]
 
     def test_a_bulk_act_counts_and_changes_the_jobs_of_all(self, admin_client, ids):
         address = f"{ADMIN}activejob/cancel/?shard=eu"

@@ -12,7 +12,7 @@ from django_pgjobs.administration.declared_schedules import synchronise
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import EnqueueError, JobNotFound, ShardUnavailable
+from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, ShardUnavailable
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.schema import explain_unusable
 from django_pgjobs.shards import ask_each, shard_for, shard_of
@@ -85,6 +85,20 @@ def test_a_job_is_refused_beside_a_transaction_elsewhere(way, other):
         assert_not_enqueued()
 
 
+def test_a_transaction_without_atomic_counts_too():
+    transaction.set_autocommit(False, using="home")
+
+    with pytest.raises(EnqueueError, match="open transaction is on 'home'"):
+        abroad.enqueue()
+
+
+def test_an_empty_batch_is_on_the_shard_of_the_transaction():
+    with transaction.atomic(), transaction.atomic(using="eu"):
+        abroad.using(after=enqueue_batch([])).enqueue()
+
+    assert [run.result for run in run_jobs()] == ["eu"]
+
+
 def test_an_atomic_job_has_its_transaction_on_its_shard():
     hand_on.using(tenant=ABROAD).enqueue(tenant=ABROAD)
 
@@ -146,6 +160,15 @@ def test_a_schedule_is_on_the_shard_of_its_jobs():
         True,
         False,
     ]
+
+
+def test_a_schedule_is_not_doubled_by_a_queue_of_another_shard():
+    put_schedule(None, where, name="x", cron="@hourly")
+
+    with pytest.raises(OperationError, match=r"on the shard 'home', but .* 'eu'"):
+        put_schedule(None, where, name="x", cron="@hourly", queue="events")
+
+    assert ask_each(CronSchedule.objects.count) == {"home": 1, "eu": 0}
 
 
 def test_a_declared_schedule_is_on_one_shard_only(declare):

@@ -8,21 +8,45 @@
 -- configs    text[]  of tenant_config
 --
 -- Returns nothing.
--- Locks   the tenant's rows of cron_schedules and tenant_config, until commit.
-WITH lines AS MATERIALIZED (
+-- Locks   the tenant's rows of job_places, cron_schedules and tenant_config, until commit.
+WITH moved AS MATERIALIZED (
+    SELECT kept.gate, kept.place, kept.job_id FROM unnest(%(places)s::text[]::job_places[]) AS kept
+),
+fronts AS MATERIALIZED (
     SELECT moved.gate,
-        array_agg(moved.job_id ORDER BY moved.place DESC) AS last_first,
-        least(1099511627776, (SELECT min(abs(here.place)) FROM job_places AS here WHERE here.gate = moved.gate)) AS front
-    FROM unnest(%(places)s::text[]::job_places[]) AS moved
+        least(1099511627776, (SELECT min(abs(here.place)) FROM job_places AS here WHERE here.gate = moved.gate)) AS place
+    FROM moved
     GROUP BY moved.gate
 ),
--- Moved jobs are older than those of their group that were enqueued here. They get places below the
--- first of the sequence jobs_place, so also before those of transactions that are still open.
+-- One that has begun here has a negative place, and stays the first.
+waiting AS (
+    DELETE FROM job_places AS here
+    WHERE here.gate IN (SELECT fronts.gate FROM fronts)
+        AND here.place > 0
+    RETURNING here.gate, here.place, here.job_id
+),
+-- Merge of a group's two lines by the time of the enqueue. The running maximum keeps the order within each.
+lines AS (
+    SELECT line.gate, line.place, line.job_id, line.is_here,
+        max((SELECT job.created_at FROM jobs_active AS job WHERE job.id = line.job_id AND line.place > 0))
+            OVER (PARTITION BY line.gate, line.is_here ORDER BY line.place) AS since
+    FROM (
+        SELECT moved.gate, moved.place, moved.job_id, false AS is_here FROM moved
+        UNION ALL
+        SELECT waiting.gate, waiting.place, waiting.job_id, true FROM waiting
+    ) AS line
+),
+-- Below the first of the sequence jobs_place, so also before those of transactions that are still open.
 places AS (
     INSERT INTO job_places (gate, place, job_id)
-    SELECT lines.gate, lines.front - job.ahead, job.id
+    SELECT lines.gate,
+        sign(lines.place)::bigint * (fronts.place - row_number() OVER last_first),
+        lines.job_id
     FROM lines
-    CROSS JOIN unnest(lines.last_first) WITH ORDINALITY AS job (id, ahead)
+    JOIN fronts ON fronts.gate = lines.gate
+    WINDOW last_first AS (
+        PARTITION BY lines.gate ORDER BY lines.since DESC NULLS LAST, lines.is_here DESC, lines.place DESC
+    )
 ),
 keys AS (
     INSERT INTO job_keys SELECT (kept).* FROM unnest(%(keys)s::text[]::job_keys[]) AS kept
