@@ -27,6 +27,7 @@ _RIGHTS: Final[Mapping[Subject, str]] = {
     Subject.WORKER: "django_pgjobs.view_jobworker",
     Subject.SCHEDULE: "django_pgjobs.view_cronschedule",
     Subject.DATABASE: "django_pgjobs.view_databasestate",
+    Subject.TENANT_MOVE: "django_pgjobs.view_databasestate",
 }
 
 #: Where to look at each subject: the label of the button, the model and its page.

@@ -17,6 +17,7 @@ from ..exceptions import UnknownJob
 from ..models import ActiveJob, Breaker, JobAttempt, JobWorker, QueueConfig, TenantConfig
 from ..store.maintain import read_clock
 from ..store.observe import Vitals, count_ahead, find_locker, read_vitals
+from ..store.shards import list_held_tenants
 from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
 
 
@@ -150,10 +151,17 @@ def find_breakers(site: Site, job: Any) -> Iterator[str]:
 
 
 def find_cap(job: Any) -> Iterator[str]:
-    """Yield a sentence if the tenant of a job runs as many as it may."""
+    """Yield a sentence if the tenant of a job runs as many as it may, or is being moved."""
     tenants = TenantConfig.objects.filter(max_concurrent_jobs__isnull=False)
     tenant = tenants.filter(pk=job.tenant_id).first()
     if tenant is None:
+        return
+    settings = get_settings()
+    if settings.shards and tenant.pk in list_held_tenants(connections[settings.database]):
+        # With a higher cap its jobs would run while its data is being moved.
+        text = _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": tenant.pk}
+        then = _("End it with manage.py pgjobs_move_tenant.")
+        yield f"{text} {then}"
         return
     # The second condition is that of the index of running jobs.
     mine = ActiveJob.objects.running().filter(locked_at__isnull=False).of_tenant(tenant.pk)

@@ -34,6 +34,7 @@ class Subject(StrEnum):
     WORKER = "worker"
     SCHEDULE = "schedule"
     DATABASE = "database"
+    TENANT_MOVE = "tenant move"
     SITE = "site"
 
 

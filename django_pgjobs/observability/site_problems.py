@@ -161,6 +161,6 @@ def hold_of(tenant: int, age: timedelta) -> Problem:
     return describe(
         _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": tenant},
         _("End it with manage.py pgjobs_move_tenant."),
-        subject=Subject.DATABASE,
+        subject=Subject.TENANT_MOVE,
         age=age,
     )

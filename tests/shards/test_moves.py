@@ -278,6 +278,24 @@ def test_a_running_job_is_waited_for_and_the_hold_is_a_problem(switch):
     assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 0}
 
 
+def test_nobody_is_told_to_raise_the_cap_that_holds_a_tenant(switch):
+    job = its.enqueue()
+    switch().hold()
+
+    call_command("pgjobs_why", job.id, stdout=(out := StringIO()))
+
+    assert "held for a move" in out.getvalue()
+    assert "Raise its cap" not in out.getvalue()
+
+
+def test_a_hold_has_no_button_since_no_page_ends_it(switch, admin_client):
+    switch().hold()
+
+    problems = admin_client.get("/admin/django_pgjobs/").context["problems"]
+
+    assert [remedy for problem, remedy in problems if "for a move" in problem.text] == [None, None]
+
+
 def test_a_job_that_is_claimed_at_the_last_moment_is_not_taken(switch, addresses):
     job = its.enqueue()
 
