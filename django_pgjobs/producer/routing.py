@@ -83,7 +83,8 @@ def _check_transactions(aliases: Iterable[str]) -> None:
             raise EnqueueError(
                 f"The job belongs on the shard {alias!r}, but the open transaction is on "
                 f"{busy[0]!r}: it would run even if that is rolled back. Check its tenant and "
-                f"queue; or enqueue in transaction.atomic(using={alias!r}), or after the commit."
+                f"queue; or enqueue in transaction.atomic(using={alias!r}), or in "
+                f"transaction.on_commit(..., using={busy[0]!r})."
             )
 
 

@@ -228,11 +228,12 @@ def _keywords(values: Mapping[str, Any]) -> str:
 
 def _explain_callbacks() -> str:
     """Return a hint where the enqueue may wait for a commit that never comes."""
-    connection = connections[get_settings().database]
-    if not connection.run_on_commit:
+    used = connections.all(initialized_only=True)
+    alias = next((connection.alias for connection in used if connection.run_on_commit), None)
+    if alias is None:
         return ""
     return (
         "\nFunctions wait for transaction.on_commit(), which never calls them in the transaction "
-        "of a test. An enqueue needs none: it is part of the transaction. Or have them called by "
-        "captureOnCommitCallbacks(execute=True)."
+        "of a test. An enqueue needs none: it is part of the transaction on its database. Or have "
+        f"them called by captureOnCommitCallbacks(using={alias!r}, execute=True)."
     )

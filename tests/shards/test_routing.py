@@ -16,7 +16,7 @@ from django_pgjobs.exceptions import EnqueueError, JobNotFound, OperationError, 
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.schema import explain_unusable
 from django_pgjobs.shards import ask_each, shard_for, shard_of
-from django_pgjobs.testing import advance, assert_not_enqueued, enqueued, run_jobs
+from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, enqueued, run_jobs
 from tests.fix_database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
@@ -106,6 +106,19 @@ def test_an_atomic_job_has_its_transaction_on_its_shard():
 
     assert_not_enqueued(where)
     assert [run.name for run in run_jobs()] == [hand_on.name, where.name]
+
+
+def test_a_refusal_says_whose_commit_to_wait_for():
+    with transaction.atomic(using="eu"), pytest.raises(EnqueueError, match=r"on_commit.*'eu'"):
+        transaction.on_commit(where.enqueue, using="home")
+
+
+def test_a_failed_assertion_says_whose_commit_is_waited_for():
+    with transaction.atomic(using="eu"):
+        transaction.on_commit(where.enqueue, using="eu")
+
+        with pytest.raises(AssertionError, match=r"captureOnCommitCallbacks\(using='eu'"):
+            assert_enqueued(where)
 
 
 def test_a_bulk_is_spread_and_answered_in_order():
