@@ -72,7 +72,7 @@ class PgJobsBackend(BaseTaskBackend):
     def enqueue(  # type: ignore[override]
         self, task: Task[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> TaskResult[..., Any]:
-        """Enqueue a job in the transaction that is open on ``PGJOBS["DATABASE"]``.
+        """Enqueue a job in the transaction that is open on its database or shard.
 
         Raises:
             InvalidTask: the task cannot be a job, or no worker could find it.

@@ -35,12 +35,13 @@ def publish(
             such as those of one order. Without one, they arrive in any order.
         address: where in the target it goes: a topic, a queue or a URL. By default the target's
             settings say it, or else the type of the event.
-        tenant: whose share of the workers it uses, as in ``using``.
+        tenant: whose share of the workers it uses, and whose shard, as in ``using``.
 
     Returns:
         The job that sends it.
 
     Raises:
+        EnqueueError: the open transaction is on another shard than the event.
         ImproperlyConfigured: there is no such target.
         InvalidOption: the target needs another address. Nothing was written.
         InvalidPayload: the data cannot be stored. Nothing was written.

@@ -67,7 +67,7 @@ class JobRequest(Generic[P]):
         return PreparedJob(new_job(self.definition, self.options, arguments))
 
     def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
-        """Enqueue a job in the transaction that is open on ``PGJOBS["DATABASE"]``.
+        """Enqueue a job in the transaction that is open on its database or shard.
 
         It exists when that transaction commits, and never if it rolls back.
 
