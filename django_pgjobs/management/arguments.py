@@ -9,13 +9,18 @@ from django.utils import timezone
 from django.utils.dateparse import parse_datetime
 
 
-def positive(text: str) -> int:
+def positive(text: str, *, below: int = 2**31) -> int:
     """Return a whole number of at least 1."""
     if not (text.isascii() and text.isdigit() and int(text) >= 1):
         raise ArgumentTypeError(f"must be a whole number of at least 1, not {text!r}")
-    if int(text) >= 2**31:
+    if int(text) >= below:
         raise ArgumentTypeError(f"{text} is too large")
     return int(text)
+
+
+def identifier(text: str) -> int:
+    """Return the id of a job, which is a bigint."""
+    return positive(text, below=2**63)
 
 
 def above_zero(text: str) -> float:

@@ -10,7 +10,7 @@ from django.core.management.base import CommandError
 from ...conf import get_settings
 from ...models import ActiveJob, JobAttempt
 from ..answers import add_json_option, as_json, printable, write_table
-from ..arguments import positive
+from ..arguments import identifier
 from ..job_facts import facts_of
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
@@ -22,7 +22,7 @@ class Command(ShardCommand):
     help = "Show a job: its arguments, its attempts, its result or error."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("id", type=positive, help="Of the job.")
+        parser.add_argument("id", type=identifier, help="Of the job.")
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:

@@ -10,7 +10,7 @@ from typing import Any
 from ...conf import get_settings
 from ...observability.diagnosis import diagnose
 from ..answers import printable
-from ..arguments import positive
+from ..arguments import identifier
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
@@ -21,7 +21,7 @@ class Command(ShardCommand):
     help = "Say why a job does not run, and what to do about it."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("id", type=positive, help="Of the job.")
+        parser.add_argument("id", type=identifier, help="Of the job.")
         parser.add_argument("--json", action="store_true", help="Print JSON, for programs.")
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
