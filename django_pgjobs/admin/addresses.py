@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from django.contrib.admin.utils import quote
 from django.http import HttpRequest
 from django.urls import reverse
 from django.utils.http import urlencode
@@ -24,7 +25,8 @@ def address_of(
     Raises:
         NoReverseMatch: the site has no such page.
     """
-    address = _reverse(request, f"django_pgjobs_{model}_{page}", *args)
+    # The admin takes "_" and two digits in a key for an escape, as in a queue "sms_25".
+    address = _reverse(request, f"django_pgjobs_{model}_{page}", *map(quote, args))
     given = {name: value for name, value in query.items() if value not in {None, ""}}
     return f"{address}?{urlencode(given)}" if given else address
 

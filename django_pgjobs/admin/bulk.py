@@ -32,9 +32,10 @@ from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, Un
 from ..administration.operations import wanted_ids
 from ..conf import get_settings
 from ..exceptions import OperationError
-from ..models import AuditEntry
+from ..models import AuditEntry, JobAttempt
 from ..observability.durations import duration
 from ..shards import ask_each
+from ..states import JobStatus
 from .addresses import address_of
 from .base import BIGINT, may_see_payloads
 from .job_columns import preview
@@ -256,6 +257,10 @@ class Confirmation:
         """Return what speaks against it, each with a detail."""
         if self.name == "purge":
             return [(_("Nothing brings them back."), _("Their ids stay in the log."))]
+        release = get_settings().release
+        if self.name == "redrive" and release and _has_died_in(release, samples):
+            text = _("There was no release since they died: it is still %(release)s.")
+            return [(text % {"release": release}, _("They may die again of the same error."))]
         ends = [job.completed_at for job in samples if self.name == "redrive"]
         age = timezone.now() - max(ends) if ends else _RECENT
         if age >= _RECENT:
@@ -273,6 +278,11 @@ def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[s
         )
     for alias in silent:
         messages.warning(request, silence_of(alias) + " " + _("Its jobs are left out."))
+
+
+def _has_died_in(release: str, jobs: list[Any]) -> bool:
+    dead = [job.pk for job in jobs if job.status == JobStatus.DEAD]
+    return JobAttempt.objects.filter(job_id__in=dead, release=release).exists()
 
 
 def _count(jobs: int) -> str:

@@ -160,7 +160,8 @@ def act_on_job(act: JobAct, page: Any, request: HttpRequest, object_id: int) -> 
         request,
         "pgjobs/job_act.html",
         title=_("%(act)s: %(job)s") % {"act": act.label, "job": job},
-        parents=[(str(job), address_of(request, job._meta.model_name, "change", job.pk))],
+        parents=[(str(job.pk), address_of(request, job._meta.model_name, "change", job.pk))],
+        crumb=act.label,
         act=act,
         form=form,
     )

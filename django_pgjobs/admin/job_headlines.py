@@ -113,7 +113,11 @@ def _dead(job: Any, now: datetime) -> Headline:
     if job.attempt < job.max_attempts:
         text = _("Dead for %(time)s, after attempt %(attempt)d of %(most)d.")
     else:
-        text = _("Dead for %(time)s: all of %(most)d attempts failed.")
+        text = ngettext(
+            "Dead for %(time)s: its only attempt failed.",
+            "Dead for %(time)s: all %(most)d attempts failed.",
+            job.max_attempts,
+        )
     return Headline(text % known, [_("It does not run again by itself.")])
 
 

@@ -115,6 +115,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
         form=form,
         problem=problem,
         tabs=tabs,
+        state=status and status.label,
         said=(BY_STATUS[status] if status else ALL[0]).said,
         acts=list(bulk_of(request, status, wanted, count)) if status and wanted else [],
         **_context_of(request, found or Page([], None, False), status),

@@ -37,6 +37,7 @@ from .job_counts import count_all
 from .job_headlines import headline_of
 from .job_list import TITLES
 from .job_tables import find_visible_job, visible_jobs
+from .remedies import remedy_for_job
 
 #: Attempts shown, the newest.
 ATTEMPTS_SHOWN: Final = 100
@@ -61,6 +62,7 @@ class Failure:
         traceback: all of it; None for who may not see it.
         count: of all frames.
         claim: of the attempt.
+        release: in which it failed; empty if the site names none.
     """
 
     text: str
@@ -68,6 +70,7 @@ class Failure:
     traceback: str | None
     count: int
     claim: int
+    release: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,10 +126,12 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         request,
         "pgjobs/job.html",
         title=str(job),
+        crumb=str(job.pk),
         parents=[(TITLES[status], _list_of(request, job, status=status.value))],
         job=job,
         headline=headline_of(job, attempts, usual, reasons, shows_payloads=shows),
         acts=list(acts_on(job, request)),
+        remedy=remedy_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=diagnosis.conditions if diagnosis else [],
         reasons=reasons,
@@ -181,6 +186,7 @@ def _read_failure(
         traceback=text if shows_payloads else None,
         count=count_frames(text),
         claim=attempt.claim,
+        release=attempt.release,
     )
 
 

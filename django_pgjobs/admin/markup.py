@@ -10,10 +10,13 @@ from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString, mark_safe
 
 from ..observability.durations import duration
+from ..observability.problems import counted
 from .columns import local_time
 
 #: For a figure that is not known.
 NONE = "–"
+
+_FRACTION_BELOW = 10
 
 
 def figure(count: float | None) -> str:
@@ -22,7 +25,14 @@ def figure(count: float | None) -> str:
         return NONE
     if not count:
         return mark_safe('<span class="pg-quiet">0</span>')
-    return number_format(count, force_grouping=True)
+    # A rate needs its fraction only while that is much of it.
+    is_whole = count >= _FRACTION_BELOW or count == round(count)
+    return number_format(round(count, None if is_whole else 1), force_grouping=True)
+
+
+def bounded(count: int) -> str:
+    """Return a count that stops at a limit, with a plus if it has."""
+    return counted(count) if count else figure(count)
 
 
 def distance(instant: datetime | None) -> str:

@@ -58,7 +58,9 @@ def overview(request: HttpRequest) -> dict[str, Any]:
 
 
 def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
-    there = remedy and replace(remedy, address=with_shard(remedy.address, alias))
+    there = remedy and replace(
+        remedy, address=with_shard(remedy.address, alias), about=with_shard(remedy.about, alias)
+    )
     return replace(problem, text=f"{alias}: {problem.text}"), there
 
 

@@ -12,7 +12,7 @@ from django.core.exceptions import PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
-from django.utils.formats import number_format, time_format
+from django.utils.formats import time_format
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
@@ -21,14 +21,12 @@ from ..administration.actors import may
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import QueueConfig
+from ..observability.problems import COUNT_AT_MOST, counted
 from ..shards import on_shard
 from ..store.minutes import read_history
 from ..store.observe import QueueState, read_queues
 from .addresses import overview_address
 from .job_filters import known_queues
-
-#: Pending jobs are counted no further.
-_COUNT_AT_MOST: Final = 10_000
 
 #: When people are there.
 _MORNING: Final = 9
@@ -157,7 +155,7 @@ def _ask(
     settings = get_settings()
     connection = connections[settings.database]
     silent_after = settings.heartbeat_interval * 3
-    queues = read_queues(connection, limit=_COUNT_AT_MOST, silent_after=silent_after)
+    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=silent_after)
     state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
     come = next(
         (hour.arrived_per_minute for hour in read_history(connection) if hour.queue_name == name),
@@ -208,7 +206,7 @@ def _effects_on(state: QueueState, come: float | None) -> Iterator[str]:
 
 
 def _counted(sentence: str, count: int) -> str:
-    return sentence % {"count": number_format(count, force_grouping=True)}
+    return sentence % {"count": counted(count)}
 
 
 def _leave(

@@ -154,12 +154,16 @@ def _read_row(name: str, request: HttpRequest) -> QueueRow:
     return row_of(state, hours.get(name), request)
 
 
-def _chart_of(hour: QueueHistory) -> Sparkline:
+def _chart_of(hour: QueueHistory) -> Sparkline | None:
+    if not any([*hour.completed, *failures_of(hour)]):
+        return None
     return sparkline(hour.completed, failures_of(hour), height=96, step=14)
 
 
 def _time_to_empty(row: QueueRow) -> timedelta | None:
     """Return how long the pending jobs take at the pace of the minutes in which some ended."""
+    if row.state.pending >= _PENDING_AT_MOST:
+        return None
     busy = [count for count in row.hour.completed if count] if row.hour else []
     return timedelta(minutes=row.state.pending / median(busy)) if busy else None
 

@@ -26,8 +26,9 @@ class QueueRow:
         chart: of that hour.
         summary: the chart in words.
         address: of its page.
-        pending: address of the jobs that are pending; likewise for the next two.
+        pending: address of the jobs that are pending; likewise for the next three.
         running: of those that run.
+        retried: of those that have failed and run again.
         corpses: of the dead ones.
         switch: address of the page that pauses or resumes it.
     """
@@ -39,6 +40,7 @@ class QueueRow:
     address: str
     pending: str
     running: str
+    retried: str
     corpses: str
     switch: str
 
@@ -91,6 +93,7 @@ def row_of(state: QueueState, hour: QueueHistory | None, request: HttpRequest) -
         address=address_of(request, "queueconfig", "change", name),
         pending=address_of(request, "activejob", status="pending", queue=name),
         running=address_of(request, "activejob", status="running", queue=name),
+        retried=address_of(request, "activejob", status="failed", queue=name),
         corpses=address_of(request, "activejob", status="dead", queue=name),
         switch=address_of(
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name

@@ -19,6 +19,7 @@ from .tabs import tabs_of
 register = template.Library()
 
 register.filter("actor", shown)
+register.filter("bounded", markup.bounded)
 register.filter("breakable", markup.breakable)
 register.filter("clock", markup.clock)
 register.filter("distance", markup.distance)

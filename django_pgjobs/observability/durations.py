@@ -17,7 +17,7 @@ _EXACT_BELOW: Final = 5
 def duration(time: timedelta) -> str:
     """Return a duration, as in ``12 ms``, ``0.4 s``, ``3 min 12 s``, ``43 min`` or ``9 days``."""
     seconds = max(0.0, time.total_seconds())
-    if 0 < seconds < 0.05:  # noqa: PLR2004 - it would be 0.0
+    if 0 < seconds < 0.1:  # noqa: PLR2004 - it would be 0.0
         return _("%(milliseconds)d ms") % {"milliseconds": ceil(seconds * 1_000)}
     if 0 < seconds < 1:
         return _("%(seconds)s s") % {"seconds": number_format(seconds, 1)}

@@ -39,7 +39,7 @@ from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards import list_held_tenants
 from .job_problems import deaths_of, problems_of_queues, refusals_of
 from .mutes import is_muted
-from .problems import Problem
+from .problems import COUNT_AT_MOST, Problem
 from .site_problems import (
     hold_of,
     lateness_of,
@@ -49,9 +49,6 @@ from .site_problems import (
     silence_of,
     strays_of,
 )
-
-#: Pending jobs of a queue, and held ones of a breaker, are counted no further.
-COUNT_AT_MOST: Final = 10_000
 
 #: Most late schedules to report.
 LATE_AT_MOST: Final = 10

@@ -13,8 +13,7 @@ from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
 from ..store.observe import DeadJobs, QueueState, RefusedJobs, Vitals
 from .durations import duration
-from .findings import grouped
-from .problems import Problem, Subject, describe
+from .problems import Problem, Subject, counted, describe
 
 #: Workers discover a new queue within seconds, and say so with their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
@@ -55,7 +54,7 @@ def _pause_of(queue: QueueState, age: timedelta) -> Problem:
     paused = by if queue.paused_by else _("Paused %(time)s ago.")
     time = duration(queue.paused_for or timedelta(0))
     return describe(
-        text % {"queue": queue.queue_name, "jobs": grouped(queue.pending)},
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         paused % {"actor": shown(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
         _("Resume it when the reason is gone."),
@@ -74,7 +73,7 @@ def _absence_from(queue: QueueState, age: timedelta) -> Problem:
         queue.pending,
     )
     return describe(
-        text % {"queue": queue.queue_name, "jobs": grouped(queue.pending)},
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Start one with --queues %(queue)s, or without that option.")
         % {"queue": queue.queue_name},
         subject=Subject.QUEUE,
@@ -113,9 +112,13 @@ def deaths_of(jobs: DeadJobs) -> Problem:
     )
     error = (jobs.error_class or _("an unknown error")).rpartition(".")[2]
     return describe(
-        text % {"jobs": grouped(jobs.jobs), "name": jobs.job_name, "error": error},
+        text % {"jobs": counted(jobs.jobs), "name": jobs.job_name, "error": error},
         _("The last %(time)s ago.") % {"time": duration(jobs.last_age)} if jobs.jobs > 1 else "",
-        _("Redrive them when the cause is mended."),
+        ngettext(
+            "Redrive it when the cause is mended.",
+            "Redrive them when the cause is mended.",
+            jobs.jobs,
+        ),
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",
         is_error=True,
@@ -131,7 +134,7 @@ def refusals_of(jobs: RefusedJobs) -> Problem:
         jobs.jobs,
     )
     return describe(
-        text % {"jobs": grouped(jobs.jobs), "name": jobs.job_name},
+        text % {"jobs": counted(jobs.jobs), "name": jobs.job_name},
         jobs.reason,
         _("Mend the storage of large arguments. The jobs then go on by themselves.")
         if (jobs.error_class or "").endswith(StorageUnavailable.__name__)

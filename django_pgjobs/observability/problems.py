@@ -18,6 +18,9 @@ from django.utils.translation import ngettext
 from .durations import duration
 from .findings import grouped
 
+#: Jobs of a queue, an error or a breaker are counted no further.
+COUNT_AT_MOST: Final = 10_000
+
 #: For a time further back its date is shown, too.
 _TODAY: Final = timedelta(hours=12)
 
@@ -76,6 +79,11 @@ def describe(
     """Return a problem whose detail begins with for whom, and since when."""
     detail = " ".join(filter(None, [_extent(tenants, age), *sentences]))
     return Problem(text, detail, subject, name, is_error, tenants, age)
+
+
+def counted(jobs: int) -> str:
+    """Return a bounded count, as in ``9,107`` or ``10,000+``."""
+    return grouped(jobs) if jobs < COUNT_AT_MOST else f"{grouped(COUNT_AT_MOST)}+"
 
 
 def _extent(tenants: int, age: timedelta | None) -> str:

@@ -26,7 +26,8 @@ from ..store.minutes import read_history
 from ..store.observe import QueueState, UnfinishedJobs, count_unfinished
 from ..store.sessions import RESPONSE_FACTOR, SessionOptions, connect
 from ..store.statistics import BOUNDS, CLAIM, DEAD, LOST, WAIT, Statistic, read_statistics
-from .health import COUNT_AT_MOST, Health, read_health
+from .health import Health, read_health
+from .problems import COUNT_AT_MOST
 from .scaling import wanted_slots
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")

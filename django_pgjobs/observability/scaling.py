@@ -20,7 +20,8 @@ from ..states import Outcome
 from ..store.minutes import QueueHistory, read_history
 from ..store.observe import QueueState
 from ..store.statistics import Statistic, read_statistics
-from .health import COUNT_AT_MOST, read_queue_states
+from .health import read_queue_states
+from .problems import COUNT_AT_MOST
 
 #: Jobs do not come evenly: more slots than they fill on average.
 _HEADROOM: Final = 1.25

@@ -12,6 +12,7 @@ from typing import Final
 from django.template.defaultfilters import filesizeformat
 from django.utils import timezone
 from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
 
 from ..store.database_state import Blocker, DatabaseState, OpenTransaction
 from ..store.moves import MOVE
@@ -51,10 +52,11 @@ def check_server(state: DatabaseState) -> list[Check]:
 
 def _check_vacuum(state: DatabaseState) -> Check:
     oldest = max((found.transactions for found in state.open), default=0)
+    held = ngettext("for %(count)s transaction", "for %(count)s transactions", oldest)
     return Check(
         "vacuum",
         _("Vacuum held back"),
-        _("for %(count)s transactions") % {"count": grouped(oldest)} if oldest else _("no"),
+        held % {"count": grouped(oldest)} if oldest else _("no"),
         _("for over 1,000,000 transactions, or by one that is idle for 10 min"),
         tuple(_holder(found) for found in state.open if _is_too_old(found)),
     )

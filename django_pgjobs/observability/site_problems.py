@@ -16,7 +16,7 @@ from ..store.observe import HeldJobs, SilentWorker, Vitals
 from ..store.schedules import LateSchedule
 from .durations import duration
 from .findings import grouped
-from .problems import Problem, Subject, describe
+from .problems import Problem, Subject, counted, describe
 from .server_checks import OLDEST_LOOK, check_server
 from .table_checks import check_tables
 
@@ -83,9 +83,12 @@ def problems_of_breakers(
         if breaker.state != "closed" and breaker.keyed_by is not None:
             keys[breaker.keyed_by].append(breaker)
         elif breaker.state != "closed":
-            yield _openness_of(breaker, held.get(breaker.name, HeldJobs(breaker.name, 0)))
+            yield _openness_of(breaker, held)
     for declared, opened in keys.items():
-        yield _openness_for_keys(declared, opened, held)
+        if len(opened) == 1:
+            yield _openness_of(opened[0], held)
+        else:
+            yield _openness_for_keys(declared, opened, held)
 
 
 def _openness_for_keys(
@@ -99,7 +102,7 @@ def _openness_for_keys(
         len(opened),
     )
     return describe(
-        text % {"name": declared, "keys": grouped(len(opened)), "jobs": grouped(jobs)},
+        text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
         f"{first} …" if len(opened) > _KEYS_NAMED else f"{first}.",
         subject=Subject.BREAKER,
         name=declared,
@@ -107,11 +110,12 @@ def _openness_for_keys(
     )
 
 
-def _openness_of(breaker: BreakerState, held: HeldJobs) -> Problem:
+def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
+    held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
         "name": breaker.name,
         "state": _("open") if breaker.state == "open" else _("half-open"),
-        "jobs": grouped(held.jobs),
+        "jobs": counted(held.jobs),
     }
     text = _("The breaker '%(name)s' is %(state)s.")
     if held.jobs:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.administration import bulk
+from django_pgjobs.administration import bulk, filters
+from django_pgjobs.administration.bulk import previews
 from django_pgjobs.administration.filters import UnfinishedFilter
-from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
+from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobAttempt
 from tests import factories
 
 from .conftest import VIEW_ALL, url
@@ -203,3 +204,23 @@ def test_a_filter_that_makes_no_sense_changes_nothing(operator, wanted):
         in operator.get(url("completedjob", "redrive"), wanted).content.decode()
     )
     assert CompletedJob.objects.count() == 1
+
+
+def test_jobs_behind_many_others_are_found_however_long_it_takes(operator, monkeypatch):
+    monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 2)
+    monkeypatch.setattr(previews, "_SECONDS", 0)
+    factories.pending_jobs(4)
+    factories.pending_job(queue_name="email")
+
+    assert operator.get(url("activejob", "cancel"), {"queue": "email"}).context["seen"].count == 1
+
+
+@pytest.mark.parametrize(("release", "is_said"), [("1.4", True), ("1.5", False)])
+def test_a_redrive_without_a_new_release_is_objected_to(operator, settings, release, is_said):
+    settings.PGJOBS = {"RELEASE": release}
+    factories.dead_job()
+    JobAttempt.objects.update(release="1.4")
+
+    page = operator.get(url("completedjob", "redrive")).content.decode()
+
+    assert ("no release since they died" in page) is is_said

@@ -10,6 +10,7 @@ from django.urls import reverse
 
 from django_pgjobs.admin import overview, timeouts
 from django_pgjobs.models import QueueConfig
+from django_pgjobs.observability import problems
 from tests import factories
 
 from .conftest import VIEW_ALL, messages_of
@@ -52,6 +53,7 @@ def test_a_forgotten_queue_comes_first_and_its_button_resumes_it(operator, addre
 
 def test_dead_jobs_lead_to_their_redrive(operator, address):
     factories.dead_job(fingerprint="f", error_class="builtins.KeyError")
+    factories.dead_job(fingerprint="f", completed_at=factories.server_now() - timedelta(days=9))
 
     response = operator.get(address)
 
@@ -59,6 +61,25 @@ def test_dead_jobs_lead_to_their_redrive(operator, address):
         one for problem, one in response.context["problems"] if "KeyError" in problem.text
     )
     assert operator.get(remedy.address).context["seen"].count == 1
+
+
+def test_a_queue_is_linked_whatever_its_name(viewer, address):
+    forget_a_queue("sms_25")
+
+    (row,) = viewer.get(address).context["queues"]
+
+    assert viewer.get(row.address).context["config"].paused
+
+
+def test_a_count_that_has_stopped_says_so(viewer, address, monkeypatch):
+    monkeypatch.setattr(problems, "COUNT_AT_MOST", 2)
+    forget_a_queue()
+    factories.pending_jobs(2, queue_name="email")
+
+    page = viewer.get(address).content.decode()
+
+    assert "2+ jobs are pending" in page
+    assert ">2+</a>" in page
 
 
 def test_a_queue_shows_what_it_has_done_in_the_last_hour(viewer, address, connection):

@@ -75,7 +75,7 @@ def test_the_page_of_an_unfinished_job_says_what_it_needs_to_run(viewer):
     ("make", "headline"),
     [
         (factories.failed_job, "Failed once of 3 times, and runs again in 59 min."),
-        (factories.dead_job, "Dead for 0 s: all of 3 attempts failed."),
+        (factories.dead_job, "Dead for 0 s: all 3 attempts failed."),
         (factories.running_job, "Runs for 30 s."),
         (factories.scheduled_job, "Starts in 59 min."),
         (factories.completed_job, "Completed 0 s ago, in 1 min."),

@@ -115,10 +115,9 @@ def test_what_is_open_is_one_problem(post, connection):
 
     health = read_health(connection, get_settings())
 
-    (problem,) = [one for one in health.problems if one.subject == "breaker"]
-    assert problem.text == "The breaker 'webhooks' is open for 1 key. Jobs held back: 1."
-    assert problem.detail.endswith('"down.example".')
-    assert problem.name == "webhooks"
+    (problem,) = [one for one in health.problems if one.subject == "open breaker"]
+    assert problem.text == f"The breaker '{problem.name}' is open, and holds back 1 job."
+    assert problem.name == 'webhooks/"down.example"'
 
 
 def test_a_breaker_needs_arguments_that_there_are(declare):

@@ -63,7 +63,8 @@ def preview(actor: Any, wanted: JobFilter) -> Preview:
     is_complete = True
     began = monotonic()
     for found in search(connection(), wanted, tenants=tenants_of(actor)):
-        if count >= COUNT_AT_MOST or monotonic() - began > _SECONDS:
+        # Not before the first is found: that would say that no job matches.
+        if count >= COUNT_AT_MOST or (count and monotonic() - began > _SECONDS):
             is_complete = False
             break
         count += len(found.ids)
