@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 from axe_playwright_python.sync_playwright import Axe
+from django.apps import apps
 from django.conf import settings
 from django.contrib.auth.models import User
 from django.test import Client
@@ -89,7 +90,8 @@ def chromium() -> Iterator[Browser]:
         # Playwright runs an event loop in this thread, where Django expects no queries.
         patch.setenv("DJANGO_ALLOW_ASYNC_UNSAFE", "1")
         browser = playwright.chromium.launch(
-            executable_path=program, args=["--no-sandbox", "--disable-dev-shm-usage"]
+            executable_path=program,
+            args=["--no-sandbox", "--disable-dev-shm-usage", "--disable-gpu"],
         )
         yield browser
         browser.close()
@@ -110,7 +112,11 @@ def check_accessibility(page: Page) -> None:
     Raises:
         AssertionError: with its findings.
     """
-    found = Axe().run(page, context={"exclude": NOT_OURS})
+    # What a theme draws around our pages is its own matter.
+    ours = "#pgjobs" if apps.is_installed("unfold") else "html"
+    # To preload imported style sheets, axe-core would itself break the policy with inline ones.
+    options = {"resultTypes": ["violations"], "preload": False}
+    found = Axe().run(page, context={"include": [[ours]], "exclude": NOT_OURS}, options=options)
     assert found.violations_count == 0, found.generate_report()
 
 

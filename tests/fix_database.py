@@ -36,6 +36,7 @@ _TABLES = (
     "job_statistics",
     "database_state",
     "muted_errors",
+    "bulk_acts",
     "limits",
     "job_seats",
     "limit_uses",

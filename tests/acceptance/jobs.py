@@ -718,6 +718,13 @@ def pay(context: JobContext, bank: str) -> None:
     note(context, "end")
 
 
+@job(max_attempts=50, breaker=Breaker(name="their host", minimum=5, cooldown=timedelta(hours=1)))
+def call_back(host: str) -> None:
+    """Fail until the file ``host`` exists, behind a breaker that waits for an operator."""
+    if not Path(host).exists():
+        raise ConnectionError("The host does not answer.")
+
+
 @job(max_attempts=1)
 def bill(context: JobContext, release: str) -> None:
     """Die until the file ``release`` exists, as jobs do until a bug is mended."""

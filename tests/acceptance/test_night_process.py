@@ -1,7 +1,7 @@
 """A night in which everything happens that the overview is made for, one after the other.
 
-Each time the overview and ``pgjobs_health`` begin with what has just happened, and when it is
-mended all is well.
+Each time the overview and ``pgjobs_health`` begin with what has just happened, and its button,
+pressed in a browser, mends it.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from datetime import timedelta
 
+import psycopg
 import pytest
 from django.contrib.auth.models import User
 from django.core.management import call_command
@@ -19,13 +20,13 @@ from django_pgjobs.administration import operations
 from django_pgjobs.administration.targets import set_target
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability import server_checks
-from tests.acceptance.jobs import bill, gated, pay, quick
+from tests.acceptance.jobs import bill, call_back, gated, quick
 from tests.fix_workers import wait_until
 
-#: Longer than it takes to see that a worker is silent.
-LEASE = timedelta(seconds=10)
+#: Longer than the test: only the button ends it.
+LEASE = timedelta(minutes=5)
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(300)]
 
 
 @pytest.fixture
@@ -58,7 +59,23 @@ def says(processes, settings, client, capsys):
     return says
 
 
-def test_the_night(processes, says, tmp_path, connect, monkeypatch):
+@pytest.fixture
+def mend(visitor):
+    """Return a function that presses the button of the first problem, and confirms."""
+    page = visitor.open(reverse("admin:index"), scripts=False)
+
+    def mend(button, confirmation=None):
+        page.goto(reverse("admin:app_list", args=["django_pgjobs"]))
+        page.locator("#problems li").first.get_by_text(button, exact=True).click()
+        if confirmation:
+            page.get_by_label("Reason").fill("It is mended.")
+            page.get_by_role("button", name=confirmation).click()
+        return page
+
+    return mend
+
+
+def test_the_night(processes, says, mend, tmp_path):
     durations = {"LEASE_DURATION": LEASE.total_seconds()}
     processes.maintenance(durations)
     worker = processes.worker(durations=durations)
@@ -69,22 +86,23 @@ def test_the_night(processes, says, tmp_path, connect, monkeypatch):
     operations.pause(None, "default")
     quick.enqueue()
     says("Queue 'default' is paused, and 1 job is pending.")
-    operations.resume(None, "default")
+    mend("Resume default…", "Resume default")
     says("")
 
     # A release has a bug.
     release = tmp_path / "release"
-    jobs = [row.id for row in enqueue_many(bill.prepare(release=str(release)) for _ in range(3))]
+    enqueue_many(bill.prepare(release=str(release)) for _ in range(3))
     says("3 jobs of tests.acceptance.jobs.bill are dead: KeyError.")
     release.touch()
-    operations.redrive(None, jobs)
+    mend("Redrive…", "Redrive 3 jobs")
     says("")
 
     # The host of a webhook does not answer.
     host = tmp_path / "host"
-    enqueue_many(pay.prepare(bank=str(host)) for _ in range(20))
-    says("The breaker 'their bank' is open, and holds back ")
+    enqueue_many(call_back.prepare(host=str(host)) for _ in range(20))
+    says("The breaker 'their host' is open, and holds back ")
     host.touch()
+    mend("Probe now")
     processes.wait_until_empty()
     says("")
 
@@ -96,16 +114,23 @@ def test_the_night(processes, says, tmp_path, connect, monkeypatch):
     processes.worker(durations=durations)
     says(f"Worker {worker.pid} on ")
     gate.touch()
+    mend("Run them now…", "Run them now")
     processes.wait_for_status(job.id, "completed")
     says("")
 
-    # Somebody forgets a transaction.
+
+def test_somebody_forgets_a_transaction(processes, says, mend, connect, monkeypatch):
+    processes.maintenance()
+    says("")
     monkeypatch.setattr(server_checks, "LONGEST_IDLE", timedelta(seconds=1))
     forgetful = connect(autocommit=False)
     forgetful.execute("CREATE TEMPORARY TABLE report ()")
     # Maintenance does so once a minute.
     Inspector().run_once(processes.connection, batch_size=1)
     says("An idle transaction has held back vacuum")
-    forgetful.rollback()
+    advice = mend("See how to end it").locator("pre", has_text=f"({forgetful.info.backend_pid})")
+    processes.connection.execute(advice.inner_text())
+    with pytest.raises(psycopg.OperationalError):
+        forgetful.execute("SELECT pg_sleep(10)")
     Inspector().run_once(processes.connection, batch_size=1)
     says("")

@@ -2,13 +2,10 @@
 
 from __future__ import annotations
 
-import pytest
 from playwright.sync_api import expect
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.states import JobStatus
 from tests import factories
-from tests.fix_browser import check_accessibility, has_overflow
 
 JOBS = "/admin/django_pgjobs/activejob/"
 
@@ -22,7 +19,7 @@ def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
     page.get_by_role("textbox", name="Search").press("Enter")
     expect(page.get_by_role("heading", name="1 job with order_id=88412")).to_be_visible()
     page.get_by_role("link", name="tests.noop").click()
-    expect(page.get_by_text("all of 3 attempts failed")).to_be_visible()
+    expect(page.get_by_text("all 3 attempts failed")).to_be_visible()
     page.get_by_role("button", name="Redrive").click()
 
     expect(page.get_by_text("The job has been redriven.")).to_be_visible()
@@ -53,15 +50,3 @@ def test_one_box_ticks_all_jobs_of_a_page(visitor):
     expect(page.get_by_text("3 selected")).to_be_visible()
     page.get_by_role("checkbox", name="Select job").first.uncheck()
     expect(page.get_by_text("2 selected")).to_be_visible()
-
-
-@pytest.mark.parametrize("width", [1280, 390])
-@pytest.mark.parametrize("dark", [False, True], ids=["light", "dark"])
-def test_everybody_can_read_them(visitor, width, dark):
-    jobs = [factories.failed_job(payload={"order_id": 7}), factories.dead_job()]
-    addresses = [f"{JOBS}{job.pk}/change/" for job in jobs]
-
-    for address in (JOBS, f"{JOBS}?status={JobStatus.DEAD}", *addresses):
-        page = visitor.open(address, width=width, dark=dark)
-        check_accessibility(page)
-        assert not has_overflow(page), address

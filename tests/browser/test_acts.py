@@ -1,0 +1,113 @@
+"""Every act in a browser, from the button that leads to it to its entry in the audit log."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+from playwright.sync_api import expect
+
+from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig, TenantConfig
+from tests import factories
+from tests.night import ADMIN
+
+#: The page, the buttons to press one after the other, and the act in the log.
+ACTS = [
+    ("overview", ["Pause…", "Pause billing"], "pause queue"),
+    ("overview", ["Run them now…", "Run them now"], "run jobs of silent worker"),
+    ("job blocked", ["Probe now"], "probe breaker"),
+    ("job failed", ["Run now"], "reschedule jobs"),
+    ("job running", ["Cancel…", "Cancel"], "cancel jobs"),
+    ("job pending", ["Change priority…", "Change priority"], "change priority"),
+    ("job scheduled", ["Reschedule…", "Reschedule"], "reschedule jobs"),
+    ("job dead", ["Redrive"], "redrive jobs"),
+    ("errors", ["Mute"], "mute error"),
+    ("errors", ["Unmute"], "unmute error"),
+    ("progress", ["Stop"], "stop to redrive jobs"),
+    ("jobs dead", ["Redrive all 4…", "Redrive 4 jobs"], "redrive jobs"),
+    ("jobs cancelled", ["Delete all 1…", "Delete 1 job"], "purge jobs"),
+    ("jobs retryable", ["Reschedule all 1…", "Reschedule 1 job"], "reschedule jobs"),
+    ("jobs scheduled", ["Cancel all 16…", "Cancel 16 jobs"], "cancel jobs"),
+    ("workers", ["Drain…", "Drain it"], "drain worker"),
+    ("workers", ["Claim again"], "resume worker"),
+    ("limits", ["Close…", "Close it"], "close breaker"),
+    ("limits", ["Open…", "Open it"], "open breaker"),
+    ("schedules", ["Run now"], "run schedule"),
+    ("schedules", ["Pause…", "Pause it"], "pause schedule"),
+    ("schedules", ["Resume"], "resume schedule"),
+    ("queue", ["Save"], "change queue"),
+]
+
+#: What is typed wherever a page asks for it.
+ANSWERS = {"reason": "A test.", "at": "2099-01-01T03:14", "priority": "5", "target": "2 min"}
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(600)
+def test_every_act_is_done_without_scripts(visitor, pages, subtests, settings):
+    settings.PGJOBS = {"LEASE_DURATION": timedelta(hours=2)}
+    page = visitor.open(pages["log"], scripts=False)
+
+    for name, buttons, act in ACTS:
+        with subtests.test(f"{name}: {buttons[0]}"):
+            later = AuditEntry.objects.filter(pk__gt=AuditEntry.objects.latest("pk").pk)
+            page.goto(pages[name])
+            for button in buttons:
+                answer_and_press(page, button)
+            assert set(later.values_list("act", "actor")) == {(act, "visitor 0")}
+
+
+def answer_and_press(page, button):
+    """Fill in the fields of a page, and press the first button with that text."""
+    for field in page.locator(", ".join(f"[name={name}]" for name in ANSWERS)).all():
+        field.fill(ANSWERS[field.get_attribute("name")])
+    with page.expect_navigation():
+        page.locator(f"#pgjobs :is(a, button):text-is('{button}')").first.press("Enter")
+
+
+@pytest.mark.thorough
+def test_a_form_is_saved(visitor, pages):
+    page = visitor.open(pages["form tenant"])
+
+    page.get_by_label("Max concurrent jobs").fill("3")
+    page.get_by_role("button", name="Save", exact=True).click()
+
+    expect(page.get_by_text("was changed successfully")).to_be_visible()
+    assert TenantConfig.objects.get(pk=1).max_concurrent_jobs == 3
+
+
+def test_a_job_is_cloned_with_other_arguments(visitor):
+    job = factories.completed_job(payload={"number": 1})
+    page = visitor.open(f"{ADMIN}completedjob/{job.pk}/change/")
+
+    page.get_by_text("Clone with other arguments").click()
+    page.get_by_label("number").fill("2")
+    page.get_by_role("button", name="Enqueue the clone").click()
+
+    expect(page.get_by_text("This is the clone")).to_be_visible()
+    assert ActiveJob.objects.get().payload == {"number": 2}
+
+
+def test_a_queue_is_resumed_by_keyboard(visitor, pages):
+    page = visitor.open(pages["overview"])
+
+    for text in ("Resume email…", "Resume email"):
+        press_tab_until(page, text)
+        with page.expect_navigation():
+            page.keyboard.press("Enter")
+
+    expect(page.get_by_text("Queue email goes on.")).to_be_visible()
+    assert not QueueConfig.objects.get(pk="email").paused
+
+
+def press_tab_until(page, text):
+    """Move the focus forward until it is on the element with that text.
+
+    Raises:
+        AssertionError: it cannot get there.
+    """
+    for _ in range(60):
+        page.keyboard.press("Tab")
+        if page.evaluate("document.activeElement.textContent.trim()") == text:
+            return
+    raise AssertionError(f"Nothing with the text {text!r} gets the focus.")

@@ -1,0 +1,112 @@
+"""Test data of any size: a site in a bad night, and the addresses of all its pages in the admin.
+
+A queue is paused, jobs are dead, a breaker is open and a worker is silent.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import psycopg
+from psycopg import sql
+
+from django_pgjobs.administration import bulk
+from django_pgjobs.administration.filters import UnsuccessfulFilter
+from django_pgjobs.maintenance.inspector import Inspector
+from django_pgjobs.models import BulkAct
+
+ADMIN = "/admin/django_pgjobs/"
+
+#: The job of each queue. One name is too long for a phone.
+JOBS = {
+    "billing": "billing.jobs.render_invoice",
+    "default": "shop_of_a_large_company.warehouse.jobs.send_reminder_about_unpaid_invoices",
+    "email": "mail.jobs.send_receipt",
+    "exports": "exports.jobs.export_orders",
+    "hooks": "hooks.jobs.send_webhook",
+    "images": "media.jobs.make_thumbnail",
+}
+
+
+@dataclass(frozen=True)
+class Night:
+    """A site with so many ``finished`` jobs in so many ``days``, and a tenth as many others."""
+
+    finished: int = 1_000
+    days: int = 1
+
+    def fill(self, connection: psycopg.Connection[Any]) -> None:
+        """Insert its rows."""
+        self._run(connection, "history.sql")
+        self._run(connection, "present.sql")
+        Inspector().run_once(connection, batch_size=1)
+        bulk.ask(None, "redrive", UnsuccessfulFilter(), reason="The bug is fixed.", total=5)
+
+    @property
+    def jobs(self) -> dict[str, int]:
+        """The id of a job in each state."""
+        unfinished = {
+            "running": 30,
+            "blocked": 51,
+            "failed": 53,
+            "retryable": 54,
+            "scheduled": 55,
+            "pending": 71,
+        }
+        finished = {"completed": 1, "dead": 199, "cancelled": 997}
+        return {status: self.finished + n for status, n in unfinished.items()} | finished
+
+    def pages(self) -> dict[str, str]:
+        """Return the address of each page; the first word of its name is the kind of the page."""
+        pending = self.jobs["pending"]
+        pages = {
+            "overview": "",
+            "queue": "queueconfig/email/change/",
+            "jobs": "activejob/",
+            **{f"jobs {status}": f"activejob/?status={status}" for status in self.jobs},
+            "search id": f"activejob/?q={pending}",
+            "search argument": f"activejob/?q=order_id={self.finished - 7}",
+            "search queue": "activejob/?status=pending&queue=images",
+            "search tenant": "activejob/?tenant=7",
+            "search error": "activejob/?status=dead&q=fingerprint:f7",
+            **{f"job {status}": f"activejob/{pk}/change/" for status, pk in self.jobs.items()},
+            "errors": "jobattempt/errors/",
+            "tenants": "tenantconfig/",
+            "workers": "jobworker/",
+            "schedules": "cronschedule/",
+            "limits": "limit/",
+            "batches": "jobbatch/",
+            "batches finished": "jobbatch/?finished=1",
+            "batch": f"jobbatch/{2 * self.finished}/change/",
+            "confirm redrive": "completedjob/redrive/?status=dead&fingerprint=f7",
+            "confirm cancel": "activejob/cancel/?status=pending&queue=email",
+            "confirm reschedule": f"activejob/reschedule/?id={pending}",
+            "confirm purge": "completedjob/purge/?status=cancelled",
+            "confirm pause": "queueconfig/pause/?queue=images",
+            "confirm resume": "queueconfig/resume/?queue=email",
+            "confirm drain": "jobworker/drain/?id=jobs-1:4401:a1b2",
+            "confirm priority": f"activejob/{pending}/priority/",
+            "progress": f"auditentry/{BulkAct.objects.latest('pk').pk}/change/",
+            "health": "databasestate/",
+            "log": "auditentry/",
+            "list queues": "queueconfig/",
+            "list attempts": "jobattempt/",
+            "list quotas": "quota/",
+            "form tenant": "tenantconfig/1/change/",
+            "form schedule": "cronschedule/1/change/",
+            "form limit": "limit/hooks/change/",
+            "form breaker": "breaker/erp/change/",
+            "form worker": "jobworker/jobs-1:4401:a1b2/change/",
+            "form quota": "quota/add/",
+        }
+        return {name: ADMIN + address for name, address in pages.items()}
+
+    def _run(self, connection: psycopg.Connection[Any], script: str) -> None:
+        text = sql.SQL(Path(__file__).with_name(script).read_text(encoding="utf-8"))
+        connection.execute(
+            text.format(
+                finished=self.finished, days=self.days, queues=[*JOBS], names=[*JOBS.values()]
+            )
+        )

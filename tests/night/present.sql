@@ -1,0 +1,47 @@
+-- Everything around the jobs. Those that back off have failed in the last half hour.
+INSERT INTO job_attempts (job_id, tenant_id, fence_token, started_at, finished_at, claim,
+    generation, attempt, job_name, queue_name, worker_id, outcome, error_class, error_message,
+    traceback, fingerprint, release)
+SELECT id, tenant_id, 3 * id, at - interval '1 s', at, 1, 0, 1, job_name, queue_name,
+    'jobs-1:4401:a1b2', 'failed', 'urllib.error.HTTPError', '503 Service Unavailable',
+    E'  File "hooks/client.py", line 31, in post\n    urlopen(request)\n', 'e' || mod(id, 6), 'b41f9c2'
+FROM jobs_active, LATERAL (SELECT now() - mod(id, 1801) * interval '1 s' AS at) AS failure
+WHERE status = 'failed';
+
+-- The first is silent, the last is draining.
+INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, running, started_at,
+    heartbeat_at, release, memory_bytes, is_draining)
+SELECT 'jobs-1:' || pid || ':a1b2', 'jobs-1', pid, {queues}, 10, 4, now() - interval '2 days',
+    now() + CASE pid WHEN 4400 THEN interval '-3 min' ELSE interval '1 h' END, 'b41f9c2', 3e8, pid = 4411
+FROM generate_series(4400, 4411) AS pid;
+
+INSERT INTO queue_config (queue_name, paused, paused_at, paused_by, pause_reason)
+VALUES ('email', true, now() - interval '43 min', 'deploy', 'The templates are being migrated.');
+
+INSERT INTO queue_minutes (minute, queue_name, completed, failed, started, pending)
+SELECT date_trunc('minute', now()) - ago * interval '1 min', name, 200 + mod(ago * 37, 90), mod(ago, 7), 250, 0
+FROM unnest({queues}::text[]) AS name, generate_series(0, least(1500, 60 * {days})) AS ago;
+
+INSERT INTO tenant_config (tenant_id, max_concurrent_jobs)
+SELECT generate_series(1, 211, 10), 16;
+
+INSERT INTO breakers (name, job_names, state, reason, retry_at, failure_ratio, minimum, period, cooldown, probes)
+VALUES ('erp', ARRAY['hooks.jobs.send_webhook'], 'open', '48 of 50 failed.', now() + interval '1 h', 0.5, 20, '1 min', '1 h', 1),
+    ('bank', ARRAY['billing.jobs.render_invoice'], 'closed', '', NULL, 0.5, 20, '1 min', '1 h', 1);
+
+INSERT INTO limits (name, at_a_time) VALUES ('hooks', 2);
+
+INSERT INTO job_batches (id, name)
+SELECT 2 * {finished} + n, 'Import ' || n FROM generate_series(0, {finished} / 10000) AS n;
+
+-- The last one is paused.
+INSERT INTO cron_schedules (id, name, job_name, cron_expression, timezone, next_run_at, last_job_id, enabled)
+SELECT n, 'report-' || n, 'tests.noop', n || ' * * * *', 'Europe/Vienna', now() + n * interval '1 h', {finished} - n, n < 6
+FROM generate_series(1, 6) AS n;
+
+INSERT INTO cron_runs (schedule_id, slot_at, recorded_at, job_id)
+SELECT 1 + mod(id, 6), created_at, created_at, id FROM jobs_completed WHERE id > {finished} - 600;
+
+INSERT INTO admin_audit_log (actor, act, subject, reason)
+SELECT 'anna', 'pause queue', ({queues}::text[])[1 + mod(n, 6)], 'A release.'
+FROM generate_series(1, {finished} / 100) AS n;
