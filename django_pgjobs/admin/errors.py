@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
+from functools import partial
 from typing import Any, Final
 
 from django.contrib import messages
@@ -28,7 +29,7 @@ from ..store.observe import ErrorGroup
 from .addresses import address_of
 from .base import is_storable, may_see_payloads
 from .charts import Sparkline, sparkline
-from .timeouts import in_time
+from .timeouts import shared
 
 #: Choices of the time to look back.
 PERIODS: Final = {
@@ -93,7 +94,7 @@ def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
         title=_("Errors by kind"),
         crumb=_("Errors"),
         parents=(),
-        rows=in_time(lambda: read_errors(request, within=period, job=job, limit=_GROUPS_AT_MOST)),
+        rows=read_errors(request, within=period, job=job, limit=_GROUPS_AT_MOST),
         periods=[
             (
                 address_of(request, "jobattempt", "errors", period=name, job=job),
@@ -112,16 +113,18 @@ def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
 
 def read_errors(
     request: HttpRequest, *, within: timedelta, job: str | None = None, bars: int = 48, limit: int
-) -> list[ErrorRow]:
-    """Return the kinds of errors of a time, those with dead jobs first."""
-    groups = error_groups(
+) -> list[ErrorRow] | None:
+    """Return the kinds of errors of a time, those with dead jobs first; None if too slow."""
+    read = partial(
+        error_groups,
         within=within,
         job=job,
         tenants=tenants_of(request.user),
         bars=bars,
         limit=limit,
     )
-    return list(_rows_of(groups, request))
+    groups = shared(request, read, "errors", read.keywords)
+    return None if groups is None else list(_rows_of(groups, request))
 
 
 def _rows_of(groups: Iterable[ErrorGroup], request: HttpRequest) -> Iterator[ErrorRow]:

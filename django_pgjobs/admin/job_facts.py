@@ -14,7 +14,8 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ..conf import get_settings
-from ..models import ActiveJob, JobAttempt, JobWorker, QueueConfig, TenantConfig
+from ..models import ActiveJob, JobWorker, QueueConfig, TenantConfig
+from ..observability.obstacles import attempts_of
 from ..observability.tracebacks import own_frames
 from ..states import JobStatus
 from ..store.observe import UsualTime, read_usual_times
@@ -61,7 +62,7 @@ class Facts:
 def read_facts(jobs: Sequence[Any], *, shows_payloads: bool) -> Facts:
     """Return what there is to know about the jobs of a page."""
     by_status = {status: [job for job in jobs if job.status == status] for status in JobStatus}
-    after_failure = [job.pk for status in _AFTER_FAILURE for job in by_status[status]]
+    after_failure = [job for status in _AFTER_FAILURE for job in by_status[status]]
     running, pending = by_status[JobStatus.RUNNING], by_status[JobStatus.PENDING]
     workers = list(JobWorker.objects.only("queues", "heartbeat_at")) if running or pending else []
     now = timezone.now()
@@ -78,10 +79,10 @@ def read_facts(jobs: Sequence[Any], *, shows_payloads: bool) -> Facts:
     )
 
 
-def _read_attempts(ids: Iterable[int], *, shows_payloads: bool) -> dict[int, Any]:
+def _read_attempts(jobs: Sequence[Any], *, shows_payloads: bool) -> dict[int, Any]:
     hidden = ["traceback", "log"] + ([] if shows_payloads else ["error_message"])
     attempts = (
-        JobAttempt.objects.filter(job_id__in=ids)
+        attempts_of(jobs)
         .order_by("job_id", "-claim")
         .distinct("job_id")
         .defer(*hidden)

@@ -4,15 +4,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import models
-from django.db.models import Case, F, Func, IntegerField, When
+from django.db.models import Case, F, Func, IntegerField, Q, When
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
-from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
@@ -22,13 +21,13 @@ from .base import may_see_payloads
 from .csv_export import export_jobs
 from .job_bulk import bulk_of
 from .job_columns import COLUMNS, preview
-from .job_counts import COUNTED_AT_MOST, count_all
+from .job_counts import Count, count_all
 from .job_facts import read_facts
 from .job_filters import JobFilter, JobFilterForm
 from .job_lists import ALL, BY_STATUS, JobList
 from .job_tables import visible_jobs
 from .keysets import Stretch, read_position, read_stretch, write_position
-from .timeouts import in_time
+from .timeouts import in_time, shared
 
 #: Jobs on a page.
 PAGE: Final = 100
@@ -104,7 +103,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
         if found is None:
             problem = _("That took longer than a second. Narrow it down by queue, job or time.")
     is_all = status is None and found is not None and found.next is None and not position
-    counts = _count(jobs, wanted, found, is_all=is_all) if wanted else {}
+    counts = _count(request, jobs, wanted, found, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
     count = next((tab.count for tab in tabs if tab.is_current), None)
     response: HttpResponse = page.render(
@@ -171,6 +170,7 @@ def _read(
         after,
         limit=size,
         examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
+        is_common=wanted.search.is_exact and not exact,
     )
 
 
@@ -219,23 +219,45 @@ def _problem_of(form: JobFilterForm) -> str:
 
 
 def _count(
-    jobs: dict[Any, models.QuerySet[Any]], wanted: JobFilter, found: Page | None, *, is_all: bool
-) -> dict[str, int]:
+    request: HttpRequest,
+    jobs: dict[Any, models.QuerySet[Any]],
+    wanted: JobFilter,
+    found: Page | None,
+    *,
+    is_all: bool,
+) -> dict[str, Count]:
     """Return the number of jobs of each state; {} where that would cost too much."""
     lists = [one for one in BY_STATUS.values() if one.model in jobs]
     if wanted.search.is_exact:
-        counted = {str(one.status): wanted.narrow(one.of(jobs[one.model])) for one in lists}
-        return in_time(lambda: count_all(counted)) or {}
+        counted = {str(one.status): _to_count(one, jobs[one.model], wanted) for one in lists}
+        # By user: a project may limit the rows of each in any way.
+        key = (request.user.pk, request.build_absolute_uri())
+        return shared(request, lambda: count_all(counted), "counts", key) or {}
     if not (is_all and found):
         return {}
     # A search has read every job that matches.
-    return {str(one.status): 0 for one in lists} | Counter(str(job.status) for job in found.jobs)
+    states = Counter(str(job.status) for job in found.jobs)
+    return {str(one.status): Count(states[str(one.status)]) for one in lists}
+
+
+def _to_count(
+    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter
+) -> tuple[models.QuerySet[Any], Q]:
+    """Return the rows that an index finds for a tab, and the condition that is left to check."""
+    exact = wanted.exact(one.model)
+    matching = wanted.narrow(one.of(jobs))
+    examined = one.examined(jobs, exact, is_all=True)
+    if examined is None or matching.query.is_empty():
+        return matching.order_by(), Q()
+    # Not by the whole key: to break ties, all jobs that are due at one time would be sorted.
+    first = replace(one.keyset, columns=one.keyset.columns[:1])
+    return first.order(examined), Q(**exact, status=one.status)
 
 
 def _tabs(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
-    counts: dict[str, int],
+    counts: dict[str, Count],
     current: JobStatus | None,
 ) -> Iterator[Tab]:
     yield Tab(_("All"), _query(request, status=None), None, current is None, is_final=False)
@@ -244,17 +266,10 @@ def _tabs(
             yield Tab(
                 status.label.capitalize(),
                 _query(request, status=status.value),
-                _bounded(counts.get(str(status))),
+                str(counts[str(status)]) if counts else None,
                 status == current,
                 status in FINAL,
             )
-
-
-def _bounded(count: int | None) -> str | None:
-    if count is None:
-        return None
-    text = number_format(min(count, COUNTED_AT_MOST), force_grouping=True)
-    return f"{text}+" if count > COUNTED_AT_MOST else text
 
 
 def _query(request: HttpRequest, **changes: str | None) -> str:

@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import connections
+from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
@@ -21,12 +22,13 @@ from ..definitions.payloads import decode_stored, unkept_reason
 from ..definitions.registry import registry
 from ..definitions.typed_text import text_of
 from ..exceptions import EncryptionKeyMissing, UndecodablePayload
-from ..models import ActiveJob, CompletedJob, JobAttempt, JobCursor
+from ..models import ActiveJob, CompletedJob, JobCursor
 from ..observability.diagnosis import diagnose
+from ..observability.obstacles import attempts_of
 from ..observability.tracebacks import Frame, count_frames, own_frames
 from ..states import FINAL, JobStatus
 from ..store.dependencies import Relative, list_relatives
-from ..store.observe import find_query, read_usual_times
+from ..store.observe import UsualTime, find_query, read_usual_times
 from .addresses import address_of
 from .base import may_see_payloads
 from .bulk import REDRIVE
@@ -38,6 +40,7 @@ from .job_headlines import headline_of
 from .job_list import TITLES
 from .job_tables import find_visible_job, visible_jobs
 from .remedies import remedy_for_job
+from .timeouts import in_time
 
 #: Attempts shown, the newest.
 ATTEMPTS_SHOWN: Final = 100
@@ -118,9 +121,10 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         return gone
     shows = may_see_payloads(request)
     attempts, has_older = _read_attempts(job, shows_payloads=shows)
-    diagnosis = None if job.status in FINAL else diagnose(job.pk, shows_errors=shows)
+    is_waiting = job.status not in {*FINAL, JobStatus.RUNNING}
+    diagnosis = diagnose(job.pk, shows_errors=shows) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
-    usual = read_usual_times(_connection(), [job.job_name], most=_USUAL_OF).get(job.job_name)
+    usual = _read_usual(job)
     status = JobStatus(job.status)
     response: HttpResponse = page.render(
         request,
@@ -134,7 +138,6 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         remedy=remedy_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=diagnosis.conditions if diagnosis else [],
-        reasons=reasons,
         others=_count_others(page, request, job),
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
         query=find_query(_connection(), job.pk) if shows and status == JobStatus.RUNNING else None,
@@ -151,6 +154,13 @@ def _connection() -> Any:
     return connections[get_settings().database]
 
 
+def _read_usual(job: Any) -> UsualTime | None:
+    if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
+        return None
+    usual = in_time(lambda: read_usual_times(_connection(), [job.job_name], most=_USUAL_OF))
+    return (usual or {}).get(job.job_name)
+
+
 def _list_of(request: HttpRequest, job: Any, **query: Any) -> str:
     return address_of(request, job._meta.model_name, **query)
 
@@ -158,7 +168,7 @@ def _list_of(request: HttpRequest, job: Any, **query: Any) -> str:
 def _read_attempts(job: Any, *, shows_payloads: bool) -> tuple[list[Any], bool]:
     """Return the newest attempts that did not succeed, oldest first, and whether more exist."""
     hidden = ["traceback"] if shows_payloads else ["traceback", "error_message", "log"]
-    attempts = JobAttempt.objects.filter(job_id=job.pk).order_by("-claim").defer(*hidden)
+    attempts = attempts_of([job]).order_by("-claim").defer(*hidden)
     found = list(attempts[: ATTEMPTS_SHOWN + 1])
     for attempt in found:
         attempt.text = error_text(attempt, shows_payloads=shows_payloads)
@@ -177,7 +187,7 @@ def _read_failure(
         return None
     (attempt,) = chosen
     # By the real key: that of the model has no index.
-    this = JobAttempt.objects.filter(job_id=job.pk, claim=attempt.claim)
+    this = attempts_of([job]).filter(claim=attempt.claim)
     text = this.values_list("traceback", flat=True)[0] or ""
     message = attempt.error_message if shows_payloads else None
     return Failure(
@@ -238,12 +248,12 @@ def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] |
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint
     )
-    count = count_all({"dead": dead})["dead"] - 1
-    if count < 1:
+    count = in_time(lambda: count_all({"dead": (dead.order_by(), Q())})["dead"])
+    if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}
     return {
-        "count": count,
+        "count": count.jobs if count.is_cut else count.jobs - 1,
         "address": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
         "redrive": address_of(request, "completedjob", REDRIVE.name, **values)
         if may(request.user, REDRIVE.permission)

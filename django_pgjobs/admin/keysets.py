@@ -25,6 +25,9 @@ Key: TypeAlias = list[Any]
 #: Most rows that one look examines when no index fits all filters.
 EXAMINED_AT_MOST: Final = 100_000
 
+#: A short look examines so many times fewer.
+_SHORTER: Final = 20
+
 
 @dataclass(frozen=True, slots=True)
 class Keyset:
@@ -92,6 +95,7 @@ def read_stretch(
     *,
     limit: int,
     examined: models.QuerySet[Any] | None = None,
+    is_common: bool = False,
 ) -> Stretch:
     """Read the next rows of a table.
 
@@ -102,10 +106,23 @@ def read_stretch(
         limit: how many at most.
         examined: the rows that the index finds, of which ``rows`` are some; None where it finds
             them all.
+        is_common: many of those are likely to match, so that a short look is tried first.
     """
-    border = None
-    if examined is not None:
-        border = _find_border(examined, keyset, after)
+    if examined is None:
+        return _read_between(rows, keyset, after, None, limit)
+
+    def look(most: int) -> Stretch:
+        border = _find_border(examined, keyset, after, most)
+        return _read_between(rows, keyset, after, border, limit)
+
+    if is_common and not (short := look(EXAMINED_AT_MOST // _SHORTER + 1)).is_cut:
+        return short
+    return look(EXAMINED_AT_MOST)
+
+
+def _read_between(
+    rows: models.QuerySet[Any], keyset: Keyset, after: Key | None, border: Key | None, limit: int
+) -> Stretch:
     if border is not None:
         rows = keyset.until(rows, border)
     if after is not None:
@@ -116,13 +133,15 @@ def read_stretch(
     return Stretch(found, border, is_cut=border is not None)
 
 
-def _find_border(examined: models.QuerySet[Any], keyset: Keyset, after: Key | None) -> Key | None:
+def _find_border(
+    examined: models.QuerySet[Any], keyset: Keyset, after: Key | None, most: int
+) -> Key | None:
     """Return the key of the last row that a look may examine; None if there are fewer."""
     rows = examined if after is None else keyset.after(examined, after)
     # Not values_list(): Django would order by what it selects. For times that is an expression,
     # which no index has.
     ordered = keyset.order(rows).only(*keyset.columns)
-    last = ordered[EXAMINED_AT_MOST - 1 : EXAMINED_AT_MOST].first()
+    last = ordered[most - 1 : most].first()
     return None if last is None else keyset.key_of(last)
 
 

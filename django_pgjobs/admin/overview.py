@@ -25,7 +25,7 @@ from .next_schedules import read_next_schedules
 from .queue_rows import rows_of
 from .remedies import Remedy, is_visible, remedy_of
 from .shards import ask_those_up, shard_of_page, silence_of, with_shard
-from .timeouts import in_time
+from .timeouts import in_time, shared
 
 Shown = tuple[Problem, Remedy | None]
 
@@ -66,7 +66,7 @@ def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
     sees_all = tenants_of(request.user) is None
-    health = in_time(_read_health) if sees_all else None
+    health = shared(request, _read_health, "health") if sees_all else None
     problems = [
         (problem, remedy_of(problem, request))
         for problem in (health.problems if health else [])
@@ -93,9 +93,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "sees": sees,
         "queues": rows_of(health.queues, history, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
-        "errors": in_time(
-            lambda: read_errors(request, within=_HOUR, bars=60, limit=_ERRORS_AT_MOST)
-        )
+        "errors": read_errors(request, within=_HOUR, bars=60, limit=_ERRORS_AT_MOST)
         if sees["errors"]
         else None,
         "hosts": in_time(read_hosts) if sees["workers"] else None,

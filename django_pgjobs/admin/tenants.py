@@ -22,7 +22,7 @@ from ..store.shards import list_held_tenants
 from .addresses import address_of
 from .base import BIGINT, ConfigAdmin
 from .lists import ListPage
-from .timeouts import in_time
+from .timeouts import shared
 
 #: Pairs of a queue and a tenant that are looked at.
 _WALKED: Final = 2_000
@@ -121,7 +121,8 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the tenants that have jobs, and settings of some others."""
-        rows = in_time(lambda: _read_tenants(tenants_of(request.user)))
+        tenants = tenants_of(request.user)
+        rows = shared(request, lambda: _read_tenants(tenants), "tenants", tenants)
         others = self.get_queryset(request).exclude(pk__in=[row.tenant_id for row in rows or ()])
         return {
             "heading": _("Tenants that have jobs"),

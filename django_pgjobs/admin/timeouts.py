@@ -1,11 +1,17 @@
-"""Statement timeout of pages: a section whose figures take too long is left out."""
+"""Statement timeout and cache of pages: looking at a busy database must not add to its load.
+
+A section whose figures take too long is left out. Open tabs share the figures that cost most.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from hashlib import sha256
 from typing import Final, TypeVar
 
+from django.core.cache.backends.locmem import LocMemCache
 from django.db import OperationalError, connections, transaction
+from django.http import HttpRequest
 from psycopg.errors import QueryCanceled
 
 from ..conf import get_settings
@@ -15,6 +21,10 @@ T = TypeVar("T")
 
 LONGEST: Final = "1s"
 
+# Of this process, not the project's: messages of errors are not to leave it. For less long than
+# the script waits, so that a refresh never shows anything older than the page did.
+_FIGURES: Final = LocMemCache(__name__, {"TIMEOUT": 3})
+
 
 def in_time(read: Callable[[], T]) -> T | None:
     """Call ``read`` under a statement timeout; return None when that is over."""
@@ -22,11 +32,28 @@ def in_time(read: Callable[[], T]) -> T | None:
     try:
         # A savepoint where the site has a transaction for each request.
         with transaction.atomic(using=alias):
-            previous = limit_run_time(connections[alias], timeout=LONGEST)
+            limit_run_time(connections[alias], timeout=LONGEST)
             found = read()
-            limit_run_time(connections[alias], timeout=previous)
+            # Takes back the settings; nothing was written.
+            transaction.set_rollback(True, using=alias)
             return found
     except OperationalError as error:
         if isinstance(error.__cause__, QueryCanceled):
             return None
         raise
+
+
+def shared(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
+    """As ``in_time``, but a live refresh takes what another one has read in the last seconds.
+
+    Args:
+        request: if it opens a page, the figures are new: they have to show what was just done.
+        read: returns the figures.
+        *key: their name and all that they depend on, the user's tenants included.
+    """
+    name = sha256(repr((get_settings().database, key)).encode()).hexdigest()
+    if "X-Pgjobs-Live" not in request.headers:
+        _FIGURES.delete(name)
+        return in_time(read)
+    found: T | None = _FIGURES.get_or_set(name, lambda: in_time(read))
+    return found

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime
+from datetime import datetime, timedelta
 from typing import Any
 
 from django.db import connections
+from django.db.models import QuerySet
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
@@ -70,11 +71,19 @@ def describe_workers(site: Site, job: Any) -> str:
     return text % {"workers": count % {"count": len(workers)}, "free": free}
 
 
+def attempts_of(jobs: Sequence[Any]) -> QuerySet[Any]:
+    """Return the attempts of jobs, from the partitions that can have any."""
+    # Planning for months of partitions takes ten times as long as the query. The day is for clocks
+    # that were set back.
+    since = min(job.created_at for job in jobs) - timedelta(days=1)
+    return JobAttempt.objects.filter(job_id__in=[job.pk for job in jobs], finished_at__gt=since)
+
+
 def last_attempt(job: Any) -> Any:
     """Return the last attempt of a job that did not succeed, or None."""
     if not job.claims:
         return None
-    return JobAttempt.objects.filter(job_id=job.pk).order_by("-claim").first()
+    return attempts_of([job]).order_by("-claim").first()
 
 
 def find_lock(site: Site, job: Any) -> Iterator[str]:

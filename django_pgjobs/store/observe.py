@@ -283,10 +283,9 @@ def read_schema_owner(connection: Executor) -> SchemaOwner | None:
     return found[0] if found else None
 
 
-def limit_run_time(connection: Executor, *, timeout: str) -> str:
-    """Set statement_timeout; return its old value. See sql/observe/limit_run_time.sql."""
-    ((previous, _),) = run(connection, "observe/limit_run_time", {"timeout": timeout})
-    return str(previous)
+def limit_run_time(connection: Executor, *, timeout: str) -> None:
+    """Set statement_timeout for this transaction. See sql/observe/limit_run_time.sql."""
+    run(connection, "observe/limit_run_time", {"timeout": timeout})
 
 
 def read_table_sizes(connection: Executor) -> list[TableSize]:

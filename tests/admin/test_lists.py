@@ -105,7 +105,6 @@ def test_the_first_list_has_the_jobs_of_both_tables_and_what_matters_of_each(vie
 
 def test_a_count_ends_at_a_limit(viewer, monkeypatch):
     monkeypatch.setattr(job_counts, "COUNTED_AT_MOST", 2)
-    monkeypatch.setattr(job_list, "COUNTED_AT_MOST", 2)
     factories.pending_jobs(4)
 
     tabs = viewer.get(JOBS).context["tabs"]

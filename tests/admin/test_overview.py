@@ -5,12 +5,13 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+import time_machine
 from django.db import connections
 from django.urls import reverse
 
 from django_pgjobs.admin import overview, timeouts
 from django_pgjobs.models import QueueConfig
-from django_pgjobs.observability import problems
+from django_pgjobs.observability import health, problems
 from tests import factories
 
 from .conftest import VIEW_ALL, messages_of
@@ -80,6 +81,28 @@ def test_a_count_that_has_stopped_says_so(viewer, address, monkeypatch):
 
     assert "2+ jobs are pending" in page
     assert ">2+</a>" in page
+
+
+def test_open_tabs_share_their_figures_but_an_opened_page_has_new_ones(viewer, address):
+    def queues(**headers):
+        return len(viewer.get(address, headers=headers).context["queues"])
+
+    with time_machine.travel(factories.server_now(), tick=False) as clock:
+        assert (queues(), queues(x_pgjobs_live="1")) == (0, 0)
+        forget_a_queue("first")
+        assert queues(x_pgjobs_live="1") == 0
+        clock.shift(4)
+        assert queues(x_pgjobs_live="1") == 1
+        forget_a_queue("second")
+        assert (queues(), queues(x_pgjobs_live="1")) == (2, 2)
+
+
+def test_a_new_error_is_not_hidden_by_many_older_ones(viewer, address, monkeypatch):
+    monkeypatch.setattr(health, "COUNT_AT_MOST", 2)
+    for error in ("OldError", "OldError", "NewError"):
+        factories.dead_job(fingerprint=error, error_class=error)
+
+    assert "1 job of tests.noop is dead: NewError." in texts_of(viewer.get(address))
 
 
 def test_a_queue_shows_what_it_has_done_in_the_last_hour(viewer, address, connection):

@@ -9,6 +9,7 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs.admin import job_counts, keysets
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.observe import limit_run_time
 from tests.fix_database import empty_tables
 
 from .conftest import url
@@ -85,7 +86,9 @@ def explain(conninfo_of_many):
 
         def explain(sql):
             command = f"EXPLAIN (ANALYZE, FORMAT JSON) {sql}"
-            (((tree,),),) = raw.execute(command).fetchall()
+            with raw.transaction():
+                limit_run_time(raw, timeout="0")
+                (((tree,),),) = raw.execute(command).fetchall()
             return list(nodes(tree["Plan"]))
 
         yield explain
@@ -166,8 +169,9 @@ def test_a_search_by_exact_values_reads_few_rows(search, operator, explain):
 
 
 @pytest.mark.django_db
-def test_counts_end_at_their_limit(operator, explain):
-    (sql,) = queries_of(operator, url("activejob"))[2]
+@pytest.mark.parametrize("given", [{}, {"job": "tests.gone"}, {"queue": "email", "tenant": "0"}])
+def test_counts_end_at_their_limit(given, operator, explain):
+    (sql,) = queries_of(operator, url("activejob"), given)[2]
 
     # Of nine states, of which three share an index.
     assert rows_read(explain(sql)) <= 12 * LOOK

@@ -257,7 +257,8 @@ CREATE INDEX jobs_completed_tenant ON jobs_completed (tenant_id, id) WHERE tenan
 CREATE INDEX jobs_completed_unsuccessful ON jobs_completed (status, id) WHERE status > 'completed';
 -- With the status, so that a large batch is counted in the index alone.
 CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status) WHERE batch_id IS NOT NULL;
-CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id)
+-- Likewise the jobs that are dead of one error.
+CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status)
     WHERE fingerprint IS NOT NULL;
 
 -- A net: a completion can never fail for want of a partition. Empty in health.

@@ -1,7 +1,7 @@
 -- list_dead_jobs: group the jobs that have died lately by their error, the largest group first.
 --
 -- within  interval  that have ended in this time until now
--- most    int       dead jobs to look at
+-- most    int       dead jobs to look at, the newest
 -- limit   int       groups at most
 --
 -- Returns for each group `fingerprint` (null where an error has none), `job_name`, `error_class`,
@@ -24,6 +24,7 @@ FROM (
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
         AND jobs_completed.completed_at > statement_timestamp() - %(within)s::interval
+    ORDER BY jobs_completed.id DESC
     LIMIT %(most)s::integer
 ) AS dead
 GROUP BY dead.fingerprint,

@@ -3,7 +3,7 @@
 -- walked          int       how many pairs of a queue and a tenant to look at, the oldest epoch first
 -- counted         int       pending jobs of each such pair are counted no further
 -- within          interval  dead jobs that have ended in this time until now
--- most            int       dead jobs to look at
+-- most            int       dead jobs to look at, the newest
 -- default_weight  int       of a tenant without settings
 -- target          interval  of queues that have none
 -- limit           int       at least 1
@@ -100,6 +100,7 @@ deaths AS (
         FROM jobs_completed
         WHERE jobs_completed.status = 'dead'
             AND jobs_completed.completed_at > statement_timestamp() - %(within)s::interval
+        ORDER BY jobs_completed.id DESC
         LIMIT %(most)s::integer
     ) AS dead
     GROUP BY dead.tenant_id
@@ -160,14 +161,13 @@ SELECT chosen.tenant_id,
 FROM chosen
 LEFT JOIN LATERAL (
     SELECT sum(bounded.pending) AS pending,
-        min(bounded.oldest_at) AS oldest_at,
-        (array_agg(places.queue_name ORDER BY bounded.oldest_at))[1] AS queue_name
+        min(front.oldest_at) AS oldest_at,
+        (array_agg(places.queue_name ORDER BY front.oldest_at))[1] AS queue_name
     FROM places
     CROSS JOIN LATERAL (
-        SELECT count(*) AS pending,
-            min(first.scheduled_at) AS oldest_at
+        SELECT count(*) AS pending
         FROM (
-            SELECT job.scheduled_at
+            SELECT
             FROM jobs_active AS job
             WHERE job.epoch = places.epoch
                 AND job.queue_name = places.queue_name
@@ -178,6 +178,29 @@ LEFT JOIN LATERAL (
             LIMIT %(counted)s::integer
         ) AS first
     ) AS bounded
+    -- The first job of each priority, as in read_waits: the others are counted in the index alone.
+    CROSS JOIN LATERAL (
+        WITH RECURSIVE walk AS (
+            SELECT places.claim_order, places.scheduled_at
+            UNION ALL
+            SELECT next.claim_order, next.scheduled_at
+            FROM walk
+            CROSS JOIN LATERAL (
+                SELECT job.claim_order, job.scheduled_at
+                FROM jobs_active AS job
+                WHERE job.epoch = places.epoch
+                    AND job.queue_name = places.queue_name
+                    AND job.tenant_id = places.tenant_id
+                    AND job.status = 'pending'
+                    AND job.claim_order
+                        >= (((walk.claim_order + 35184372088832) >> 46) + 1) * 70368744177664 - 35184372088832
+                ORDER BY job.claim_order
+                LIMIT 1
+            ) AS next
+        )
+        SELECT min(walk.scheduled_at) AS oldest_at
+        FROM walk
+    ) AS front
     WHERE places.tenant_id = chosen.tenant_id
 ) AS waiting ON true
 LEFT JOIN queue_config ON queue_config.queue_name = waiting.queue_name

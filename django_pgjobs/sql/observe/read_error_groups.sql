@@ -18,14 +18,7 @@
 
 -- Loose index scan: from each fingerprint to the next.
 WITH RECURSIVE kinds AS (
-    (
-        SELECT job_attempts.fingerprint
-        FROM job_attempts
-        WHERE job_attempts.fingerprint IS NOT NULL
-            AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
-        ORDER BY job_attempts.fingerprint
-        LIMIT 1
-    )
+    SELECT '' AS fingerprint
     UNION ALL
     SELECT next.fingerprint
     FROM kinds
@@ -44,8 +37,8 @@ recent AS MATERIALIZED (
         latest.tenant_id,
         ceil(
             %(bars)s::integer
-                * (1 - extract(epoch FROM statement_timestamp() - latest.finished_at)
-                    / extract(epoch FROM %(within)s::interval))
+                * (1 - date_part('epoch', statement_timestamp() - latest.finished_at)
+                    / date_part('epoch', %(within)s::interval))
         )::integer AS bar
     FROM kinds
     CROSS JOIN LATERAL (
@@ -55,12 +48,11 @@ recent AS MATERIALIZED (
         FROM job_attempts
         WHERE job_attempts.fingerprint = kinds.fingerprint
             AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
-            AND job_attempts.job_name = coalesce(%(job_name)s::text, job_attempts.job_name)
-            AND job_attempts.tenant_id = ANY (
-                coalesce(%(tenants)s::bigint[], ARRAY[job_attempts.tenant_id])
-            )
+            AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
+            AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
         ORDER BY job_attempts.finished_at DESC
-        LIMIT %(most)s::integer
+        -- Hidden from the planner, which would read and sort all attempts of a day for each group.
+        LIMIT (SELECT %(most)s::integer)
     ) AS latest
 ),
 counted AS MATERIALIZED (
@@ -109,9 +101,7 @@ CROSS JOIN LATERAL (
         job_attempts.release
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
-        AND job_attempts.tenant_id = ANY (
-            coalesce(%(tenants)s::bigint[], ARRAY[job_attempts.tenant_id])
-        )
+        AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at
     LIMIT 1
 ) AS oldest
@@ -124,10 +114,9 @@ CROSS JOIN LATERAL (
         right(job_attempts.traceback, 10000) AS traceback
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
-        AND job_attempts.job_name = coalesce(%(job_name)s::text, job_attempts.job_name)
-        AND job_attempts.tenant_id = ANY (
-            coalesce(%(tenants)s::bigint[], ARRAY[job_attempts.tenant_id])
-        )
+        AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
+        AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
+        AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at DESC
     LIMIT 1
 ) AS newest
@@ -138,9 +127,7 @@ CROSS JOIN LATERAL (
         FROM jobs_completed
         WHERE jobs_completed.fingerprint = counted.fingerprint
             AND jobs_completed.status = 'dead'
-            AND jobs_completed.tenant_id = ANY (
-                coalesce(%(tenants)s::bigint[], ARRAY[jobs_completed.tenant_id])
-            )
+            AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
         LIMIT 10000
     ) AS bounded
 ) AS buried
