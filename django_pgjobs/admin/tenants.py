@@ -3,8 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import timedelta
-from typing import Any, ClassVar, Final
+from typing import Any, ClassVar
 
 from django import forms
 from django.contrib import admin
@@ -17,24 +16,13 @@ from django.utils.translation import gettext_lazy
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..models import TenantConfig
-from ..store.lists import TenantRow, list_tenants
+from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants
+from ..store.lists import TenantRow
 from ..store.shards import list_held_tenants
 from .addresses import address_of
 from .base import BIGINT, ConfigAdmin
 from .lists import ListPage
 from .timeouts import shared
-
-#: Pairs of a queue and a tenant that are looked at.
-_WALKED: Final = 2_000
-
-#: Pending jobs of a tenant are counted no further, in each queue.
-COUNT_AT_MOST: Final = 2_000
-
-_SHOWN: Final = 50
-
-#: Dead jobs of this time are counted, at most so many.
-_DEAD_WITHIN: Final = timedelta(hours=1)
-_DEAD_AT_MOST: Final = 10_000
 
 
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -128,10 +116,10 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
             "heading": _("Tenants that have jobs"),
             "tenants": None if rows is None else [_line_of(request, row) for row in rows],
             "count": rows[0].tenants if rows else 0,
-            "others": others.order_by("pk")[:_SHOWN],
+            "others": others.order_by("pk")[:TENANTS_AT_MOST],
             "may_change": self.has_change_permission(request),
             "may_add": self.has_add_permission(request),
-            "counted": COUNT_AT_MOST,
+            "counted": PENDING_AT_MOST,
         }
 
 
@@ -145,16 +133,7 @@ def _is_held(row: TenantConfig | None) -> bool:
 
 def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
     settings = get_settings()
-    return list_tenants(
-        connections[settings.database],
-        walked=_WALKED,
-        counted=COUNT_AT_MOST,
-        within=_DEAD_WITHIN,
-        most=_DEAD_AT_MOST,
-        default_weight=settings.default_quota_weight,
-        limit=_SHOWN,
-        tenants=tenants,
-    )
+    return read_tenants(connections[settings.database], settings, tenants)
 
 
 def _line_of(request: HttpRequest, row: TenantRow) -> TenantLine:

@@ -12,7 +12,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from enum import Enum
 from itertools import accumulate
 from typing import Final
@@ -22,6 +22,7 @@ import psycopg
 from ..conf import PgJobsSettings, get_settings, get_shards
 from ..states import Outcome
 from ..store.breakers import BreakerState
+from ..store.lists import TenantRow
 from ..store.minutes import read_history
 from ..store.observe import QueueState, UnfinishedJobs, count_unfinished
 from ..store.sessions import RESPONSE_FACTOR, SessionOptions, connect
@@ -29,6 +30,7 @@ from ..store.statistics import BOUNDS, CLAIM, DEAD, LOST, WAIT, Statistic, read_
 from .health import Health, read_health
 from .problems import COUNT_AT_MOST
 from .scaling import wanted_slots
+from .tenants import read_tenants
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")
 
@@ -102,6 +104,20 @@ METRICS: Final[dict[str, Metric]] = {
         "How many of its jobs should run at a time, for an autoscaler.", ("queue",)
     ),
     "pgjobs_queue_paused": Metric("Whether nothing is claimed from the queue.", ("queue",)),
+    "pgjobs_tenant_pending_jobs": Metric(
+        "Jobs that may be claimed, counted to 2,000 in each queue.", ("tenant",)
+    ),
+    "pgjobs_tenant_running_jobs": Metric("Jobs that a worker holds.", ("tenant",)),
+    "pgjobs_tenant_oldest_pending_seconds": Metric(
+        "Time since its oldest pending job was due.", ("tenant",)
+    ),
+    "pgjobs_tenant_jobs_per_second": Metric(
+        "The rate at which its last 100 jobs have ended.", ("tenant",)
+    ),
+    "pgjobs_tenant_median_wait_seconds": Metric(
+        "How long its last 100 jobs were pending.", ("tenant",)
+    ),
+    "pgjobs_tenant_median_run_seconds": Metric("How long its last 100 jobs ran.", ("tenant",)),
     "pgjobs_job_wait_seconds": Metric(
         "Time from when a job was due until a worker claimed it.", _JOB, Kind.HISTOGRAM
     ),
@@ -180,6 +196,7 @@ def read_samples_from(
         *_samples_of_site(health),
         *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in wanted.items()),
         *_samples_of_waiting(count_unfinished(connection, limit=COUNT_AT_MOST)),
+        *_samples_of_tenants(read_tenants(connection, settings)),
         *samples_of_statistics(statistics),
     ]
 
@@ -202,6 +219,22 @@ def _samples_of_site(health: Health) -> Iterator[Sample]:
         yield from _samples_of_breaker(breaker, health.held_by(breaker).jobs)
     for limit, jobs in health.waiting.items():
         yield "pgjobs_limit_waiting_jobs", (limit,), jobs
+
+
+def _samples_of_tenants(rows: Iterable[TenantRow]) -> Iterator[Sample]:
+    now = datetime.now(UTC)
+    for row in rows:
+        if not row.tenant_id:
+            continue
+        name = (str(row.tenant_id),)
+        age = now - (row.oldest_at or now)
+        yield "pgjobs_tenant_pending_jobs", name, row.pending
+        yield "pgjobs_tenant_running_jobs", name, row.running
+        yield "pgjobs_tenant_oldest_pending_seconds", name, max(0, age.total_seconds())
+        yield "pgjobs_tenant_jobs_per_second", name, (row.per_minute or 0) / 60
+        if row.usual_wait is not None and row.usual_run is not None:
+            yield "pgjobs_tenant_median_wait_seconds", name, row.usual_wait.total_seconds()
+            yield "pgjobs_tenant_median_run_seconds", name, row.usual_run.total_seconds()
 
 
 def _samples_of_queue(queue: QueueState) -> Iterator[Sample]:

@@ -78,6 +78,9 @@ class TenantRow:
         share: of all running jobs, from 0 to 1.
         due_share: by its weight.
         tenants: how many have jobs.
+        per_minute: jobs that have ended lately; None for jobs without a tenant.
+        usual_wait: median of the last ones, from when they were due; None where none has run.
+        usual_run: likewise, of their last attempts.
     """
 
     tenant_id: int
@@ -94,6 +97,9 @@ class TenantRow:
     share: float
     due_share: float
     tenants: int
+    per_minute: float | None
+    usual_wait: timedelta | None
+    usual_run: timedelta | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,6 +216,7 @@ def list_tenants(
     counted: int,
     within: timedelta,
     most: int,
+    sampled: int,
     default_weight: int,
     limit: int,
     tenants: Collection[int] | None = None,
@@ -222,6 +229,7 @@ def list_tenants(
         "counted": counted,
         "within": within,
         "most": most,
+        "sampled": sampled,
         "default_weight": default_weight,
         "limit": limit,
     }

@@ -373,3 +373,25 @@ def test_without_the_extra_it_is_named():
 
     assert ended.returncode == 1
     assert 'python -m pip install "django-pgjobs[prometheus]"' in ended.stderr.splitlines()[-1]
+
+
+def test_a_tenant_has_its_depth_rate_and_times(connection):
+    factories.pending_jobs(2, tenant_id=7)
+    factories.pending_job()
+    now = factories.server_now()
+    for ago in (timedelta(hours=2), timedelta(0)):
+        began = now - ago - timedelta(seconds=20)
+        factories.completed_job(tenant_id=7, started_at=began, completed_at=now - ago)
+
+    samples = scrape()
+
+    found = {key[0]: value for key, value in samples.items() if ("tenant", "7") in key}
+    assert found.pop("pgjobs_tenant_oldest_pending_seconds") >= 0
+    assert found == {
+        "pgjobs_tenant_pending_jobs": 2,
+        "pgjobs_tenant_running_jobs": 0,
+        "pgjobs_tenant_jobs_per_second": pytest.approx(1 / 3600),
+        "pgjobs_tenant_median_wait_seconds": 100,
+        "pgjobs_tenant_median_run_seconds": 20,
+    }
+    assert not [key for key in samples if ("tenant", "0") in key]

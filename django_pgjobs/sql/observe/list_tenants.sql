@@ -2,8 +2,9 @@
 --
 -- walked          int       how many pairs of a queue and a tenant to look at, the oldest epoch first
 -- counted         int       pending jobs of each such pair are counted no further
--- within          interval  dead jobs that have ended in this time until now
+-- within          interval  jobs that have ended in this time until now
 -- most            int       dead jobs to look at, the newest
+-- sampled         int       finished jobs of each tenant to look at, the newest
 -- default_weight  int       of a tenant without settings
 -- target          interval  of queues that have none
 -- limit           int       at least 1
@@ -12,8 +13,9 @@
 -- Returns `tenant_id`, `oldest_at` (since when the first of its pending jobs is due; null where none is), its
 -- `queue_name`, `is_paused` and `target` (of that queue), `pending`, `running`, `dead`, `max_concurrent_jobs` (null for no cap),
 -- `quota_weight`, `has_settings`, `share` (of all running jobs) and `due_share` (by weight, of these tenants)
--- of each; and `tenants`, how many there are.
--- Index   jobs_active_claim, jobs_active_running, jobs_completed_unsuccessful
+-- of each; `tenants`, how many there are; and of its last jobs `per_minute` and the medians `usual_wait` and
+-- `usual_run` (null for tenant 0, which no index has).
+-- Index   jobs_active_claim, jobs_active_running, jobs_completed_unsuccessful, jobs_completed_tenant
 
 -- Loose index scan: from the first job of one tenant to that of the next, whatever the queue.
 WITH RECURSIVE live AS (
@@ -157,8 +159,33 @@ SELECT chosen.tenant_id,
     chosen.has_settings,
     chosen.share,
     chosen.due_share,
-    chosen.tenants::integer AS tenants
+    chosen.tenants::integer AS tenants,
+    pace.per_minute,
+    pace.usual_wait,
+    pace.usual_run
 FROM chosen
+-- A full sample covers less than all of the time.
+LEFT JOIN LATERAL (
+    SELECT 60 * count(*) / greatest(0.001, date_part('epoch', CASE
+            WHEN count(*) < %(sampled)s::integer THEN %(within)s::interval
+            ELSE statement_timestamp() - min(last.completed_at)
+        END)) AS per_minute,
+        percentile_disc(0.5) WITHIN GROUP (ORDER BY last.locked_at - last.scheduled_at) AS usual_wait,
+        percentile_disc(0.5) WITHIN GROUP (ORDER BY last.completed_at - last.locked_at) AS usual_run
+    FROM (
+        SELECT jobs_completed.scheduled_at,
+            jobs_completed.locked_at,
+            jobs_completed.completed_at
+        FROM jobs_completed
+        WHERE jobs_completed.tenant_id = chosen.tenant_id
+            AND jobs_completed.tenant_id <> 0
+            -- Whole partitions: an exact time would search all of a day for the jobs of a quiet hour.
+            AND jobs_completed.completed_at >= date_trunc('day', statement_timestamp() - %(within)s::interval, 'UTC')
+        ORDER BY jobs_completed.id DESC
+        LIMIT %(sampled)s::integer
+    ) AS last
+    WHERE last.completed_at > statement_timestamp() - %(within)s::interval
+) AS pace ON chosen.tenant_id <> 0
 LEFT JOIN LATERAL (
     SELECT sum(bounded.pending) AS pending,
         min(front.oldest_at) AS oldest_at,
