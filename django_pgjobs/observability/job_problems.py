@@ -113,7 +113,9 @@ def deaths_of(jobs: DeadJobs) -> Problem:
     error = (jobs.error_class or _("an unknown error")).rpartition(".")[2]
     return describe(
         text % {"jobs": counted(jobs.jobs), "name": jobs.job_name, "error": error},
-        _("The last %(time)s ago.") % {"time": duration(jobs.last_age)} if jobs.jobs > 1 else "",
+        _("The last %(time)s ago.") % {"time": duration(jobs.last_age)}
+        if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
+        else "",
         ngettext(
             "Redrive it when the cause is mended.",
             "Redrive them when the cause is mended.",
