@@ -22,7 +22,7 @@ EVENTS ?= 10000
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types migrations pytest thorough explore chaos kills brokers bench docs messages audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -57,6 +57,15 @@ thorough: $(READY) ## run the further cases that `make test` leaves out
 explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=1
 	PGJOBS_SCHEDULES=$(SCHEDULES) PGJOBS_SEED=$(SEED) \
 	    $(BIN)/python -m pytest tests/protocol/test_interleavings.py --timeout 1800 $(PYTEST_OPTIONS)
+
+budgets: $(READY) ## count what the admin's pages cost with 11 million jobs; needs 6 GB of disk
+	$(BIN)/python -m pytest tests/admin/at_scale.py --capture no --quiet --timeout 3600
+
+browser: $(READY) ## look at every page in every view, with Django's theme and with django-unfold
+	for settings in tests.settings tests.browser.unfold_settings; do \
+	    PGJOBS_ALL_VIEWS=1 $(BIN)/python -m pytest tests/browser --ds $$settings \
+	        -m "not process" $(PYTEST_OPTIONS) || exit; \
+	done
 
 chaos: $(READY) ## break everything at once: make chaos SECONDS=45 SEED=1
 	$(BIN)/python -m tests.chaos --seconds $(SECONDS) --seed $(SEED)

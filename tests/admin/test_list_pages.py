@@ -7,7 +7,6 @@ from html import unescape
 
 import pytest
 from django.db import connection
-from django.test.utils import CaptureQueriesContext
 from django.utils.html import strip_tags
 
 from django_pgjobs.models import AuditEntry, Breaker, CronSchedule, JobWorker
@@ -267,28 +266,6 @@ def fill():
         factories.BreakerFactory(name=f"b{number}", state=("open", "closed")[number % 2])
         factories.LimitFactory(name=f"l{number}")
         factories.pending_job(batch_id=factories.JobBatchFactory().pk)
-
-
-#: Statements of each page beside the savepoints and timeouts around them.
-BUDGETS = {"jobworker": 2, "tenantconfig": 2, "cronschedule": 3, "limit": 4, "jobbatch": 2}
-
-
-def test_the_number_of_queries_does_not_grow_with_the_rows(viewer):
-    fill()
-    viewer.get(url("limit"))
-    counted = {}
-    for model in LISTS:
-        with CaptureQueriesContext(connection) as queries:
-            viewer.get(url(model))
-        ours = [query["sql"] for query in queries if is_ours(query["sql"])]
-        counted[model] = len(ours)
-
-    assert counted == BUDGETS
-
-
-def is_ours(sql):
-    around = ("SAVEPOINT", "RELEASE", "BEGIN", "/* pgjobs limit_run_time */")
-    return not sql.startswith(around) and "django_session" not in sql and "auth_" not in sql
 
 
 def test_who_may_only_look_gets_no_buttons_and_cannot_act(client_of):
