@@ -10,7 +10,7 @@ from .audit import AuditEntryAdmin
 from .batches import JobBatchAdmin
 from .breakers import BreakerAdmin
 from .health import DatabaseStateAdmin
-from .jobs import ActiveJobAdmin, CompletedJobAdmin
+from .jobs.model_admins import ActiveJobAdmin, CompletedJobAdmin
 from .limits import LimitAdmin
 from .queues import QueueConfigAdmin
 from .quotas import QuotaAdmin

@@ -38,7 +38,7 @@ from ..shards import ask_each
 from ..states import JobStatus
 from .addresses import address_of
 from .base import BIGINT, may_see_payloads
-from .job_columns import preview
+from .jobs.columns import preview
 from .shards import ask_those_up, silence_of, with_shard
 
 #: Jobs that died no longer ago than this may well die again.

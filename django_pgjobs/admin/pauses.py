@@ -26,7 +26,7 @@ from ..shards import on_shard
 from ..store.minutes import read_history
 from ..store.observe import QueueState, read_queues
 from .addresses import overview_address
-from .job_filters import known_queues
+from .jobs.filters import known_queues
 
 #: When people are there.
 _MORNING: Final = 9

@@ -10,7 +10,8 @@ import pytest
 from django.contrib import admin
 from django.db import connection
 
-from django_pgjobs.admin import job_counts, job_list, keysets
+from django_pgjobs.admin import keysets
+from django_pgjobs.admin.jobs import counts, list_page
 from django_pgjobs.admin.lists import ListPage
 from django_pgjobs.models import CompletedJob, JobAttempt
 from tests import factories
@@ -39,7 +40,7 @@ def follow(client, response):
 @pytest.fixture
 def small_pages(monkeypatch):
     """Show two jobs on a page."""
-    monkeypatch.setattr(job_list, "PAGE", 2)
+    monkeypatch.setattr(list_page, "PAGE", 2)
 
 
 @pytest.fixture
@@ -104,7 +105,7 @@ def test_the_first_list_has_the_jobs_of_both_tables_and_what_matters_of_each(vie
 
 
 def test_a_count_ends_at_a_limit(viewer, monkeypatch):
-    monkeypatch.setattr(job_counts, "COUNTED_AT_MOST", 2)
+    monkeypatch.setattr(counts, "COUNTED_AT_MOST", 2)
     factories.pending_jobs(4)
 
     tabs = viewer.get(JOBS).context["tabs"]

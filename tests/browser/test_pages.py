@@ -11,7 +11,7 @@ import sys
 
 import pytest
 
-from django_pgjobs.admin import job_list
+from django_pgjobs.admin.jobs import list_page
 from tests.fix_browser import check_accessibility, has_overflow
 
 IS_COMPLETE = bool(os.environ.get("PGJOBS_ALL_VIEWS"))
@@ -28,7 +28,7 @@ if IS_COMPLETE:
 @pytest.mark.parametrize(("width", "dark"), VIEWS)
 def test_everybody_can_read_every_page(visitor, pages, *, width, dark, subtests, monkeypatch):
     # Further rows look alike, and axe-core takes its time for each.
-    monkeypatch.setattr(job_list, "PAGE", 6)
+    monkeypatch.setattr(list_page, "PAGE", 6)
     page = visitor.open(pages["log"], width=width, dark=dark)
     if dark and not IS_COMPLETE:
         # The first of each kind.

@@ -14,12 +14,12 @@ from django.db import models
 from django.utils import timezone
 from django.utils.translation import gettext_lazy as _
 
-from ..conf import get_settings
-from ..definitions.registry import registry
-from ..models import CompletedJob, QueueConfig
-from ..states import JobStatus
-from .base import BIGINT
-from .search import Search, SearchError, parse
+from ...conf import get_settings
+from ...definitions.registry import registry
+from ...models import CompletedJob, QueueConfig
+from ...states import JobStatus
+from ..base import BIGINT
+from ..search import Search, SearchError, parse
 
 PERIODS: Final = {
     "hour": (timedelta(hours=1), _("Last hour")),

@@ -15,19 +15,19 @@ from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
-from ..states import FINAL, JobStatus
-from .addresses import address_of
-from .base import may_see_payloads
+from ...states import FINAL, JobStatus
+from ..addresses import address_of
+from ..base import may_see_payloads
+from ..keysets import Stretch, read_position, read_stretch, write_position
+from ..timeouts import in_time, shared
+from .bulk_buttons import bulk_of
+from .columns import COLUMNS, preview
+from .counts import Count, count_all
 from .csv_export import export_jobs
-from .job_bulk import bulk_of
-from .job_columns import COLUMNS, preview
-from .job_counts import Count, count_all
-from .job_facts import read_facts
-from .job_filters import JobFilter, JobFilterForm
-from .job_lists import ALL, BY_STATUS, JobList
-from .job_tables import visible_jobs
-from .keysets import Stretch, read_position, read_stretch, write_position
-from .timeouts import in_time, shared
+from .facts import read_facts
+from .filters import JobFilter, JobFilterForm
+from .lists import ALL, BY_STATUS, JobList
+from .tables import visible_jobs
 
 #: Jobs on a page.
 PAGE: Final = 100

@@ -11,8 +11,8 @@ from typing import Any
 from django.db import models
 from django.http import HttpRequest
 
-from ..models import ActiveJob, CompletedJob
-from .base import is_storable
+from ...models import ActiveJob, CompletedJob
+from ..base import is_storable
 
 
 def visible_jobs(site: Any, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:

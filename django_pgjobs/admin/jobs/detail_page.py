@@ -13,34 +13,34 @@ from django.db.models import Q
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
-from ..administration.actors import may
-from ..conf import get_settings
-from ..definitions.code import code_of
-from ..definitions.encryption import stored_arguments
-from ..definitions.payload_files import files_of
-from ..definitions.payloads import decode_stored, unkept_reason
-from ..definitions.registry import registry
-from ..definitions.typed_text import text_of
-from ..exceptions import EncryptionKeyMissing, UndecodablePayload
-from ..models import ActiveJob, CompletedJob, JobCursor
-from ..observability.diagnosis import diagnose
-from ..observability.obstacles import attempts_of
-from ..observability.tracebacks import Frame, count_frames, own_frames
-from ..states import FINAL, JobStatus
-from ..store.dependencies import Relative, list_relatives
-from ..store.observe import UsualTime, find_query, read_usual_times
-from .addresses import address_of
-from .base import may_see_payloads
-from .bulk import REDRIVE
+from ...administration.actors import may
+from ...conf import get_settings
+from ...definitions.code import code_of
+from ...definitions.encryption import stored_arguments
+from ...definitions.payload_files import files_of
+from ...definitions.payloads import decode_stored, unkept_reason
+from ...definitions.registry import registry
+from ...definitions.typed_text import text_of
+from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...models import ActiveJob, CompletedJob, JobCursor
+from ...observability.diagnosis import diagnose
+from ...observability.obstacles import attempts_of
+from ...observability.tracebacks import Frame, count_frames, own_frames
+from ...states import FINAL, JobStatus
+from ...store.dependencies import Relative, list_relatives
+from ...store.observe import UsualTime, find_query, read_usual_times
+from ..addresses import address_of
+from ..base import may_see_payloads
+from ..bulk import REDRIVE
+from ..remedies import remedy_for_job
+from ..timeouts import in_time
+from .acts import acts_on
 from .clone_form import CloneForm
-from .job_acts import acts_on
-from .job_columns import error_text, progress_bar, short_class, state_badge
-from .job_counts import count_all
-from .job_headlines import headline_of
-from .job_list import TITLES
-from .job_tables import find_visible_job, visible_jobs
-from .remedies import remedy_for_job
-from .timeouts import in_time
+from .columns import error_text, progress_bar, short_class, state_badge
+from .counts import count_all
+from .headlines import headline_of
+from .list_page import TITLES
+from .tables import find_visible_job, visible_jobs
 
 #: Attempts shown, the newest.
 ATTEMPTS_SHOWN: Final = 100

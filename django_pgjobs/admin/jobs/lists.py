@@ -10,9 +10,9 @@ from django.db import models
 from django.db.models.expressions import RawSQL
 from django.utils.translation import gettext_lazy as _
 
-from ..models import ActiveJob, CompletedJob
-from ..states import WAITING, JobStatus
-from .keysets import Keyset
+from ...models import ActiveJob, CompletedJob
+from ...states import WAITING, JobStatus
+from ..keysets import Keyset
 
 _NEWEST: Final = Keyset(("id",), descending=True)
 

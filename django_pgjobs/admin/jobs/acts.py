@@ -16,18 +16,18 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..administration import operations
-from ..administration.actors import may
-from ..administration.cloning import CLONE_JOB, clone
-from ..administration.priorities import prioritize
-from ..administration.rescheduling import RESCHEDULE_JOB, reschedule
-from ..definitions.definition import PRIORITIES
-from ..exceptions import OperationError
-from ..states import FINAL, JobStatus
-from .addresses import address_of
-from .base import may_see_payloads
+from ...administration import operations
+from ...administration.actors import may
+from ...administration.cloning import CLONE_JOB, clone
+from ...administration.priorities import prioritize
+from ...administration.rescheduling import RESCHEDULE_JOB, reschedule
+from ...definitions.definition import PRIORITIES
+from ...exceptions import OperationError
+from ...states import FINAL, JobStatus
+from ..addresses import address_of
+from ..base import may_see_payloads
 from .clone_form import CloneForm
-from .job_tables import find_visible_job, visible_jobs
+from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
 _WAITING: Final = _UNFINISHED - {JobStatus.RUNNING}

@@ -11,12 +11,12 @@ from django.db import models
 from django.http import HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 
-from ..models import ActiveJob, CompletedJob
-from .base import ReadOnlyAdmin, may_see_payloads
-from .bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE, pages
-from .job_acts import ACTS, act_on_job
-from .job_list import show_jobs
-from .job_page import show_job
+from ...models import ActiveJob, CompletedJob
+from ..base import ReadOnlyAdmin, may_see_payloads
+from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE, pages
+from .acts import ACTS, act_on_job
+from .detail_page import show_job
+from .list_page import show_jobs
 
 
 class JobAdmin(ReadOnlyAdmin):

@@ -16,7 +16,7 @@ from django.db.models.sql import Query
 from django.db.models.sql.constants import SINGLE
 from django.utils.formats import number_format
 
-from ..conf import get_settings
+from ...conf import get_settings
 
 #: Jobs of each state are counted no further.
 COUNTED_AT_MOST: Final = 10_000

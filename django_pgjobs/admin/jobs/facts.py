@@ -13,12 +13,12 @@ from django.db.models.functions import Right
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
-from ..conf import get_settings
-from ..models import ActiveJob, JobWorker, QueueConfig, TenantConfig
-from ..observability.obstacles import attempts_of
-from ..observability.tracebacks import own_frames
-from ..states import JobStatus
-from ..store.observe import UsualTime, read_usual_times
+from ...conf import get_settings
+from ...models import ActiveJob, JobWorker, QueueConfig, TenantConfig
+from ...observability.obstacles import attempts_of
+from ...observability.tracebacks import own_frames
+from ...states import JobStatus
+from ...store.observe import UsualTime, read_usual_times
 
 #: States whose last attempt tells why.
 _AFTER_FAILURE: Final = frozenset(

@@ -15,15 +15,15 @@ from django.utils.safestring import SafeString
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..definitions.encryption import encrypted_names
-from ..definitions.payload_files import files_of
-from ..definitions.payloads import decode_stored
-from ..definitions.progress import progress_of
-from ..exceptions import UndecodablePayload
-from ..observability.durations import duration
-from ..states import JobStatus
-from .job_facts import Facts, is_unusual
-from .markup import NONE, distance, moment
+from ...definitions.encryption import encrypted_names
+from ...definitions.payload_files import files_of
+from ...definitions.payloads import decode_stored
+from ...definitions.progress import progress_of
+from ...exceptions import UndecodablePayload
+from ...observability.durations import duration
+from ...states import JobStatus
+from ..markup import NONE, distance, moment
+from .facts import Facts, is_unusual
 
 #: Characters of the arguments that a list shows.
 _PREVIEW: Final = 100

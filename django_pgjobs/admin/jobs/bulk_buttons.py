@@ -9,11 +9,11 @@ from typing import Any, Final
 from django.http import HttpRequest
 from django.utils.translation import gettext_lazy as _
 
-from ..administration.actors import may
-from ..states import FINAL, JobStatus
-from .addresses import address_of
-from .bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
-from .job_filters import JobFilter
+from ...administration.actors import may
+from ...states import FINAL, JobStatus
+from ..addresses import address_of
+from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
+from .filters import JobFilter
 
 #: By name: a title in the language of the user would give another hash.
 _LABELS: Final = {
