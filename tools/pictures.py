@@ -5,12 +5,14 @@
     python -m tools.pictures http://127.0.0.1:8000 PASSWORD --all shots
 
 With ``--all``, every page that the tabs of the admin lead to is drawn for a screen, for a phone
-and in the dark, to be looked at after a change of templates or styles.
+and in the dark, to be looked at after a change of templates or styles. Pictures for the
+documentation are made smaller by pngquant, if that is installed.
 """
 
 from __future__ import annotations
 
 import shutil
+import subprocess
 import sys
 from argparse import ArgumentParser, Namespace
 from pathlib import Path
@@ -53,10 +55,17 @@ PAGES: Final = {
 }
 
 #: Pages in the documentation.
-DOCUMENTED: Final = ("overview", "jobs", "job-dead")
+DOCUMENTED: Final = (
+    "overview",
+    "jobs-dead",
+    "job-dead",
+    "job-blocked",
+    "confirm-redrive",
+    "tenants",
+)
 
 VIEWS: Final[dict[str, Any]] = {
-    "": {"viewport": {"width": 1280, "height": 800}},
+    "": {"viewport": {"width": 1280, "height": 480}},
     "-phone": {"viewport": {"width": 390, "height": 844}},
     "-dark": {"viewport": {"width": 1280, "height": 800}, "color_scheme": "dark"},
 }
@@ -78,7 +87,9 @@ def main(arguments: list[str] | None = None) -> int:
     is_fine = True
     with sync_playwright() as playwright:
         program = shutil.which("chromium") or shutil.which("google-chrome")
-        browser = playwright.chromium.launch(executable_path=program, args=["--no-sandbox"])
+        browser = playwright.chromium.launch(
+            executable_path=program, args=["--no-sandbox", "--disable-gpu"]
+        )
         for suffix in VIEWS if given.all else ("",):
             page = _log_in(browser, given.site, given.password, VIEWS[suffix])
             for name in pages:
@@ -121,11 +132,14 @@ def _draw(page: Page, name: str, file: Path) -> bool:
     width, height = page.evaluate(
         "[document.documentElement.scrollWidth, document.documentElement.scrollHeight]"
     )
+    longest = LONGEST if name == "overview" or file.parent != IMAGES else LONGEST // 2
     page.screenshot(
         path=file,
         full_page=True,
-        clip={"x": 0, "y": 0, "width": width, "height": min(height, LONGEST)},
+        clip={"x": 0, "y": 0, "width": width, "height": min(height, longest)},
     )
+    if file.parent == IMAGES and shutil.which("pngquant"):
+        subprocess.run(["pngquant", "--force", "--nofs", "--ext=.png", file], check=True)
     is_fitting = not page.evaluate("document.documentElement.scrollWidth > innerWidth")
     if not is_fitting:
         print(f"{file.stem} has to be scrolled sideways")
