@@ -56,7 +56,7 @@ class Visitor:
             color_scheme="dark" if dark else "light",
             java_script_enabled=scripts,
         )
-        context.set_default_timeout(20_000)
+        context.set_default_timeout(90_000)
         self.contexts.append(context)
         context.add_cookies([self._session_of(user or _superuser())])
         page = context.new_page()

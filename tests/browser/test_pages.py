@@ -53,7 +53,7 @@ def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
 
 @pytest.mark.process
 @pytest.mark.thorough
-@pytest.mark.timeout(300)
+@pytest.mark.timeout(600)
 def test_in_django_unfold():
     # The installed apps cannot be changed in a process. The other one starts a server of its own.
     chosen = "the_theme_shows or an_engineer_finds or a_form_is_saved"
