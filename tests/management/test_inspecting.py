@@ -9,7 +9,7 @@ import re
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.models import AuditEntry, QueueConfig
+from django_pgjobs.models import AuditEntry, JobAttempt, QueueConfig
 from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")
@@ -75,3 +75,23 @@ def test_figures_of_queues():
 
     assert (queue["queue"], queue["pending"], queue["running"]) == ("mail", 3, 1)
     assert line.split()[:3] == ["mail", "3", "1"]
+
+
+def test_the_traceback_of_the_last_attempt_is_shown():
+    job = factories.dead_job(attempt=2)
+    JobAttempt.objects.update(traceback="in connect")
+    JobAttempt.objects.filter(claim=2).update(traceback="in charge")
+
+    assert run("pgjobs_show", job.id).endswith("\n\nin charge\n")
+    attempts = json.loads(run("pgjobs_show", job.id, "--json"))["attempts"]
+    assert [attempt["traceback"] for attempt in attempts] == ["in connect", "in charge"]
+
+
+@pytest.mark.parametrize("command", ["pgjobs_pause", "pgjobs_resume"])
+def test_a_misspelt_queue_is_pointed_out(command, capsys):
+    factories.pending_job(queue_name="payroll")
+
+    run(command, "payroll", "default")
+    assert capsys.readouterr().err == ""
+    run(command, "payrol")
+    assert "Did you mean 'payroll'?" in capsys.readouterr().err

@@ -42,9 +42,12 @@ class Command(ShardCommand):
             if value is not None:
                 self.stdout.write(f"{name}: {printable(_text_of(value))}")
         if attempts:
+            tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
             self.stdout.write("")
             titles = [name.upper() for name in attempts[0]]
             write_table(self.stdout, titles, (attempt.values() for attempt in attempts))
+            if tracebacks:
+                self.stdout.write(f"\n{tracebacks[-1]}")
 
 
 def _details_of(job: Any) -> dict[str, Any]:
@@ -60,6 +63,7 @@ def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
         "finished_at": attempt.finished_at,
         "worker": attempt.worker_id,
         "error": attempt.error_message or attempt.error_class,
+        "traceback": attempt.traceback,
     }
 
 
