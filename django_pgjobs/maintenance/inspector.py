@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.database_state import inspect_database
+from ..store.database_state import inspect_server, inspect_tables, write_database_state
 from ..store.maintain import read_clock
 from ..store.partitions import PARTITIONED, list_partitions
 from .partitions import missing_days
@@ -27,11 +27,14 @@ class Inspector:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Look once."""
-        inspect_database(connection, days_ahead=_days_ahead(connection))
+        # First and by itself: it names the session whose lock makes the rest fail.
+        write_database_state(connection, inspect_server(connection))
+        tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))
+        write_database_state(connection, tables)
         return Report()
 
 
-def _days_ahead(connection: psycopg.Connection[Any]) -> int:
+def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
     """Return for how many days from tomorrow on every history table has a partition."""
     now = read_clock(connection).now
     today = now.astimezone(UTC).date()

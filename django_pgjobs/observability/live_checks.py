@@ -95,7 +95,7 @@ def _check_schema(connection: psycopg.Connection[Any]) -> Check:
     except errors.InsufficientPrivilege:
         reason = _("not compared: this role may not create schemas")
         return Check("schema", name, reason, rule)
-    now = _("%(count)d differences") % {"count": len(drifts)} if drifts else _("as made")
+    now = _("differences: %(count)d") % {"count": len(drifts)} if drifts else _("as made")
     return Check("schema", name, now, rule, tuple(map(_difference, drifts)))
 
 

@@ -14,13 +14,13 @@ from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ..store.database_state import Blocker, DatabaseState, OpenTransaction
+from ..store.database_state import Blocker, OpenTransaction, ServerState
 from ..store.moves import MOVE
 from .durations import duration
 from .findings import Check, Finding, Step, grouped
 
 #: Transactions begun since the oldest one that vacuum has to wait for.
-_OLD_HORIZON: Final = 1_000_000
+OLD_HORIZON: Final = 1_000_000
 
 #: Statements of jobs wait for a quarter of a second and are tried again. Some of a deployment wait
 #: for longer, and are well.
@@ -33,15 +33,23 @@ _IDS: Final = 2**31
 _FEWEST_IDS: Final = 1_000_000_000
 _MOST_NOTIFICATIONS: Final = 0.5
 
+#: ALTER SYSTEM has no effect without it.
+_RELOAD: Final = "SELECT pg_reload_conf();"
+
 #: Maintenance looks once a minute.
 OLDEST_LOOK: Final = timedelta(minutes=3)
 
 
-def check_server(state: DatabaseState) -> list[Check]:
-    """Return what concerns the whole server, or the sessions on it."""
+def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[Check]:
+    """Return what concerns the whole server, or the sessions on it.
+
+    Args:
+        state: of the server.
+        names_all_locks: also those that are young, or whose age is hidden.
+    """
     return [
         _check_vacuum(state),
-        _check_locks(state),
+        _check_locks(state, names_all=names_all_locks),
         _check_slots(state),
         _check_connections(state),
         _check_ids(state),
@@ -50,7 +58,7 @@ def check_server(state: DatabaseState) -> list[Check]:
     ]
 
 
-def _check_vacuum(state: DatabaseState) -> Check:
+def _check_vacuum(state: ServerState) -> Check:
     oldest = max((found.transactions for found in state.open), default=0)
     held = ngettext("for %(count)s transaction", "for %(count)s transactions", oldest)
     return Check(
@@ -64,7 +72,7 @@ def _check_vacuum(state: DatabaseState) -> Check:
 
 def _is_too_old(found: OpenTransaction) -> bool:
     is_forgotten = found.is_idle and _age(found.since) > LONGEST_IDLE
-    return found.transactions > _OLD_HORIZON or is_forgotten
+    return found.transactions > OLD_HORIZON or is_forgotten
 
 
 def _age(since: datetime | None) -> timedelta:
@@ -112,12 +120,13 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
             yield Step(end, _("End it with manage.py pgjobs_move_tenant."), "")
         case "prepared":
             yield Step(end, undone, f"ROLLBACK PREPARED {found.name};")
-        case "slot":
+        case "slot" if found.is_idle:
             text = _("Whoever reads it has to begin anew.")
             yield Step(end, text, f"SELECT pg_drop_replication_slot({found.name});")
-        case "standby":
+        # A slot cannot be dropped while its standby is connected.
+        case "standby" | "slot":
             text = _("On the standby: from now on its long queries may be cancelled.")
-            yield Step(prevent, text, "ALTER SYSTEM SET hot_standby_feedback = off;")
+            yield Step(prevent, text, f"ALTER SYSTEM SET hot_standby_feedback = off;\n{_RELOAD}")
         case _ if found.is_idle:
             yield Step(end, undone, f"SELECT pg_terminate_backend({found.name});")
             text = _("From now on PostgreSQL ends such transactions of this role by itself.")
@@ -127,7 +136,7 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
             yield Step(end, undone, f"SELECT pg_cancel_backend({found.name});")
 
 
-def _check_locks(state: DatabaseState) -> Check:
+def _check_locks(state: ServerState, *, names_all: bool) -> Check:
     waiting = sum(found.waiting for found in state.blockers)
     return Check(
         "locks",
@@ -136,7 +145,11 @@ def _check_locks(state: DatabaseState) -> Check:
         if waiting
         else _("nobody waits"),
         _("others have waited for 10 s, or a whole table has been locked for so long"),
-        tuple(_blocker(found) for found in state.blockers if _age(found.since) >= LONGEST_BLOCK),
+        tuple(
+            _blocker(found)
+            for found in state.blockers
+            if names_all or _age(found.since) >= LONGEST_BLOCK
+        ),
     )
 
 
@@ -155,6 +168,8 @@ def _blocker(found: Blocker) -> Finding:
         if found.table_name
         else _("Sessions have waited for %(time)s for rows that another one has locked.")
     )
+    if found.table_name and _age(found.since) < LONGEST_BLOCK:
+        text = _("The table %(table)s is locked.")
     detail = _("%(application)s of %(owner)s on %(client)s, process %(name)s.")
     steps = (
         Step(
@@ -167,11 +182,11 @@ def _blocker(found: Blocker) -> Finding:
     return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, found.query)
 
 
-def _check_slots(state: DatabaseState) -> Check:
+def _check_slots(state: ServerState) -> Check:
     keep = Step(
         _("Let it not happen again"),
         _("A slot that is further behind is given up."),
-        "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';",
+        f"ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';\n{_RELOAD}",
     )
     return Check(
         "slots",
@@ -198,7 +213,7 @@ def _check_slots(state: DatabaseState) -> Check:
     )
 
 
-def _check_connections(state: DatabaseState) -> Check:
+def _check_connections(state: ServerState) -> Check:
     used, allowed = state.connections.used, state.connections.allowed
     values = {"used": used, "allowed": allowed, "workers": state.connections.workers}
     finding = Finding(
@@ -222,7 +237,7 @@ def _check_connections(state: DatabaseState) -> Check:
     )
 
 
-def _check_ids(state: DatabaseState) -> Check:
+def _check_ids(state: ServerState) -> Check:
     left = {"left": grouped(_IDS - state.oldest_id)}
     finding = Finding(
         _("Only %(left)s transaction ids are left.") % left,
@@ -245,7 +260,7 @@ def _check_ids(state: DatabaseState) -> Check:
     )
 
 
-def _check_notifications(state: DatabaseState) -> Check:
+def _check_notifications(state: ServerState) -> Check:
     share = {"share": round(100 * state.notifications)}
     finding = Finding(
         _("The queue of notifications is full to %(share)d %%.") % share,
@@ -271,7 +286,7 @@ def _check_notifications(state: DatabaseState) -> Check:
     )
 
 
-def _check_maintenance(state: DatabaseState) -> Check:
+def _check_maintenance(state: ServerState) -> Check:
     ago = {"time": duration(state.age)}
     finding = Finding(
         _("Maintenance has not looked at the database for %(time)s.") % ago,

@@ -21,12 +21,34 @@ _MOST_PAYLOAD: Final = 2_000
 def check_setup(state: DatabaseState) -> list[Check]:
     """Return how the database is set up."""
     return [
+        _check_sessions(state),
         _check_timeouts(state),
         _check_autovacuum(state),
         _check_defaults(state),
         _check_indexes(state),
         _check_payloads(state),
     ]
+
+
+def _check_sessions(state: DatabaseState) -> Check:
+    role = state.restricted_role
+    step = Step(
+        _("Let it see them"),
+        _("It can then read the statements of all sessions of the server."),
+        f"GRANT pg_read_all_stats TO {role};",
+    )
+    finding = Finding(
+        _("%(role)s cannot see what sessions of other roles do.") % {"role": role},
+        _("Their forgotten transactions and old locks are found late, or not at all."),
+        (step,),
+    )
+    return Check(
+        "sessions",
+        _("Sessions of other roles"),
+        _("hidden") if role else _("none hidden"),
+        _("hidden"),
+        (finding,) if role else (),
+    )
 
 
 def _check_timeouts(state: DatabaseState) -> Check:

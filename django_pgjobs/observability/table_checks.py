@@ -53,20 +53,23 @@ def _check_dead_rows(state: DatabaseState) -> Check:
             ),
         ),
     )
+    now = _("%(size)s for %(live)s jobs and %(dead)s dead rows, indexes %(indexes)s.")
     is_bloated = jobs.dead > max(MOST_DEAD_ROWS, _DEAD_FOR_EACH * jobs.live)
     return Check(
         "size",
         _("Size of jobs_active"),
-        _("%(size)s for %(live)s jobs, indexes %(indexes)s") % values,
+        f"{now} {vacuumed}".rstrip() % values,
         _("over 1,000,000 dead rows, and 5 for each job"),
         (finding,) if is_bloated else (),
     )
 
 
 def _check_partitions(state: DatabaseState) -> Check:
-    days = {"days": state.days_ahead}
+    days = {"days": max(state.days_ahead, 0)}
     finding = Finding(
-        _("The history has partitions for %(days)d more days only.") % days,
+        _("The history has no partition for today.")
+        if state.days_ahead < 0
+        else _("The partitions of the history end within two days."),
         _("Maintenance creates them; its log shows what prevents that."),
     )
     return Check(

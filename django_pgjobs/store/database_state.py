@@ -1,13 +1,16 @@
-"""The state of the database, as maintenance has found it last."""
+"""The state of the database, as it is now or as maintenance has found it last."""
 
 from __future__ import annotations
 
 import json
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Self
+from inspect import signature
+from typing import Any, Self, TypeVar
 
-from .execute import Executor, execute, open_transaction, run
+from .execute import Executor, execute, run
+
+Record = TypeVar("Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,26 +93,21 @@ class JobsTable:
     vacuumed_at: datetime | None
 
 
-@dataclass(frozen=True, slots=True)
-class DatabaseState:
-    """The state of the database.
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ServerState:
+    """The state of the server and its sessions, which can be read while tables are locked.
 
     Attributes:
-        age: since maintenance has looked.
+        age: of these facts.
         open: transactions, the oldest first.
         blockers: of the tables of jobs, the oldest first.
         unused_slots: of replication.
         connections: to the server.
-        jobs: the table of unfinished jobs.
         oldest_id: transaction ids that have been given out since the oldest that is not frozen.
         notifications: used share of the queue of NOTIFY.
         role: that the project connects as, as SQL has it.
+        restricted_role: the role that has looked, if sessions of others were hidden from it.
         timeouts: settings of its connections, in milliseconds; 0 for none.
-        days_ahead: that have partitions of the history.
-        has_autovacuum: the server vacuums by itself.
-        without_default: tables of history without a DEFAULT partition.
-        invalid_indexes: that no query uses.
-        payload_bytes: of the newest thousand jobs, 95 % have no larger arguments.
     """
 
     age: timedelta
@@ -117,50 +115,75 @@ class DatabaseState:
     blockers: list[Blocker]
     unused_slots: list[UnusedSlot]
     connections: Connections
-    jobs: JobsTable
     oldest_id: int
     notifications: float
     role: str
+    restricted_role: str | None = None
     timeouts: dict[str, int]
+
+    @classmethod
+    def from_facts(cls, facts: dict[str, Any], age: timedelta = timedelta(0)) -> Self:
+        """Return the state from the results of ``inspect_server`` and ``inspect_tables``."""
+        parts = {
+            "age": age,
+            "open": [_build(OpenTransaction, found, "since") for found in facts["open"]],
+            "blockers": [_build(Blocker, found, "since") for found in facts["blockers"]],
+            "unused_slots": [_build(UnusedSlot, slot) for slot in facts["unused_slots"]],
+            "connections": _build(Connections, facts["connections"]),
+        }
+        if "jobs" in facts:
+            parts["jobs"] = _build(JobsTable, facts["jobs"], "vacuumed_at")
+        return _build(cls, facts | parts)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DatabaseState(ServerState):
+    """The state of the server, and of the tables of jobs.
+
+    Attributes:
+        jobs: the table of unfinished jobs.
+        days_ahead: that have partitions of the history; -1 if today has none.
+        has_autovacuum: the server vacuums by itself.
+        without_default: tables of history without a DEFAULT partition.
+        invalid_indexes: that no query uses.
+        payload_bytes: of the newest thousand jobs, 95 % have no larger arguments.
+    """
+
+    jobs: JobsTable
     days_ahead: int
     has_autovacuum: bool
     without_default: list[str]
     invalid_indexes: list[str]
     payload_bytes: int
 
-    @classmethod
-    def from_json(cls, age: timedelta, text: str) -> Self:
-        """Return the state from the JSON of the two statements of ``inspect_database``."""
-        facts = json.loads(text)
-        return cls(
-            **facts
-            | {
-                "age": age,
-                "open": [OpenTransaction(**_with_time(found, "since")) for found in facts["open"]],
-                "blockers": [Blocker(**_with_time(found, "since")) for found in facts["blockers"]],
-                "unused_slots": [UnusedSlot(**slot) for slot in facts["unused_slots"]],
-                "connections": Connections(**facts["connections"]),
-                "jobs": JobsTable(**_with_time(facts["jobs"], "vacuumed_at")),
-            }
-        )
+
+def inspect_server(connection: Executor) -> dict[str, Any]:
+    """Return facts about the server and its sessions. See sql/maintain/inspect_server.sql."""
+    ((facts,),) = run(connection, "maintain/inspect_server", {})
+    return dict(json.loads(facts))
 
 
-def inspect_database(connection: Executor, *, days_ahead: int) -> None:
-    """Write down the state of the database.
+def inspect_tables(connection: Executor, *, days_ahead: int) -> dict[str, Any]:
+    """Return facts about the tables of jobs. See sql/maintain/inspect_tables.sql."""
+    ((facts,),) = run(connection, "maintain/inspect_tables", {"days_ahead": days_ahead})
+    return dict(json.loads(facts))
 
-    See sql/maintain/inspect_database.sql and sql/maintain/inspect_tables.sql.
-    """
-    with open_transaction(connection):
-        execute(connection, "maintain/inspect_database", {})
-        execute(connection, "maintain/inspect_tables", {"days_ahead": days_ahead})
+
+def write_database_state(connection: Executor, facts: dict[str, Any]) -> None:
+    """Keep facts. See sql/maintain/write_database_state.sql."""
+    execute(connection, "maintain/write_database_state", {"facts": json.dumps(facts)})
 
 
 def read_database_state(connection: Executor) -> DatabaseState | None:
     """Return it as it was found last. See sql/observe/read_database_state.sql."""
     rows = run(connection, "observe/read_database_state", {})
-    return DatabaseState.from_json(*rows[0]) if rows else None
+    if not rows:
+        return None
+    ((age, facts),) = rows
+    return DatabaseState.from_facts(json.loads(facts), age)
 
 
-def _with_time(found: dict[str, Any], name: str) -> dict[str, Any]:
-    text = found[name]
-    return found | {name: text and datetime.fromisoformat(text)}
+def _build(record: type[Record], facts: dict[str, Any], *times: str) -> Record:
+    """Return a dataclass of the facts that it knows: newer maintenance may write further ones."""
+    facts = facts | {name: datetime.fromisoformat(facts[name]) for name in times if facts[name]}
+    return record(**{name: facts[name] for name in signature(record).parameters if name in facts})

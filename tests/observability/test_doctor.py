@@ -14,8 +14,13 @@ import time_machine
 from django.core.management import CommandError, call_command
 from django.db import connections
 
+from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import Partitioner
+from django_pgjobs.management.role_script import role_script
 from django_pgjobs.observability import live_checks, server_checks, table_checks
+from django_pgjobs.store.database_state import read_database_state
+from django_pgjobs.store.observe import read_connection_limits
+from django_pgjobs.store.schema import find_drift
 from tests import factories
 from tests.fix_database import wait_until_blocked
 
@@ -50,6 +55,13 @@ def idle_transaction(connect):
 def locked_table(connect):
     with closing(connect(autocommit=False)) as careless:
         careless.execute("LOCK jobs_active IN SHARE MODE")
+        yield "The table jobs_active has been locked for"
+
+
+@contextmanager
+def unreadable_table(connect):
+    with closing(connect(autocommit=False)) as migration:
+        migration.execute("LOCK jobs_active")
         yield "The table jobs_active has been locked for"
 
 
@@ -107,6 +119,7 @@ CAUSES = {
     prepared_transaction: "vacuum",
     idle_transaction: "vacuum",
     locked_table: "locks",
+    unreadable_table: "locks",
     replication_slot: "slots",
     interrupted_reindex: "indexes",
     changed_parameter: "schema",
@@ -161,7 +174,7 @@ def test_who_waits_for_whom(connection, connect, background, impatient):
 def test_missing_partitions_are_made_by_maintenance(connection, without_defaults):
     found = findings()
     assert [one["text"] for one in found["partitions"]] == [
-        "The history has partitions for -1 more days only."
+        "The history has no partition for today."
     ]
     assert [one["text"] for one in found["defaults"]] == [
         "jobs_completed has no DEFAULT partition.",
@@ -211,3 +224,83 @@ def test_checks_can_be_left_out_and_people_get_sentences(connection):
     assert "well Wake-ups [listen]: arrive\n" in out.getvalue()
     with pytest.raises(CommandError, match="There is no check 'tables'"):
         call_command("pgjobs_doctor", "--skip", "tables")
+
+
+@pytest.fixture
+def operator(connection, monkeypatch):
+    """Let commands act as a role with the rights of ``pgjobs_roles --admin``; return its name."""
+    name = f"{connection.info.dbname}_operator"
+    connection.execute(f"CREATE ROLE {name}")
+    connection.execute(role_script(connection, {"admin": name}, has_row_security=False))
+    with monkeypatch.context() as patch:
+        patch.setitem(connections["default"].settings_dict["OPTIONS"], "assume_role", name)
+        yield name
+    connections["default"].close()
+    connection.execute(f"RESET ROLE; DROP OWNED BY {name}; DROP ROLE {name}")
+
+
+def test_a_role_that_cannot_see_other_sessions_is_told_so(connection, operator):
+    found = findings()
+    assert "incomplete" not in found
+
+    connection.execute(found["sessions"][0]["steps"][0]["sql"])
+
+    assert "sessions" not in findings()
+
+
+def test_such_a_role_still_learns_who_has_locked_a_table(connect, operator):
+    with unreadable_table(connect):
+        found = findings("--skip", "payloads")
+
+    assert found["locks"][0]["text"] == "The table jobs_active is locked."
+    assert "lock timeout" in found["incomplete"][0]["detail"]
+
+
+def test_connections_of_other_roles_are_counted(connection, connect, operator):
+    connect()
+    connection.execute(f"GRANT ALL ON database_state TO {operator}; SET ROLE {operator}")
+
+    Inspector().run_once(connection, batch_size=1)
+
+    assert read_database_state(connection).connections.used >= 2
+    assert read_connection_limits(connection)[0].in_use >= 1
+
+
+def test_maintenance_writes_down_a_lock_that_keeps_it_from_the_tables(connection, connect):
+    Inspector().run_once(connection, batch_size=1)
+
+    connection.execute("SET lock_timeout = 100")
+    with unreadable_table(connect), pytest.raises(psycopg.errors.LockNotAvailable):
+        Inspector().run_once(connection, batch_size=1)
+
+    assert read_database_state(connection).blockers[0].table_name == "jobs_active"
+
+
+def test_facts_of_newer_maintenance_are_ignored(connection):
+    Inspector().run_once(connection, batch_size=1)
+    connection.execute("UPDATE database_state SET facts['new'] = '1', facts['jobs']['new'] = '1'")
+
+    assert read_database_state(connection) is not None
+
+
+def test_maintenance_that_has_stopped_looking(connection, monkeypatch):
+    monkeypatch.setattr(server_checks, "OLDEST_LOOK", timedelta(0))
+    Inspector().run_once(connection, batch_size=1)
+
+    checks = server_checks.check_server(read_database_state(connection))
+
+    assert "maintenance" in {check.id for check in checks if check.findings}
+
+
+def test_constraints_that_a_dump_has_restored_are_no_drift(connection):
+    # The server reads its own text of "a BETWEEN b AND c AND d" with other brackets.
+    as_dumped = connection.execute(
+        "SELECT format('ALTER TABLE %s DROP CONSTRAINT %I, ADD CONSTRAINT %2$I %s', "
+        "conrelid::regclass, conname, pg_get_constraintdef(oid)) FROM pg_constraint "
+        "WHERE contype = 'c' AND coninhcount = 0 AND conrelid <> 0"
+    ).fetchall()
+    with connection.transaction(force_rollback=True):
+        for (command,) in as_dumped:
+            connection.execute(command)
+
+        assert find_drift(connection) == []

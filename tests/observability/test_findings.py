@@ -62,9 +62,12 @@ def test_a_healthy_database_has_none():
     [
         (transaction("session", is_idle=True, begun=0), "SELECT pg_terminate_backend(7);"),
         (transaction("session"), "SELECT pg_cancel_backend(7);"),
-        (transaction("standby"), "ALTER SYSTEM SET hot_standby_feedback = off;"),
+        (
+            transaction("standby"),
+            "ALTER SYSTEM SET hot_standby_feedback = off;\nSELECT pg_reload_conf();",
+        ),
         (transaction("prepared", "'x'", is_idle=True, begun=0), "ROLLBACK PREPARED 'x';"),
-        (transaction("slot", "'s'"), "SELECT pg_drop_replication_slot('s');"),
+        (transaction("slot", "'s'", is_idle=True), "SELECT pg_drop_replication_slot('s');"),
     ],
 )
 def test_whatever_holds_back_vacuum_can_be_ended(found, sql):
@@ -79,7 +82,7 @@ def test_whatever_holds_back_vacuum_can_be_ended(found, sql):
         ({"jobs": JobsTable(9, 2_000_000, 1, 1, None)}, "jobs_active has 2,000,000 dead rows."),
         ({"oldest_id": 2**31 - 5}, "Only 5 transaction ids are left."),
         ({"notifications": 0.6}, "The queue of notifications is full to 60 %."),
-        ({"days_ahead": 1}, "The history has partitions for 1 more days only."),
+        ({"days_ahead": 1}, "The partitions of the history end within two days."),
         (
             {"age": timedelta(minutes=9)},
             "Maintenance has not looked at the database for 9 min.",

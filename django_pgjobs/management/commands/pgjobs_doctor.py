@@ -12,10 +12,10 @@ import psycopg
 from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
-from ...maintenance.inspector import Inspector
-from ...observability.doctor import as_dict, examine
+from ...maintenance.inspector import count_days_ahead
+from ...observability.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.findings import Check, Finding
-from ...store.database_state import read_database_state
+from ...store.database_state import DatabaseState, ServerState, inspect_server, inspect_tables
 from ...store.sessions import SessionOptions, connect
 from ..preflight import first_line, require_usable_schema
 from ..shard_command import ShardCommand
@@ -46,7 +46,7 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         checks = _examine(get_settings())
         unknown = set(options["skip"]) - {check.id for check in checks}
-        if unknown:
+        if unknown and checks[-1].id != INCOMPLETE:
             known = ", ".join(check.id for check in checks)
             raise CommandError(
                 f"There is no check {min(unknown)!r}, only {known}.", returncode=NOT_EXAMINED
@@ -73,16 +73,23 @@ def _examine(settings: PgJobsSettings) -> list[Check]:
         with connect(
             settings.database, "pgjobs doctor", SessionOptions.from_settings(settings)
         ) as connection:
-            Inspector().run_once(connection, batch_size=1)
-            state = read_database_state(connection)
-            assert state is not None  # noqa: S101 - it was written just now
-            return examine(connection, state, settings)
+            return _look(connection, settings)
     except CommandError as error:
         raise CommandError(str(error), returncode=NOT_EXAMINED) from None
     except psycopg.Error as error:
         raise CommandError(
             f"The database cannot be examined: {first_line(error)}", returncode=NOT_EXAMINED
         ) from None
+
+
+def _look(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> list[Check]:
+    """Examine all that can be: the doctor is called when tables are locked or the disk is full."""
+    server = inspect_server(connection)
+    try:
+        tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))
+        return examine(connection, DatabaseState.from_facts(server | tables), settings)
+    except psycopg.Error as error:
+        return examine_server(ServerState.from_facts(server), first_line(error))
 
 
 def _text_of(finding: Finding) -> str:

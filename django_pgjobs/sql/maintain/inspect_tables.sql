@@ -1,9 +1,8 @@
--- inspect_tables: keep how the tables of jobs are: dead rows, indexes, partitions, payloads.
+-- inspect_tables: read how the tables of jobs are: dead rows, indexes, partitions, payloads.
 --
 -- days_ahead  int  days from tomorrow on that have partitions of the history
 --
--- Returns nothing.
--- Locks   the row of database_state, until commit.
+-- Returns `facts`, as JSON.
 -- Index   jobs_active_pkey, jobs_completed_pkey
 
 -- Sizes as they are stored, without reading what lies out of line.
@@ -35,61 +34,51 @@ tables AS (
     FROM pg_inherits
     WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
 )
-INSERT INTO database_state AS state (
-    id,
-    read_at,
-    facts
-)
-SELECT 1,
-    clock_timestamp(),
-    jsonb_build_object(
-        'days_ahead',
-        %(days_ahead)s::integer,
-        'has_autovacuum',
-        current_setting('autovacuum')::boolean AND current_setting('track_counts')::boolean,
-        'jobs',
-        (
-            SELECT jsonb_build_object(
-                'live',
-                pg_stat_all_tables.n_live_tup,
-                'dead',
-                pg_stat_all_tables.n_dead_tup,
-                'bytes',
-                pg_relation_size(pg_stat_all_tables.relid),
-                'index_bytes',
-                pg_indexes_size(pg_stat_all_tables.relid),
-                'vacuumed_at',
-                greatest(pg_stat_all_tables.last_vacuum, pg_stat_all_tables.last_autovacuum)
-            )
-            FROM pg_stat_all_tables
-            WHERE pg_stat_all_tables.relid = 'jobs_active'::regclass
-        ),
-        'invalid_indexes',
-        (
-            SELECT coalesce(jsonb_agg(pg_index.indexrelid::regclass::text), '[]')
-            FROM pg_index
-            INNER JOIN tables ON tables.id = pg_index.indrelid
-            LEFT JOIN pg_stat_progress_create_index AS building
-                ON building.index_relid = pg_index.indexrelid
-            WHERE NOT pg_index.indisvalid
-                AND building.pid IS NULL
-        ),
-        'without_default',
-        (
-            SELECT coalesce(jsonb_agg(pg_partitioned_table.partrelid::regclass::text), '[]')
-            FROM pg_partitioned_table
-            INNER JOIN tables ON tables.id = pg_partitioned_table.partrelid
-            WHERE pg_partitioned_table.partdefid = 0
-        ),
-        'payload_bytes',
-        (
-            SELECT coalesce(
-                percentile_disc(0.95) WITHIN GROUP (ORDER BY payloads.bytes),
-                0
-            )
-            FROM payloads
+SELECT jsonb_build_object(
+    'days_ahead',
+    %(days_ahead)s::integer,
+    'has_autovacuum',
+    current_setting('autovacuum')::boolean AND current_setting('track_counts')::boolean,
+    'jobs',
+    (
+        SELECT jsonb_build_object(
+            'live',
+            pg_stat_all_tables.n_live_tup,
+            'dead',
+            pg_stat_all_tables.n_dead_tup,
+            'bytes',
+            pg_relation_size(pg_stat_all_tables.relid),
+            'index_bytes',
+            pg_indexes_size(pg_stat_all_tables.relid),
+            'vacuumed_at',
+            greatest(pg_stat_all_tables.last_vacuum, pg_stat_all_tables.last_autovacuum)
         )
+        FROM pg_stat_all_tables
+        WHERE pg_stat_all_tables.relid = 'jobs_active'::regclass
+    ),
+    'invalid_indexes',
+    (
+        SELECT coalesce(jsonb_agg(pg_index.indexrelid::regclass::text), '[]')
+        FROM pg_index
+        INNER JOIN tables ON tables.id = pg_index.indrelid
+        LEFT JOIN pg_stat_progress_create_index AS building
+            ON building.index_relid = pg_index.indexrelid
+        WHERE NOT pg_index.indisvalid
+            AND building.pid IS NULL
+    ),
+    'without_default',
+    (
+        SELECT coalesce(jsonb_agg(pg_partitioned_table.partrelid::regclass::text), '[]')
+        FROM pg_partitioned_table
+        INNER JOIN tables ON tables.id = pg_partitioned_table.partrelid
+        WHERE pg_partitioned_table.partdefid = 0
+    ),
+    'payload_bytes',
+    (
+        SELECT coalesce(
+            percentile_disc(0.95) WITHIN GROUP (ORDER BY payloads.bytes),
+            0
+        )
+        FROM payloads
     )
-ON CONFLICT (id) DO UPDATE
-SET read_at = excluded.read_at,
-    facts = state.facts || excluded.facts
+)::text AS facts

@@ -9,7 +9,11 @@ SELECT limits.holder,
     (
         SELECT count(*)::integer
         FROM pg_stat_activity
-        WHERE pg_stat_activity.backend_type = 'client backend'
+        -- The type of other roles' sessions may be hidden. Clients have a role and a database.
+        WHERE coalesce(
+            pg_stat_activity.backend_type = 'client backend',
+            pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL
+        )
             AND pg_stat_activity.pid <> pg_backend_pid()
             AND (limits.holder <> 'database' OR pg_stat_activity.datname = current_database())
             AND (limits.holder <> 'role' OR pg_stat_activity.usename = session_user)

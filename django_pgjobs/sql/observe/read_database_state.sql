@@ -5,3 +5,5 @@
 SELECT clock_timestamp() - database_state.read_at AS age,
     database_state.facts::text AS facts
 FROM database_state
+-- The first look may have met a lock before it came to the tables.
+WHERE database_state.facts ?& ARRAY['open', 'jobs']

@@ -43,7 +43,8 @@ objects AS (
     UNION ALL
     SELECT 'constraint',
         pg_constraint.conname,
-        pg_get_constraintdef(pg_constraint.oid)
+        -- Without needless brackets, which differ after a dump was restored.
+        pg_get_constraintdef(pg_constraint.oid, true)
     FROM tables
     INNER JOIN pg_constraint
         ON pg_constraint.conrelid = tables.id

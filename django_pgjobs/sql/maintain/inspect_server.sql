@@ -1,0 +1,216 @@
+-- inspect_server: read what endangers the database: sessions, slots, connections, ids.
+--
+-- A role that is not a member of pg_read_all_stats sees neither the start nor the statement of
+-- transactions of other roles.
+--
+-- Returns `facts`, as JSON.
+-- Locks   none of our tables, so that it answers while they are locked.
+WITH open AS (
+    SELECT CASE session.backend_type WHEN 'walsender' THEN 'standby' ELSE 'session' END AS kind,
+        session.pid::text AS name,
+        quote_ident(session.usename) AS owner,
+        session.application_name AS application,
+        coalesce(session.client_hostname, host(session.client_addr), '') AS client,
+        session.state LIKE 'idle in transaction%%' AS is_idle,
+        coalesce(session.state_change, session.backend_start) AS since,
+        substr(session.query, 1, 200) AS query,
+        greatest(age(session.backend_xmin), age(session.backend_xid), 0) AS transactions
+    FROM pg_stat_activity AS session
+    WHERE session.pid <> pg_backend_pid()
+        AND (session.datname = current_database() OR session.backend_type = 'walsender')
+        AND (
+            session.backend_xmin IS NOT NULL
+            OR session.backend_xid IS NOT NULL
+            OR session.state LIKE 'idle in transaction%%'
+        )
+    UNION ALL
+    SELECT 'prepared',
+        quote_literal(pg_prepared_xacts.gid),
+        quote_ident(pg_prepared_xacts.owner),
+        '',
+        '',
+        true,
+        pg_prepared_xacts.prepared,
+        '',
+        age(pg_prepared_xacts.transaction)
+    FROM pg_prepared_xacts
+    WHERE pg_prepared_xacts.database = current_database()
+    UNION ALL
+    SELECT 'slot',
+        quote_literal(pg_replication_slots.slot_name),
+        '',
+        '',
+        '',
+        NOT pg_replication_slots.active,
+        NULL,
+        '',
+        age(pg_replication_slots.xmin)
+    FROM pg_replication_slots
+    WHERE pg_replication_slots.xmin IS NOT NULL
+),
+tables AS (
+    SELECT ours.id
+    FROM unnest(
+        ARRAY[
+            'jobs_active',
+            'jobs_completed',
+            'job_attempts',
+            'job_keys',
+            'job_seats',
+            'job_places',
+            'job_dependencies',
+            'job_batches',
+            'limits',
+            'limit_uses',
+            'breakers',
+            'queue_config',
+            'tenant_config',
+            'cron_schedules'
+        ]::regclass[]
+    ) AS ours (id)
+    UNION ALL
+    SELECT pg_inherits.inhrelid
+    FROM pg_inherits
+    WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
+),
+blockers AS (
+    -- Locks of a whole table that keep everybody else from writing to it.
+    SELECT pg_locks.pid,
+        pg_locks.relation::regclass::text AS table_name,
+        0 AS waiting,
+        holder.xact_start AS since
+    FROM pg_locks
+    INNER JOIN tables ON tables.id = pg_locks.relation
+    INNER JOIN pg_stat_activity AS holder ON holder.pid = pg_locks.pid
+    WHERE pg_locks.granted
+        AND holder.datname = current_database()
+        AND pg_locks.locktype = 'relation'
+        AND pg_locks.mode IN (
+            'ShareLock',
+            'ShareRowExclusiveLock',
+            'ExclusiveLock',
+            'AccessExclusiveLock'
+        )
+    UNION ALL
+    SELECT blocker.pid,
+        '',
+        1,
+        waiting.waitstart
+    FROM pg_locks AS waiting
+    CROSS JOIN LATERAL unnest(pg_blocking_pids(waiting.pid)) AS blocker (pid)
+    WHERE NOT waiting.granted
+        AND EXISTS (
+            SELECT
+            FROM pg_locks AS touched
+            INNER JOIN tables ON tables.id = touched.relation
+            WHERE touched.pid = waiting.pid
+        )
+)
+SELECT jsonb_build_object(
+    'open',
+    (
+        SELECT coalesce(jsonb_agg(to_jsonb(oldest)), '[]')
+        FROM (
+            SELECT open.kind,
+                open.name,
+                open.owner,
+                open.application,
+                open.client,
+                open.is_idle,
+                open.since,
+                open.query,
+                open.transactions
+            FROM open
+            ORDER BY open.transactions DESC,
+                open.since
+            LIMIT 10
+        ) AS oldest
+    ),
+    'blockers',
+    (
+        SELECT coalesce(jsonb_agg(to_jsonb(longest)), '[]')
+        FROM (
+            SELECT blockers.pid,
+                quote_ident(session.usename) AS owner,
+                session.application_name AS application,
+                coalesce(session.client_hostname, host(session.client_addr), '') AS client,
+                max(blockers.table_name) AS table_name,
+                sum(blockers.waiting) AS waiting,
+                min(blockers.since) AS since,
+                substr(session.query, 1, 200) AS query
+            FROM blockers
+            INNER JOIN pg_stat_activity AS session ON session.pid = blockers.pid
+            GROUP BY blockers.pid,
+                session.usename,
+                session.application_name,
+                session.client_hostname,
+                session.client_addr,
+                session.query
+            ORDER BY min(blockers.since)
+            LIMIT 10
+        ) AS longest
+    ),
+    'timeouts',
+    (
+        -- What connections begin with, also those of Django: not what this one has set since.
+        SELECT jsonb_object_agg(pg_settings.name, pg_settings.reset_val::bigint)
+        FROM pg_settings
+        WHERE pg_settings.name IN (
+            'statement_timeout',
+            'idle_in_transaction_session_timeout'
+        )
+    ),
+    'role',
+    quote_ident(session_user),
+    'restricted_role',
+    (
+        SELECT quote_ident(current_user)
+        FROM pg_stat_activity
+        WHERE pg_stat_activity.datname = current_database()
+            AND pg_stat_activity.usesysid IS NOT NULL
+            AND pg_stat_activity.backend_type IS NULL
+        LIMIT 1
+    ),
+    'unused_slots',
+    (
+        SELECT coalesce(
+            jsonb_agg(
+                jsonb_build_object(
+                    'name',
+                    quote_literal(pg_replication_slots.slot_name),
+                    'bytes',
+                    pg_wal_lsn_diff(pg_current_wal_lsn(), pg_replication_slots.restart_lsn)
+                )
+            ),
+            '[]'
+        )
+        FROM pg_replication_slots
+        WHERE NOT pg_replication_slots.active
+            AND pg_replication_slots.restart_lsn IS NOT NULL
+    ),
+    'connections',
+    (
+        SELECT jsonb_build_object(
+            'used',
+            count(*),
+            'workers',
+            count(*) FILTER (WHERE starts_with(pg_stat_activity.application_name, 'pgjobs ')),
+            'allowed',
+            current_setting('max_connections')::integer
+                - current_setting('superuser_reserved_connections')::integer
+        )
+        FROM pg_stat_activity
+        -- The type of other roles' sessions may be hidden. Clients have a role and a database.
+        WHERE coalesce(
+            pg_stat_activity.backend_type = 'client backend',
+            pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL
+        )
+    ),
+    'oldest_id',
+    (
+        SELECT max(greatest(age(pg_database.datfrozenxid), mxid_age(pg_database.datminmxid)))
+        FROM pg_database
+    ),
+    'notifications',
+    pg_notification_queue_usage()
+)::text AS facts

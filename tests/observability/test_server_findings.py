@@ -1,0 +1,162 @@
+"""Findings whose causes would harm other tests, provoked on servers of their own."""
+
+from __future__ import annotations
+
+import subprocess
+from contextlib import ExitStack, closing, contextmanager
+
+import psycopg
+import pytest
+
+from django_pgjobs.migrations._sql import read_migrations
+from django_pgjobs.observability import server_checks
+from django_pgjobs.store.database_state import ServerState, inspect_server
+from tests.fix_workers import PATIENCE, wait_until
+from tests.producer.test_full_notification_queue import fill
+from tools.postgres import PostgresServer
+from tools.postgres_binaries import find_binaries, give_to_server, run_as_server
+
+pytestmark = [pytest.mark.slow, pytest.mark.thorough]
+
+SETTINGS = {
+    "fsync": False,
+    "shared_buffers": "16MB",
+    "max_connections": 13,
+    "max_notify_queue_pages": 64,
+    "autovacuum": False,
+    "autovacuum_freeze_max_age": 2_000_000_000,
+    "hot_standby_feedback": True,
+    "wal_receiver_status_interval": 1,
+}
+
+
+@pytest.fixture
+def server(monkeypatch):
+    """Return a small server with our tables, on which ten transactions are a long time."""
+    monkeypatch.setattr(server_checks, "OLD_HORIZON", 10)
+    with PostgresServer.ephemeral(settings=SETTINGS) as server:
+        with session(server) as connection:
+            for text in read_migrations():
+                connection.execute(text)
+        yield server
+
+
+def session(server):
+    return closing(psycopg.connect(server.url(), autocommit=True))
+
+
+def execute(server, lines):
+    with session(server) as connection:
+        for line in lines.splitlines():
+            connection.execute(line)
+
+
+def findings(server, check):
+    with session(server) as connection:
+        state = ServerState.from_facts(inspect_server(connection))
+    return next(one.findings for one in server_checks.check_server(state) if one.id == check)
+
+
+def wait_for_holder(server, sentence):
+    """Use transaction ids until the doctor says this of what holds back vacuum."""
+
+    def find():
+        execute(server, "SELECT pg_current_xact_id()\n" * 11)
+        return [one for one in findings(server, "vacuum") if one.text.startswith(sentence)]
+
+    return wait_until(find, sentence)[0]
+
+
+@contextmanager
+def reporting_standby(primary, slot):
+    """Run a standby, on which a report keeps its snapshot."""
+    if slot:
+        execute(primary, f"SELECT pg_create_physical_replication_slot('{slot}', true)")
+    source = {"primary_conninfo": primary.url(), "primary_slot_name": slot}
+    with PostgresServer.ephemeral(settings=SETTINGS | source) as standby:
+        standby.remove()
+        primary.stop()
+        password = next(primary.base_dir.glob("*.password"))
+        standby.data_dir.parent.mkdir(exist_ok=True)
+        subprocess.run(["cp", "-a", primary.data_dir, standby.data_dir], check=True)
+        subprocess.run(["cp", password, standby.base_dir], check=True)
+        (standby.data_dir / "standby.signal").touch()
+        primary.restart()
+        standby.start()
+        with session(standby) as report:
+            report.execute("BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT FROM jobs_active")
+            yield standby
+
+
+@pytest.mark.parametrize(
+    ("slot", "sentence"), [("", "A query on a standby"), ("reports", "The replication slot")]
+)
+def test_a_report_on_a_standby(server, slot, sentence):
+    with reporting_standby(server, slot) as standby:
+        finding = wait_for_holder(server, sentence)
+
+        execute(standby, finding.steps[0].sql)
+
+        wait_until(lambda: not findings(server, "vacuum"), "vacuum is free")
+
+
+def test_the_slot_of_a_standby_that_is_gone(server):
+    with reporting_standby(server, "reports"):
+        wait_for_holder(server, "The replication slot")
+    wait_until(lambda: findings(server, "vacuum")[0].steps[0].title == "End it", "it is unused")
+
+    execute(server, findings(server, "vacuum")[0].steps[0].sql)
+
+    assert not findings(server, "vacuum")
+
+
+def test_a_query_that_does_not_end(server, background):
+    with session(server) as report:
+        query = background(report.execute, "SELECT pg_sleep(%s)", [PATIENCE])
+
+        execute(server, wait_for_holder(server, "A query has held back").steps[0].sql)
+
+        with pytest.raises(psycopg.errors.QueryCanceled):
+            query.result()
+
+
+def test_few_connections_are_left(server):
+    with ExitStack() as sessions:
+        for _ in range(8):
+            sessions.enter_context(session(server))
+
+        (finding,) = findings(server, "connections")
+
+    assert finding.text.endswith(" of 10 connections are in use.")
+
+
+def test_a_listener_lets_notifications_pile_up(server):
+    with session(server) as listener, session(server) as connection:
+        listener.execute("LISTEN theirs")
+        listener.execute("BEGIN")
+        fill(connection)
+
+        (finding,) = findings(server, "notifications")
+
+        assert connection.execute(finding.steps[0].sql).fetchone()[0] == listener.info.backend_pid
+
+
+def test_wraparound_comes_near(server):
+    # To use 1.2 billion ids takes hours, so the server's counter is moved. The commit log has a
+    # file for each 2**20 of them.
+    segment = 1_200
+    server.stop()
+    log = server.data_dir / "pg_xact" / f"{segment:04X}"
+    log.write_bytes(bytes(2**18))
+    give_to_server(log)
+    move = [find_binaries() / "pg_resetwal", "-x", segment * 2**20, server.data_dir]
+    run_as_server([str(part) for part in move]).check_returncode()
+    server.start()
+
+    (finding,) = findings(server, "ids")
+
+    assert finding.text.startswith("Only 889,")
+    for step in finding.steps:
+        execute(server, step.sql)
+    with session(server) as connection:
+        assert dict(connection.execute(finding.steps[0].sql).fetchall())["postgres"] < 100
