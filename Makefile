@@ -22,7 +22,7 @@ EVENTS ?= 10000
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -87,6 +87,9 @@ docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 
 messages: $(READY) ## bring the translations up to date with the texts
 	$(BIN)/python -m tools.messages
+
+containers: $(READY) ## lint the Dockerfile, the compose file and the manifests of the example
+	$(BIN)/tox run --quiet -e deploy
 
 audit: $(READY) ## look for known vulnerabilities in what is installed, and for unsafe code
 	$(BIN)/tox run --quiet -e audit

@@ -11,7 +11,7 @@ RUN pip wheel --no-cache-dir --no-deps --wheel-dir /wheels .
 FROM python:3.13-slim
 WORKDIR /srv/shop
 COPY --from=build /wheels /wheels
-RUN pip install --no-cache-dir /wheels/*.whl "psycopg[binary]" django-environ aiosmtpd
+RUN pip install --no-cache-dir /wheels/*.whl "psycopg[binary]~=3.3" "django-environ~=0.12" "aiosmtpd~=1.4" "django-tasks~=0.12"
 COPY example_project example_project
 # Lines of the log appear at once, and the root file system may be read-only.
 ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1

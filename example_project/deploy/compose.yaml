@@ -23,7 +23,8 @@ services:
     volumes:
       - database:/var/lib/postgresql
     healthcheck:
-      test: ["CMD", "pg_isready", "--username", "shop"]
+      # By TCP: the server that sets up a new volume answers on its socket, and then stops.
+      test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "shop"]
       interval: 2s
       retries: 30
 

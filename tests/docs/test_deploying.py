@@ -16,6 +16,7 @@ from django.core.management import get_commands, load_command_class
 
 from django_pgjobs.management.worker_process import SLACK
 from tests.fix_workers import PATIENCE, wait_until
+from tests.programs import require_program
 
 from .blocks import DOCS
 
@@ -52,6 +53,19 @@ def test_a_worker_has_the_time_that_it_needs_to_stop(file):
     (seconds,) = GRACE.findall((DEPLOY / file).read_text(encoding="utf-8"))
 
     assert timedelta(seconds=int(seconds)) == PGJOBS["SHUTDOWN_TIMEOUT"] + SLACK
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("name", ["shop-worker@.service", "shop-maintenance.service"])
+def test_systemd_understands_each_line_of_a_unit(name, tmp_path):
+    unit, text = tmp_path / name, (DEPLOY / name).read_text(encoding="utf-8")
+    unit.write_text(text.replace("/srv/shop/.venv/bin/python", sys.executable))
+
+    verify = [require_program("systemd-analyze"), "verify", unit]
+    done = subprocess.run(verify, capture_output=True, text=True, check=True)
+
+    # An unknown key is only a warning.
+    assert name not in done.stderr
 
 
 class Image:
