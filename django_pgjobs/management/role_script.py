@@ -109,8 +109,7 @@ def _grants(quoted: Mapping[str, str]) -> list[str]:
 
 def _membership(owner: SchemaOwner, name: str) -> list[str]:
     return [
-        "-- It creates and drops partitions, which takes their owner: set",
-        f'-- "OPTIONS": {{"assume_role": "{owner.owner}"}} in its DATABASES.',
+        "-- It creates and drops partitions, which takes the rights of their owner.",
         f"GRANT {quote(owner.owner)} TO {name};",
     ]
 

@@ -14,6 +14,7 @@ import psycopg
 from psycopg import sql
 
 from .execute import fetch_rows, fetch_values
+from .observe import read_schema_owner
 
 #: The partitioned tables and the column that decides the partition.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
@@ -119,6 +120,7 @@ def create_default(
         _limit_lock_wait(cursor, lock_timeout)
         for command in _CREATE_DEFAULT:
             cursor.execute(sql.SQL(command).format(**names))
+        _give_to_owner(connection, names["default"])
     return name
 
 
@@ -163,6 +165,7 @@ def create_partition(
         hold = (_HOLD,) if is_today else ()
         for command in (*_CREATE, *hold, *(_MOVE if default else ()), *_ATTACH):
             cursor.execute(sql.SQL(command).format(**names))
+        _give_to_owner(connection, names["partition"])
     return name
 
 
@@ -207,6 +210,13 @@ _CREATE_DEFAULT: Final = (
     "(LIKE {parent} INCLUDING DEFAULTS INCLUDING CONSTRAINTS)",
     "ALTER TABLE {parent} ATTACH PARTITION {default} DEFAULT",
 )
+
+
+def _give_to_owner(connection: psycopg.Connection[Any], partition: sql.Composable) -> None:
+    """A migration cannot alter a table of which one partition belongs to another role."""
+    if tables := read_schema_owner(connection):
+        command = sql.SQL("ALTER TABLE {} OWNER TO {}")
+        connection.execute(command.format(partition, sql.Identifier(tables.owner)))
 
 
 def _limit_lock_wait(cursor: psycopg.Cursor[Any], lock_timeout: timedelta) -> None:

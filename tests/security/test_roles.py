@@ -58,8 +58,7 @@ class Site:
         url = f"postgres://{self.role(role)}:{PASSWORD}@{host}/{self.name}"
         if tenant is not None:
             return f"{url}?options=-c%20app.tenant_id%3D{tenant}"
-        # As "assume_role" does in the settings of Django.
-        return f"{url}?options=-c%20role%3D{self.role('owner')}" if role == "maintenance" else url
+        return url
 
     def connect(self, role):
         """Return a connection of a role."""

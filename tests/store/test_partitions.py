@@ -10,6 +10,7 @@ import pytest
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.store.partitions import (
     PARTITIONED,
+    create_default,
     create_partition,
     drop_partition,
     list_partitions,
@@ -158,3 +159,15 @@ def test_a_reader_keeps_a_partition_and_completions_go_on(connect):
 
         assert complete(writer, job) == [job.id]
     assert list_partitions(dropper, table="jobs_completed") == [partition]
+
+
+def test_partitions_belong_to_the_owner_of_the_tables(connection, role, without_defaults):
+    connection.execute(f"GRANT {connection.info.user} TO {role}")
+    with connection.transaction(force_rollback=True):
+        connection.execute(f"SET LOCAL ROLE {role}")
+
+        create(connection)
+        create_default(connection, table="job_attempts", lock_timeout=SHORT)
+
+        owned = "SELECT tablename FROM pg_tables WHERE tableowner = current_user"
+        assert connection.execute(owned).fetchall() == []
