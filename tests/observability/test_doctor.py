@@ -304,3 +304,13 @@ def test_constraints_that_a_dump_has_restored_are_no_drift(connection):
             connection.execute(command)
 
         assert find_drift(connection) == []
+
+
+@pytest.mark.parametrize("command", ["pgjobs_explain", "pgjobs_groups", "pgjobs_stats"])
+def test_a_missing_right_is_told_in_a_sentence(connection, operator, command):
+    connections["default"].close()
+    if command == "pgjobs_stats":
+        connection.execute(f"REVOKE ALL ON django_migrations FROM {operator}")
+
+    with pytest.raises(CommandError, match="lacks a right: permission denied"):
+        call_command(command)

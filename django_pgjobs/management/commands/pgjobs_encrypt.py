@@ -45,8 +45,13 @@ class Command(ShardCommand):
         except OperationError as error:
             raise CommandError(str(error)) from None
         write_answer(self.stdout, done, [f"encrypted anew: {done.changed}"], options)
-        if done.unreadable or done.busy:
+        if done.unreadable:
             raise CommandError(
                 f"Other keys are still needed: {done.unreadable} jobs and schedules cannot be "
-                f"decrypted with those in the settings, and {done.busy} were busy. Run this again."
+                "decrypted with those in the settings. Put the old key behind the new one, and "
+                "run this again."
+            )
+        if done.busy:
+            raise CommandError(
+                f"Other keys are still needed: {done.busy} were busy. Run this again."
             )
