@@ -16,6 +16,8 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability import server_checks
 from django_pgjobs.observability.health import read_health
+from django_pgjobs.states import JobStatus
+from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.acceptance.jobs import quick
 
@@ -149,6 +151,56 @@ def test_a_slow_database(follow, connect, monkeypatch):
         printed = follow("The database is slow, or its disk is full")
 
         assert f"SELECT pg_terminate_backend({forgotten.info.backend_pid});" in printed
+
+
+def test_jobs_that_wait_for_newer_code(follow):
+    job = factories.waiting_job(JobStatus.RETRYABLE, due_in=HOUR)
+
+    follow("Jobs wait for a worker that can run them", _4711=job.id)
+
+    assert ActiveJob.objects.get().scheduled_at <= factories.server_now()
+
+
+def test_an_open_breaker(follow, problems, declare):
+    @declare(breaker="bank")
+    def charge() -> None: ...
+
+    charge.enqueue()
+    run_jobs()
+    operations.open_breaker(None, "bank", reason="They are down.")
+    job = charge.enqueue()
+    run_jobs()
+    entry = "The breaker 'bank' is open"
+    assert entry in problems()
+
+    assert "They are down." in follow(entry, _4711=job.id)
+
+
+def test_locked_tables(follow, connect, capsys):
+    entry = "The tables of jobs cannot be read"
+    with closing(connect(autocommit=False)) as migration:
+        migration.execute("LOCK jobs_active")
+        with pytest.raises(SystemExit):
+            call_command("pgjobs_health")
+        assert re.search(f"{entry}.*pgjobs_doctor", capsys.readouterr().out)
+
+        assert f"SELECT pg_terminate_backend({migration.info.backend_pid});" in follow(entry)
+
+
+def test_a_restored_backup(follow, connection):
+    entry = "The database was restored from a backup"
+    kept, lost = (quick.using(queue="payments").enqueue() for _ in range(2))
+    ActiveJob.objects.filter(pk=lost.id).delete()
+    with connection.transaction(force_rollback=True):
+        # After RESTART, the rollback also undoes setval.
+        connection.execute(f"ALTER SEQUENCE jobs_id RESTART {lost.id}")
+        connection.execute("ALTER SEQUENCE jobs_fence RESTART")
+
+        connection.execute(re.findall(r"```sql\n([^`]+)", ENTRIES[entry])[0])
+
+        assert connection.execute("SELECT nextval('jobs_id')").fetchone()[0] > lost.id + 10**9
+    assert f"\n{kept.id} " in follow(entry)
+    assert run_jobs() == []
 
 
 def test_each_entry_with_commands_is_tried():

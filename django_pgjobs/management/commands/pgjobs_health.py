@@ -46,7 +46,7 @@ def _check() -> dict[str, Any]:
     except CommandError as error:
         return {"is_healthy": False, "problems": [str(error)]}
     except psycopg.Error as error:
-        problem = f"The tables of jobs cannot be read: {first_line(error)}"
+        problem = f"The tables of jobs cannot be read: {first_line(error)}. Run pgjobs_doctor."
         return {"is_healthy": False, "problems": [problem]}
 
 
