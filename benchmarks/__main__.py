@@ -16,6 +16,7 @@ os.environ["DJANGO_SETTINGS_MODULE"] = "benchmarks.settings"
 
 from . import (
     brokers,
+    capacity,
     caps,
     enqueueing,
     gates,
@@ -37,6 +38,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "raw": raw.run,
     "scaling": scaling.run,
     "horizon": horizon.run,
+    "capacity": capacity.run,
     "enqueue": enqueueing.run,
     "listeners": listeners.run,
     "worker": worker.run,

@@ -70,6 +70,13 @@ def numbered(*, number: int) -> None:
 
 
 @job
+def carry(context: JobContext, *, text: str, failures: int) -> None:
+    """Do nothing with a text, after so many attempts have failed."""
+    if context.attempt <= failures:
+        raise ConnectionError("The other side does not answer.")
+
+
+@job
 def save_order(*, order_id: int) -> None:
     """Do what a small handler does: read a row, write it, wait for another machine.
 

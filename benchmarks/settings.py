@@ -21,4 +21,7 @@ INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
 PGJOBS = env.json("BENCHMARK_PGJOBS", default={})
 
 # As the other queues are compared: a line for each job costs as much as the job.
-LOGGING = {"version": 1, "loggers": {"django_pgjobs": {"level": "WARNING"}}}
+LOGGING = {
+    "version": 1,
+    "loggers": {"django_pgjobs": {"level": env("BENCHMARK_LOG_LEVEL", default="WARNING")}},
+}

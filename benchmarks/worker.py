@@ -108,6 +108,7 @@ def worker(
     settings: dict[str, Any] | None = None,
     waits: Path | None = None,
     program: Sequence[str] = ("-m", "django"),
+    log_level: str = "WARNING",
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
@@ -116,10 +117,12 @@ def worker(
         settings: of PGJOBS.
         waits: file in which handlers record how long their jobs waited.
         program: arguments of the interpreter, before the command.
+        log_level: of its log.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
         "BENCHMARK_PGJOBS": json.dumps(settings or {}),
+        "BENCHMARK_LOG_LEVEL": log_level,
         VARIABLE: str(waits or ""),
     }
     command = python(*program, "pgjobs_worker", *options)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from argparse import ArgumentTypeError
 from datetime import datetime
+from math import inf, nan
 
 from django.utils import timezone
 from django.utils.dateparse import parse_datetime
@@ -25,13 +26,23 @@ def identifier(text: str) -> int:
 
 def above_zero(text: str) -> float:
     """Return a number above zero."""
-    try:
-        number = float(text)
-    except ValueError:
-        number = 0.0
-    if not 0 < number < float("inf"):
+    if not 0 < _number(text) < inf:
         raise ArgumentTypeError(f"must be a number above 0, not {text!r}")
-    return number
+    return float(text)
+
+
+def zero_or_more(text: str) -> float:
+    """Return a number that is not negative."""
+    if not 0 <= _number(text) < inf:
+        raise ArgumentTypeError(f"must be a number of at least 0, not {text!r}")
+    return float(text)
+
+
+def _number(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        return nan
 
 
 def instant(text: str) -> datetime:
