@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager
 from functools import partial
 from threading import Event, Thread
 from time import monotonic
@@ -37,23 +36,6 @@ _RESPONSE_TIMEOUT: Final = 60.0
 _POLL_EVERY: Final = 0.2
 
 
-@contextmanager
-def explaining_denial() -> Iterator[None]:
-    """Turn the server's "permission denied" into an error that says what to do."""
-    try:
-        yield
-    except (DatabaseError, psycopg.Error) as error:
-        cause = error.__cause__ if isinstance(error, DatabaseError) else error
-        if not isinstance(cause, psycopg.errors.InsufficientPrivilege):
-            raise
-        raise CommandError(
-            f"The database role of this process lacks a right: {first_line(error)}. Use the role "
-            "that docs/how-to/secure.md names for this command, and run the script of manage.py "
-            "pgjobs_roles after each upgrade."
-        ) from error
-
-
-@explaining_denial()
 def require_schema(alias: str) -> None:
     """Check that the tables exist and are up to date.
 
@@ -80,7 +62,6 @@ def require_usable_schema(alias: str) -> None:
         raise CommandError(problem)
 
 
-@explaining_denial()
 def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
     """Wait until the server can be reached, then check the tables. Return early when stopped.
 

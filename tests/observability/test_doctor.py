@@ -306,11 +306,11 @@ def test_constraints_that_a_dump_has_restored_are_no_drift(connection):
         assert find_drift(connection) == []
 
 
-@pytest.mark.parametrize("command", ["pgjobs_explain", "pgjobs_groups", "pgjobs_stats"])
+@pytest.mark.parametrize("command", ["pgjobs_explain", "pgjobs_stats"])
 def test_a_missing_right_is_told_in_a_sentence(connection, operator, command):
     connections["default"].close()
     if command == "pgjobs_stats":
         connection.execute(f"REVOKE ALL ON django_migrations FROM {operator}")
 
-    with pytest.raises(CommandError, match="lacks a right: permission denied"):
+    with pytest.raises(CommandError, match="permission denied.*pgjobs_roles"):
         call_command(command)

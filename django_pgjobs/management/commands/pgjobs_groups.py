@@ -9,7 +9,6 @@ from django.core.management.base import BaseCommand
 
 from ...administration.groups import make_groups
 from ..answers import add_json_option, write_answer
-from ..preflight import explaining_denial
 
 
 class Command(BaseCommand):
@@ -20,7 +19,6 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_json_option(parser)
 
-    @explaining_denial()
     def handle(self, *args: Any, **options: Any) -> None:
         added = make_groups()
         lines = (f"{name}: {permissions} permissions added" for name, permissions in added.items())
