@@ -47,7 +47,7 @@ class Command(ShardCommand):
             titles = [name.upper() for name in attempts[0]]
             write_table(self.stdout, titles, (attempt.values() for attempt in attempts))
             if tracebacks:
-                self.stdout.write(f"\n{tracebacks[-1]}")
+                self.stdout.write(f"\n{printable(tracebacks[-1])}")
 
 
 def _details_of(job: Any) -> dict[str, Any]:
