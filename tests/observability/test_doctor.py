@@ -312,5 +312,5 @@ def test_a_missing_right_is_told_in_a_sentence(connection, operator, command):
     if command == "pgjobs_stats":
         connection.execute(f"REVOKE ALL ON django_migrations FROM {operator}")
 
-    with pytest.raises(CommandError, match="permission denied.*pgjobs_roles"):
+    with pytest.raises(CommandError, match=r"permission denied.*pgjobs_roles"):
         call_command(command)
