@@ -1,11 +1,12 @@
-"""Base class of commands that run once on each shard, and the option ``--shard``."""
+"""Base classes of commands: errors of the database in words, and one run on each shard."""
 
 from __future__ import annotations
 
 import json
 import sys
 from argparse import ArgumentParser
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from io import StringIO
 from typing import Any
 
@@ -45,6 +46,26 @@ def chosen_shards(options: dict[str, Any]) -> list[str]:
                 f"There is no shard {alias!r}. {suggest(alias, list(get_shards()))}"
             )
     return aliases
+
+
+class DatabaseCommand(BaseCommand):
+    """A command that tells errors of the database in a sentence, with what to do."""
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        with _errors_in_words():
+            return super().execute(*args, **options)
+
+
+@contextmanager
+def _errors_in_words() -> Iterator[None]:
+    try:
+        yield
+    except ShardUnavailable as error:
+        raise CommandError(str(error)) from None
+    except (DatabaseError, psycopg.Error) as error:
+        raise refusal_of(error) from error
+    except UnicodeEncodeError as error:
+        raise CommandError(f"A text is not valid {error.encoding}: {error.reason}.") from None
 
 
 class ShardCommand(BaseCommand):
@@ -99,17 +120,11 @@ class ShardCommand(BaseCommand):
             self.check()
         options |= {"skip_checks": True}
         chosen_shards(options)
-        try:
+        with _errors_in_words():
             parts = self.divide(options) if get_settings().shards else {}
             return (
                 self._execute_each(parts, options) if parts else super().execute(*args, **options)
             )
-        except ShardUnavailable as error:
-            raise CommandError(str(error)) from None
-        except (DatabaseError, psycopg.Error) as error:
-            raise refusal_of(error) from error
-        except UnicodeEncodeError as error:
-            raise CommandError(f"A text is not valid {error.encoding}: {error.reason}.") from None
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
         out, is_json = options.get("stdout") or sys.stdout, options.get("json")

@@ -6,7 +6,8 @@ import json
 
 import pytest
 from django.contrib.auth.models import Group
-from django.core.management import call_command
+from django.core.management import CommandError, call_command
+from django.db import connection
 
 pytestmark = pytest.mark.django_db
 
@@ -38,3 +39,11 @@ def test_a_second_run_completes_them_and_leaves_the_rest(capsys):
     added = json.loads(capsys.readouterr().out)
     assert (added["Job viewers"], added["Job operators"]) == (1, 0)
     assert group.permissions.filter(codename="view_breaker").exists()
+
+
+def test_the_command_says_in_words_that_the_database_refuses(db):
+    with connection.cursor() as cursor:
+        cursor.execute("SET LOCAL transaction_read_only = on")
+
+    with pytest.raises(CommandError, match="Connect to the primary"):
+        call_command("pgjobs_groups")

@@ -5,13 +5,12 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand
-
 from ...administration.groups import make_groups
 from ..answers import add_json_option, write_answer
+from ..shard_command import DatabaseCommand
 
 
-class Command(BaseCommand):
+class Command(DatabaseCommand):
     """Make the groups, or complete them after an upgrade."""
 
     help = "Make the groups Job viewers, Job operators and Job administrators."

@@ -7,13 +7,14 @@ from collections.abc import Iterator, Sequence
 from dataclasses import asdict
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...celery.periodic_tasks import ImportedTask, import_periodic_tasks
 from ..answers import add_json_option, write_answer
+from ..shard_command import DatabaseCommand
 
 
-class Command(BaseCommand):
+class Command(DatabaseCommand):
     """Make schedules of the periodic tasks of django-celery-beat."""
 
     help = "Make schedules of the periodic tasks of django-celery-beat, and disable these."

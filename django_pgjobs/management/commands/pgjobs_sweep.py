@@ -5,14 +5,15 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...administration.sweeping import sweep
 from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
+from ..shard_command import DatabaseCommand
 
 
-class Command(BaseCommand):
+class Command(DatabaseCommand):
     """Collect the garbage in the storage of arguments."""
 
     help = "Delete the files of large arguments from before yesterday that no job refers to."
