@@ -15,7 +15,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.administration.operations import close_breaker
 from django_pgjobs.models import ActiveJob, Breaker, JobAttempt
 from django_pgjobs.outbox import new_event
-from tests.acceptance.conftest import own_processes, own_server  # noqa: F401
+from tests.acceptance.conftest import own_processes, own_server, reconnect  # noqa: F401
 from tests.fix_workers import wait_until
 from tests.shards.conftest import alias_for
 
@@ -60,12 +60,14 @@ class Site:
 
 
 @pytest.fixture
-def site(broker, own_server, own_processes, settings, django_db_blocker):  # noqa: F811
+def site(broker, own_server, own_processes, reconnect, settings, django_db_blocker):  # noqa: F811
     outbox = {"OUTBOX": {"events": broker.settings}}
     own_processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(outbox)
     settings.PGJOBS = {**outbox, "DATABASE": "own"}
     with django_db_blocker.unblock(), alias_for("own", own_server.url()):
         yield Site(broker, own_server, own_processes)
+    # For the invariants, which are checked at the end.
+    reconnect()
 
 
 @pytest.mark.parametrize("broker", BROKERS if LONG_RUN else ["redis"], indirect=True)
