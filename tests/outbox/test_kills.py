@@ -60,7 +60,7 @@ class Site:
 
 
 @pytest.fixture
-def site(broker, own_server, own_processes, reconnect, settings, django_db_blocker):  # noqa: F811
+def site(*, broker, own_server, own_processes, reconnect, settings, django_db_blocker):  # noqa: F811
     outbox = {"OUTBOX": {"events": broker.settings}}
     own_processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(outbox)
     settings.PGJOBS = {**outbox, "DATABASE": "own"}

@@ -11,7 +11,7 @@ import pytest
 import time_machine
 from asgiref.sync import async_to_sync, sync_to_async
 from django.contrib.auth.models import Group
-from django.db import IntegrityError, transaction
+from django.db import IntegrityError, connection, transaction
 from django.utils import translation
 
 from django_pgjobs import (
@@ -316,6 +316,18 @@ def test_what_a_failed_handler_has_done_before_stays(declare):
     run_jobs(raise_errors=False)
 
     assert names() == ["half"]
+
+
+def test_jobs_go_on_when_the_prepared_statements_are_dropped(declare):
+    @declare
+    def forget() -> None:
+        # As psycopg does at a rollback.
+        connection.connection._prepared.clear()
+        connection.connection.execute("DEALLOCATE ALL")
+
+    forget.enqueue()
+
+    assert outcomes(run_jobs()) == [("completed", "completed")]
 
 
 def test_what_a_failed_atomic_handler_has_done_is_undone(declare):
