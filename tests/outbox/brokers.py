@@ -15,7 +15,7 @@ import subprocess
 import sys
 from base64 import b64decode
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -323,8 +323,10 @@ def _sqs(folder: Path) -> Iterator[Broker]:
     """Yield a FIFO queue, read without kombu as the guide says. Events have their ``group``."""
 
     def receive(address: str) -> list[dict[str, Any]]:
-        sqs = _client_of("sqs", amazon)
-        url = sqs.get_queue_url(QueueName="orders.fifo")["QueueUrl"]
+        urls = sqs.list_queues(QueueNamePrefix="orders.fifo").get("QueueUrls")
+        if not urls:
+            return []
+        (url,) = urls
         wanted = {"MaxNumberOfMessages": 10, "MessageSystemAttributeNames": ["MessageGroupId"]}
         found = []
         while messages := sqs.receive_message(QueueUrl=url, **wanted).get("Messages"):
@@ -335,10 +337,13 @@ def _sqs(folder: Path) -> Iterator[Broker]:
                 {"Id": one["MessageId"], "ReceiptHandle": one["ReceiptHandle"]} for one in messages
             ]
             sqs.delete_message_batch(QueueUrl=url, Entries=done)
-        sqs.close()
         return found
 
-    with _moto(folder) as amazon, Proxy(amazon.port) as proxy:
+    with (
+        _moto(folder) as amazon,
+        Proxy(amazon.port) as proxy,
+        closing(_client_of("sqs", amazon)) as sqs,
+    ):
         settings = {
             "BACKEND": "django_pgjobs.outbox.message_queues.MessageQueue",
             "URL": f"sqs://any:any@{LOOPBACK}:{proxy.port}",

@@ -33,6 +33,7 @@ class Site:
 
     def __init__(self, broker, server, processes):
         self.broker, self.server, self.processes = broker, server, processes
+        self.consumed = []
         self.relay = processes.worker("--maintain")
 
     def kill(self, victim):
@@ -53,6 +54,9 @@ class Site:
             # By itself it takes half a minute.
             for breaker in Breaker.objects.exclude(state="closed"):
                 close_breaker(None, breaker.name)
+        if self.broker.proxy:
+            # moto goes through its whole queue for each message: a consumer keeps that short.
+            self.consumed += self.broker.receive("orders.placed")
         return ActiveJob.objects.count()
 
     def wait_for(self, unsent):
@@ -84,7 +88,7 @@ def test_none_is_lost_and_those_of_a_key_stay_in_order(broker, site, capsys):
         site.kill(victim)
     site.wait_for(unsent=0)
 
-    deliveries = broker.receive("orders.placed")
+    deliveries = site.consumed + broker.receive("orders.placed")
     received = {event["id"]: event for event in deliveries}
     assert {event_id: event["data"] for event_id, event in received.items()} == published
     assert all(event == received[event["id"]] for event in deliveries)
