@@ -54,6 +54,7 @@ SAMPLE: Final[dict[str, Any]] = {
     "interval": timedelta(seconds=10),
     "within": timedelta(days=1),
     "most": 1_000,
+    "sampled": 100,
     "late_after": timedelta(minutes=1),
     "retention": timedelta(days=90),
     "schedule_id": 1,
