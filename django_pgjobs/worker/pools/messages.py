@@ -81,4 +81,6 @@ def _decode(values: dict[str, Any]) -> Any:
         return timedelta(microseconds=values["microseconds"])
     if kind == Ending.__name__:
         values["outcome"] = Outcome(values["outcome"])
+    if kind == ClaimedJob.__name__:
+        values["gates"] = tuple(values["gates"])
     return _CLASSES[kind](**values)
