@@ -6,7 +6,8 @@ INSERT costs the server. So a connection that enqueues again and again keeps the
 found to be direct: a pooler gives its clients a process id of its own, not the server's.
 
 Where somebody observes Django's cursors, as its log of queries, Debug Toolbar and tracing do, they
-are used, and nothing is prepared.
+are used, and nothing is prepared. Nor where the project itself sets ``prepare_threshold`` to None:
+once psycopg has prepared a statement, it drops all those of the session at a rollback.
 """
 
 from __future__ import annotations
@@ -49,8 +50,7 @@ class PreparedCursor(NumberedCursor):
                 open. It happens once.
         """
         connection = self.connection
-        # For this moment only: psycopg would remove all statements of the session at each
-        # rollback, the project's own too.
+        # For this moment only: the project's own queries stay unprepared.
         threshold, connection.prepare_threshold = connection.prepare_threshold, 0
         try:
             return super().execute(query, params, **options, prepare=True)
@@ -96,18 +96,20 @@ def _should_prepare(wrapper: BaseDatabaseWrapper) -> bool:
         return True
     if executed == _MAY_NOT_PREPARE:
         return False
-    if executed == PREPARE_AFTER and not _is_direct(wrapper):
+    if executed == PREPARE_AFTER and not _may_prepare(wrapper):
         _executed[connection] = _MAY_NOT_PREPARE
         return False
     _executed[connection] = executed + 1
     return executed == PREPARE_AFTER
 
 
-def _is_direct(wrapper: BaseDatabaseWrapper) -> bool:
+def _may_prepare(wrapper: BaseDatabaseWrapper) -> bool:
     connection = wrapper.connection
     # Django's own tests leave the method itself behind in the instance.
     is_observed = getattr(wrapper.cursor, "__func__", None) is not type(wrapper).cursor
     if is_observed or connection.cursor_factory not in {Cursor, ServerBindingCursor}:
+        return False
+    if wrapper.settings_dict["OPTIONS"].get("prepare_threshold", 0) is None:
         return False
     with wrapper.wrap_database_errors:
         # Not by a cursor of Django's: nobody expects this among the queries of his view.

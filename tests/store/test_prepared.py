@@ -110,18 +110,28 @@ def test_the_session_may_forget_its_plans(fresh):
     assert ActiveJob.objects.count() == PREPARE_AFTER + 4
 
 
-def test_a_rollback_keeps_the_plans_of_the_session(fresh):
+def test_enqueues_are_prepared_after_a_rollback_too(fresh):
     enqueue(fresh)
-    with fresh.cursor() as cursor:
-        cursor.execute("PREPARE ours AS SELECT 1")
     with transaction.atomic():
         with suppress(ZeroDivisionError), transaction.atomic():
             raise ZeroDivisionError
         enqueue(fresh, times=1)
 
-    with fresh.cursor() as cursor:
-        cursor.execute("EXECUTE ours")
     assert prepared(fresh) == 1
+
+
+def test_a_project_can_keep_its_own_plans_over_a_rollback(fresh, monkeypatch):
+    monkeypatch.setitem(fresh.settings_dict, "OPTIONS", {"prepare_threshold": None})
+    enqueue(fresh)
+    with fresh.cursor() as cursor:
+        cursor.execute("PREPARE ours AS SELECT 1")
+        with suppress(ZeroDivisionError), transaction.atomic():
+            enqueue(fresh, times=1)
+            raise ZeroDivisionError
+
+        cursor.execute("EXECUTE ours")
+
+    assert prepared(fresh) == 0
 
 
 def test_the_health_check_replaces_a_broken_connection(fresh, connection, monkeypatch):
