@@ -102,7 +102,12 @@ def test_the_night(processes, says, mend, tmp_path):
     enqueue_many(call_back.prepare(host=str(host)) for _ in range(20))
     says("The breaker 'their host' is open, and holds back ")
     host.touch()
+    state = "SELECT state FROM breakers WHERE name = 'their host'"
     mend("Probe now")
+    wait_until(lambda: processes.value(state) != "half_open", "the probe has decided")
+    # Workers report once a second: a failure from just before may be taken for the probe's.
+    if processes.value(state) == "open":
+        mend("Probe now")
     processes.wait_until_empty()
     says("")
 
