@@ -89,7 +89,7 @@ def test_an_import_shows_its_progress_and_ends_with_one_mail(shop, database):
         )
         text = "\n".join(["sku,name,price", *lines])
         page = urlsplit(browser.upload("/merchants/nandu/import/", "file", text)).path
-        wait_for(lambda: "49 of 50 parts, 5 errors" in browser.get(page))
+        wait_for(lambda: '<progress max="100" value="98"' in browser.get(page))
 
     wait_for(lambda: mail.exists() and "has ended with 5 errors" in mail.read_text())
     assert "50 of 50 parts, 5 errors" in browser.get(page)
