@@ -321,9 +321,10 @@ def test_what_a_failed_handler_has_done_before_stays(declare):
 def test_jobs_go_on_when_the_prepared_statements_are_dropped(declare):
     @declare
     def forget() -> None:
-        # As psycopg does at a rollback.
-        connection.connection._prepared.clear()
-        connection.connection.execute("DEALLOCATE ALL")
+        with connection.cursor() as cursor:
+            # As psycopg does at a rollback.
+            cursor.connection._prepared.clear()
+            cursor.execute("DEALLOCATE ALL")
 
     forget.enqueue()
 
