@@ -27,6 +27,7 @@ SELECT jobs_epoch.last_value AS epoch,
             UNION ALL
             SELECT age(pg_prepared_xacts.transaction)
             FROM pg_prepared_xacts
+            WHERE pg_prepared_xacts.database = current_database()
             UNION ALL
             SELECT age(pg_replication_slots.xmin)
             FROM pg_replication_slots
