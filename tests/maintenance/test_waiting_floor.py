@@ -10,6 +10,7 @@ from django_pgjobs.maintenance.epochs import EpochKeeper
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.epochs import read_epochs, set_waiting_floor
 from tests import factories
+from tests.fix_workers import wait_until
 
 from .test_epochs import claims, forgotten, keeper
 
@@ -100,9 +101,12 @@ def test_it_goes_back_when_vacuum_can_do_its_work(connection, keep, forgotten):
     forgotten.execute("COMMIT")
     factories.pending_job()
 
-    run(keep, connection, times=1)
+    def is_back() -> bool:
+        run(keep, connection, times=1)
+        return floor(connection) == 1
 
-    assert floor(connection) == 1
+    # Other tests on this server may hold the horizon for a moment.
+    wait_until(is_back, "the floor goes back")
 
 
 def test_it_goes_back_when_the_clock_does(connection, keep):
