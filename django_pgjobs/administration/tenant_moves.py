@@ -14,7 +14,6 @@ from __future__ import annotations
 
 import secrets
 from collections import defaultdict
-from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic, sleep
@@ -32,7 +31,7 @@ from ..store.administer import limit_lock_wait
 from ..store.shards import find_known_ids
 from .actors import require
 from .audit import record
-from .operations.selection import BATCH
+from .operations.selection import BATCH, batched
 from .schedule_columns import shard_of_schedule
 from .tenants import is_own
 from .visibility import require_all_rows
@@ -229,7 +228,7 @@ class TenantMove:
         rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
         ids, stayed = self._choose_jobs(source)
         moved = Moved(schedules=len(schedule_ids), stayed=stayed)
-        for part in _parts(ids):
+        for part in batched(ids, BATCH):
             jobs = moves.take_jobs(source, part)
             # One has been claimed or redriven at the last moment.
             if find_known_ids(source, part):
@@ -250,7 +249,7 @@ class TenantMove:
         while frontier:
             found = [
                 link
-                for part in _parts(sorted(frontier))
+                for part in batched(sorted(frontier), BATCH)
                 for link in moves.list_links(source, part, self.tenant, pinned)
             ]
             links += found
@@ -291,7 +290,3 @@ def _is_contention(error: BaseException | None) -> bool:
 
 def _pinned_queues() -> list[str]:
     return [queue for shard in get_shards().values() for queue in shard.queues]
-
-
-def _parts(ids: list[int]) -> Iterable[list[int]]:
-    return (ids[start : start + BATCH] for start in range(0, len(ids), BATCH))

@@ -23,6 +23,7 @@ from ..all_shards import on_all_shards
 from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
+Id = TypeVar("Id", bound=int)
 Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJob)
 
 #: Jobs of one statement.
@@ -78,7 +79,7 @@ def count_matching(actor: Any, wanted: JobFilter) -> int:
     return sum(len(batch.ids) for batch in found)
 
 
-def batched(ids: list[JobId], size: int) -> Iterator[list[JobId]]:
+def batched(ids: list[Id], size: int) -> Iterator[list[Id]]:
     """Yield ``ids`` in batches of at most ``size``."""
     for start in range(0, len(ids), size):
         yield ids[start : start + size]
