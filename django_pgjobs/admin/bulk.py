@@ -270,7 +270,7 @@ class Confirmation:
 
 
 def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[str]) -> None:
-    """Say on which shards the jobs are: the list from which one comes has shown only one."""
+    """Add messages with the number of jobs on each shard, and the shards that are down."""
     if get_settings().shards and counts:
         parts = "; ".join(f"{alias}: {_count(jobs)}" for alias, jobs in counts.items())
         messages.info(

@@ -66,7 +66,7 @@ def with_shard(address: str, alias: str) -> str:
 
 
 def switches_of(request: HttpRequest, section: str) -> list[tuple[str, str, bool]]:
-    """Return for each shard its alias, the address of this page there, and whether it is shown.
+    """Return the links of the shard switcher: alias, address, and whether it is current.
 
     Args:
         request: of the page.
@@ -114,7 +114,7 @@ def ask_those_up(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
 
 
 def silence_of(alias: str) -> str:
-    """Return the sentence about a shard that is down."""
+    """Return the error message for a shard that is down."""
     return _("The shard %(shard)s does not answer.") % {"shard": alias}
 
 

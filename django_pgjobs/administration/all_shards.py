@@ -29,7 +29,7 @@ def on_all_shards(act: Act) -> Act:
 
 
 def on_shards_that_know(act: Act) -> Act:
-    """Do an act on what only some shards have, such as a worker. It is refused if all refuse."""
+    """Try an act on every shard; raise only if all refuse it, as for an unknown worker."""
 
     @wraps(act)
     def spread(*args: Any, **kwargs: Any) -> Any:
@@ -66,7 +66,7 @@ def on_shards_of_jobs(act: Act) -> Act:
 
 
 def shard_of_row(model: Any, key: Any) -> str:
-    """Return the shard with a schedule or a bulk act; the one in use if none has it."""
+    """Find a row's shard by its primary key; the current shard if none has it."""
     found = None
     if len(shards_in_reach()) > 1 and _is_id(key):
         found = ask_for(key, lambda: model.objects.filter(pk=key).only("pk").first())
