@@ -25,6 +25,7 @@ from . import (
     listeners,
     measurements,
     raw,
+    revisions,
     scaling,
     worker,
 )
@@ -47,6 +48,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "gates": gates.run,
     "handlers": handlers.run,
     "brokers": brokers.run,
+    "revisions": revisions.run,
     "peers": comparing.run,
 }
 NAMES: Final = [peer.name for peer in PEERS]
@@ -65,6 +67,7 @@ def main() -> int:
             report=report,
             peer_python=options.peer_python,
             peers=options.peer or NAMES,
+            revision=options.revision,
         )
         print(report.machine(), flush=True)
         for name in options.names or BENCHMARKS:
@@ -81,6 +84,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument("--peer-python", metavar="PATH", help="interpreter for the other queues")
+    parser.add_argument("--revision", default="HEAD", help="that `revisions` compares with")
     return parser
 
 

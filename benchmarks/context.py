@@ -21,6 +21,7 @@ class Context:
         report: collects the results.
         peer_python: the interpreter of other queues' environments, or None for the newest.
         peers: names of the queues to compare with.
+        revision: of this repository, to compare with.
     """
 
     server_url: str
@@ -28,6 +29,7 @@ class Context:
     report: Report
     peer_python: str | None
     peers: Collection[str]
+    revision: str
 
     def pick(self, full: Value, quick: Value) -> Value:
         """Return ``quick`` in a quick run, else ``full``."""

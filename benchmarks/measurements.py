@@ -2,40 +2,33 @@
 
 from __future__ import annotations
 
+from contextlib import ExitStack
 from statistics import median
-
-from django_pgjobs.store.sessions import connect
+from typing import Final
 
 from .context import Context
 from .database import our_database
-from .worker import finished_rate, load, worker
+from .turns import ratio_of, take_turns, time_sliced
+from .worker import worker
 
-#: How the worker is started.
-_WITH = ("-m", "django")
-_WITHOUT = ("-m", "benchmarks.unmeasured")
+#: The module that each worker runs.
+_PROGRAMS: Final = {"without": "benchmarks.unmeasured", "with": "django"}
 
 
 def run(context: Context) -> None:
     """Measure, print and keep jobs/s, the two in turns."""
-    jobs = context.pick(40_000, 20_000)
-    rates: dict[tuple[str, str], list[float]] = {_WITH: [], _WITHOUT: []}
-    with (
-        our_database(context.server_url, "measurements"),
-        connect("default", "benchmark") as connection,
-    ):
-        connection.execute("SET statement_timeout = 0")
-        for turn in range(context.pick(15, 7)):
-            # Neither is always the one that finds the machine rested.
-            for program in (_WITH, _WITHOUT) if turn % 2 else (_WITHOUT, _WITH):
-                load(connection, jobs)
-                with worker(program=program):
-                    rates[program].append(finished_rate(connection, jobs, at_most=60))
-    ratios = [mine / bare for mine, bare in zip(rates[_WITH], rates[_WITHOUT], strict=True)]
-    for name, program, ratio in (("without", _WITHOUT, 1.0), ("with", _WITH, median(ratios))):
-        row = {"statistics": name, "jobs/s": median(rates[program]), "ratio": ratio}
-        context.report.add("measurements", row)
+    with ExitStack() as stack:
+        ways = {}
+        for name, module in _PROGRAMS.items():
+            url = stack.enter_context(our_database(context.server_url, f"measurements_{name}"))
+            child = stack.enter_context(worker(program=("-m", module)))
+            ways[name] = stack.enter_context(time_sliced(child, url))
+        rates = take_turns(ways, context.pick(300, 30))
+    for name, values in rates.items():
+        row = {"statistics": name, "jobs/s": median(values)}
+        context.report.add("measurements", row | ratio_of(values, rates["without"]))
     context.report.print_table(
         "measurements",
         "measurements: jobs/s of one process, jobs that do nothing",
-        ["statistics", "jobs/s", "ratio"],
+        ["statistics", "jobs/s", "ratio", "margin"],
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator, Mapping, Sequence
@@ -22,6 +23,7 @@ def running(
     *,
     environment: Mapping[str, str] | None = None,
     output: IO[str] | int | None = None,
+    checkout: Path = CHECKOUT,
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a program as long as the block lasts, then end it.
 
@@ -29,10 +31,11 @@ def running(
         command: the program and its arguments.
         environment: added to that of this process.
         output: file for its output and errors; by default those of this process.
+        checkout: in which it runs.
     """
     child = subprocess.Popen(
         command,
-        cwd=CHECKOUT,
+        cwd=checkout,
         env={**os.environ, **(environment or {})},
         stdin=subprocess.PIPE,
         stdout=output,
@@ -46,6 +49,13 @@ def running(
         _end(child)
 
 
+def ask(child: subprocess.Popen[str], line: str) -> float:
+    """Send a line to a child; return the number that it answers."""
+    assert child.stdout is not None
+    print(line, file=child.stdin)
+    return float(child.stdout.readline())
+
+
 def python(*arguments: str) -> list[str]:
     """Return a command of this process's own interpreter."""
     return [sys.executable, *arguments]
@@ -53,6 +63,8 @@ def python(*arguments: str) -> list[str]:
 
 def _end(child: subprocess.Popen[str]) -> None:
     child.terminate()
+    # It may be waiting for its turn.
+    child.send_signal(signal.SIGCONT)
     try:
         child.wait(_GRACE)
     except subprocess.TimeoutExpired:

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -18,8 +19,9 @@ import psycopg
 
 from ..context import Context
 from ..database import database
-from ..processes import CHECKOUT, running
+from ..processes import CHECKOUT, ask, running
 from ..report import percentile, print_rows
+from ..turns import take_turns
 from .catalogue import OURS, PEERS, Peer
 from .environments import Unavailable, environment, newest_python, reason, version
 from .probe import VARIABLE, read_waits
@@ -141,6 +143,7 @@ def run(context: Context) -> None:
             for entry in entries:
                 _take_turn(context, entry)
             print(f"  round {number + 1}", flush=True)
+        _enqueue_singly(context, entries)
     for entry in entries:
         context.report.add("peers", entry.row())
     _print(context)
@@ -212,9 +215,26 @@ def _take_turn(context: Context, entry: Entry) -> None:
     try:
         entry.add(_throughput(context, program))
         entry.waits += _latency(context, program)
-        entry.add({"single enqueues/s": float(program.run("single", str(context.pick(4, 2))))})
     except (Unavailable, psycopg.Error) as error:
         entry.problem = str(error).splitlines()[0]
+
+
+def _enqueue_singly(context: Context, entries: Sequence[Entry]) -> None:
+    """Measure single enqueues in short turns: the time of a commit drifts within seconds."""
+    with ExitStack() as stack:
+        ways = {}
+        for entry in entries:
+            if entry.program is not None and not entry.problem:
+                command, variables = (
+                    entry.program.command("single", "0.05"),
+                    entry.program.variables,
+                )
+                child = running(command, environment=variables, output=subprocess.PIPE)
+                ways[entry.peer.name] = partial(ask, stack.enter_context(child), "")
+        rates = take_turns(ways, context.pick(100, 30))
+    for entry in entries:
+        if entry.peer.name in rates:
+            entry.rates["single enqueues/s"] = rates[entry.peer.name]
 
 
 def _throughput(context: Context, program: Program) -> dict[str, float]:

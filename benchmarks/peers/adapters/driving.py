@@ -3,7 +3,7 @@
     python -m benchmarks.peers.adapters.NAME setup
     python -m benchmarks.peers.adapters.NAME fill COUNT         prints the jobs enqueued a second
     python -m benchmarks.peers.adapters.NAME work
-    python -m benchmarks.peers.adapters.NAME single SECONDS     prints the jobs enqueued a second
+    python -m benchmarks.peers.adapters.NAME single SECONDS     the same, for each line of input
     python -m benchmarks.peers.adapters.NAME send COUNT
 
 The database is the one in ``DATABASE_URL``.
@@ -80,7 +80,8 @@ def drive(adapter: Adapter) -> None:
         case ["work"]:
             adapter.work()
         case ["single", seconds]:
-            print(_single(adapter, float(seconds)))
+            for _turn in sys.stdin:
+                print(_single(adapter, float(seconds)), flush=True)
         case ["send", count]:
             _send(adapter, int(count))
 
@@ -100,7 +101,8 @@ async def drive_async(adapter: AsyncAdapter) -> None:
                 await adapter.fill(int(count))
                 print(int(count) / (time.perf_counter() - began))
             case "single", seconds:
-                print(await _single_async(adapter, float(seconds)))
+                for _turn in sys.stdin:
+                    print(await _single_async(adapter, float(seconds)), flush=True)
             case "send", count:
                 await _send_async(adapter, int(count))
 

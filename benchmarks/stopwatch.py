@@ -1,0 +1,95 @@
+"""Child process of ``revisions``: times the step that each line of its input names, in jobs/s.
+
+It is copied into older checkouts, so it uses only what they have too.
+"""
+
+from __future__ import annotations
+
+import os
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from random import uniform
+from statistics import median
+from time import monotonic, perf_counter, sleep
+from typing import Final
+
+import django
+from django.db import transaction
+
+from django_pgjobs import enqueue_many
+from django_pgjobs.store.sessions import connect
+
+from .consumer import Progress, consume, make_claimer
+from .peers.adapters.pgjobs import PgJobs
+from .peers.probe import VARIABLE, read_waits
+from .rows import clear, fill
+
+_SINGLES: Final = 50
+_BULK: Final = 1_000
+_BATCH: Final = 200
+
+
+class Steps:
+    """What can be timed."""
+
+    def __init__(self) -> None:
+        from . import jobs  # noqa: PLC0415
+
+        PgJobs().setup()
+        self._stamp = jobs.stamp
+        self._connection = connect("default", "benchmark")
+        self._claimer = make_claimer("stopwatch", seed=1)
+
+    def enqueue(self) -> float:
+        """Single jobs in autocommit."""
+        return _rate(lambda: self._stamp.enqueue(sent_at=1.0), _SINGLES)
+
+    def enqueue_in_atomic(self) -> float:
+        """Single jobs, each in a transaction."""
+        return _rate(transaction.atomic(lambda: self._stamp.enqueue(sent_at=1.0)), _SINGLES)
+
+    def enqueue_in_bulk(self) -> float:
+        """Many at once, their preparation included."""
+        prepare = self._stamp.prepare
+        return _BULK * _rate(lambda: enqueue_many(prepare(sent_at=n) for n in range(_BULK)), 2)
+
+    def claim(self) -> float:
+        """Claims without a worker."""
+        return _BATCH * 1000 / median(self._consume().claims)
+
+    def complete(self) -> float:
+        """Completions without a worker."""
+        return _BATCH * 1000 / median(self._consume().finishes)
+
+    def wake_up(self) -> float:
+        """One job, from the call of enqueue to its handler in an idle worker."""
+        waits = Path(os.environ[VARIABLE])
+        before = len(read_waits(waits))
+        sleep(uniform(0.1, 0.3))
+        self._stamp.enqueue(sent_at=monotonic())
+        while len(found := read_waits(waits)) == before:
+            sleep(0.05)
+        return 1 / found[-1]
+
+    def _consume(self) -> Progress:
+        clear(self._connection)
+        fill(self._connection, 7 * _BATCH, tenants=20)
+        progress = Progress()
+        while consume(self._connection, self._claimer, _BATCH, progress):
+            pass
+        return progress
+
+
+def _rate(step: Callable[[], object], times: int) -> float:
+    began = perf_counter()
+    for _ in range(times):
+        step()
+    return times / (perf_counter() - began)
+
+
+if __name__ == "__main__":
+    django.setup()
+    steps = Steps()
+    for line in sys.stdin:
+        print(getattr(steps, line.strip())(), flush=True)
