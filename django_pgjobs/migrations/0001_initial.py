@@ -204,7 +204,7 @@ STATE_OPERATIONS = [
                 fields.ComputedField(
                     db_persist=True,
                     expression=RawSQL(
-                        "(extract(epoch FROM scheduled_at - '2020-01-01 00:00:00+00'::timestamptz)"
+                        "(date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz)"
                         " * 1000)::bigint - priority * priority_worth",
                         (),
                     ),

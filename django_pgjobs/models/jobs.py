@@ -17,7 +17,7 @@ from .manager import AliasManager
 
 #: The expression of ``claim_order``, as the migration has it.
 CLAIM_ORDER = (
-    "(extract(epoch FROM scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint "
+    "(date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint "
     "- priority * priority_worth"
 )
 

@@ -138,7 +138,7 @@ def claim_jobs(
         "first_takes_all": first_takes_all,
         "now": now,
     }
-    jobs, seen = _read(run(connection, "claim/claim_jobs", params))
+    jobs, seen = _read(run(connection, "claim/claim_jobs", params, binary=True))
     return _with_caps(Claim(jobs, *seen))
 
 
@@ -161,7 +161,9 @@ def claim_jobs_of_tenant(
         "lease": lease,
         "now": now,
     }
-    jobs, (is_alone, is_capped) = _read(run(connection, "claim/claim_jobs_of_tenant", params))
+    jobs, (is_alone, is_capped) = _read(
+        run(connection, "claim/claim_jobs_of_tenant", params, binary=True)
+    )
     claim = Claim(
         jobs=jobs,
         last_tenant=tenant_id,

@@ -46,11 +46,20 @@ def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
     return cast("psycopg.Connection[Any]", connection).transaction()
 
 
-def run(connection: Executor, name: str, params: Mapping[str, Any]) -> list[tuple[Any, ...]]:
-    """Execute the statement ``name`` and return its rows as they are."""
+def run(
+    connection: Executor, name: str, params: Mapping[str, Any], *, binary: bool = False
+) -> list[tuple[Any, ...]]:
+    """Execute the statement ``name`` and return its rows as they are.
+
+    Args:
+        connection: to the tables.
+        name: of the statement.
+        params: by name.
+        binary: on a direct session, get them in the faster format; not for columns of an enum.
+    """
     if type(connection) is BoundedConnection:
         kept = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
-        found = kept.execute(statement(name), params).fetchall()
+        found = kept.execute(statement(name), params, binary=binary).fetchall()
         connection.idle_cursors[name] = kept
         return found
     with cursor_of(connection) as cursor:

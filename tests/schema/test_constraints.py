@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import psycopg
@@ -159,8 +160,18 @@ def test_every_check_has_a_row_that_it_refuses():
             [],
         )
         checks = {name for (name,) in cursor.fetchall()}
+        cursor.execute("SELECT prosrc FROM pg_proc WHERE oid = 'check_job'::regproc")
+        rules = set(re.findall(r"THEN '(\w+)'", cursor.fetchone()[0]))
 
-    assert checks <= {name for name, _ in VIOLATIONS}
+    assert rules
+    assert (checks | rules) - {name for name, _ in VIOLATIONS} == {"jobs_active_rules"}
+
+
+def test_a_refused_job_is_not_quoted():
+    with pytest.raises(IntegrityError) as refused, transaction.atomic():
+        factories.pending_job(max_attempts=0, payload={"salary": "confidential"})
+
+    assert "confidential" not in str(refused.value)
 
 
 def test_the_first_attempt_of_the_last_allowed_number_may_wait():

@@ -75,7 +75,7 @@ class TestFence:
         """The CHECK on leases forbids such a row; the fence does not lean on it."""
         job = factories.running_job()
         with connection.cursor() as cursor:
-            cursor.execute("ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_lease")
+            cursor.execute("ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_rules")
             cursor.execute("UPDATE jobs_active SET status = 'pending'")
 
         assert finish(connection, job) == []

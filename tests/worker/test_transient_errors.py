@@ -46,10 +46,11 @@ def test_the_description_of_an_error_holds_no_row(connection):
     with pytest.raises(psycopg.Error) as caught:
         connection.execute(
             "INSERT INTO jobs_active (epoch, created_at, scheduled_at, status, job_name, payload) "
-            "VALUES (1, now(), now(), 'completed', 'x', '{\"card\": \"4111\"}')"
+            "VALUES (1, now(), now(), NULL, 'x', '{\"card\": \"4111\"}')"
         )
 
     assert "4111" in str(caught.value)
     assert describe(caught.value) == (
-        'new row for relation "jobs_active" violates check constraint "jobs_active_status" (23514)'
+        'null value in column "status" of relation "jobs_active" violates not-null constraint '
+        "(23502)"
     )

@@ -39,6 +39,7 @@ DROP TABLE jobs_completed;
 DROP TABLE claim_floors;
 DROP TABLE kept_epochs;
 DROP TABLE jobs_active;
+DROP FUNCTION check_job;
 DROP SEQUENCE jobs_waiting_floor;
 DROP SEQUENCE jobs_floors;
 DROP SEQUENCE jobs_running_epoch_low;

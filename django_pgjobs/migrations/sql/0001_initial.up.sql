@@ -66,6 +66,58 @@ SELECT setval('jobs_epoch', 1),
     setval('jobs_floors', 1),
     setval('jobs_waiting_floor', 1);
 
+-- The CHECK constraints of jobs_active. PostgreSQL parses those of a table anew for each statement that
+-- writes a row, prepared or not, but a function only once in a session: that saves a single enqueue nearly a
+-- tenth of its time. And this error does not quote the row, with the job's arguments, in the server's log.
+CREATE FUNCTION check_job(
+    status            job_status,
+    parts_of_lease    integer,
+    attempt           integer,
+    max_attempts      integer,
+    claims            integer,
+    generation        integer,
+    priority_worth    bigint,
+    cancel_requested  boolean,
+    progress          jsonb,
+    held_by           text,
+    job_name          text,
+    queue_name        text,
+    idempotency_key   text,
+    group_key         text
+)
+RETURNS boolean
+LANGUAGE plpgsql IMMUTABLE AS $$
+DECLARE
+    broken text := CASE
+        -- A final row belongs to jobs_completed.
+        WHEN status >= 'completed' THEN 'jobs_active_status'
+        -- A lease if and only if running.
+        WHEN parts_of_lease <> CASE WHEN status = 'running' THEN 4 ELSE 0 END THEN 'jobs_active_lease'
+        WHEN max_attempts NOT BETWEEN 1 AND 10000 THEN 'jobs_active_max_attempts'
+        -- A row that is not running has an attempt left, so a claim can always count one and no single row
+        -- can fail a whole batch.
+        WHEN attempt NOT BETWEEN 0 AND max_attempts - (status <> 'running')::integer THEN 'jobs_active_attempt'
+        WHEN claims < attempt OR generation < 0 THEN 'jobs_active_claims'
+        WHEN priority_worth NOT BETWEEN 1 AND 70368744177664 THEN 'jobs_active_priority_worth'
+        WHEN cancel_requested AND status <> 'running' THEN 'jobs_active_cancel'
+        WHEN progress IS NOT NULL AND status <> 'running' THEN 'jobs_active_progress'
+        WHEN held_by IS NOT NULL AND status <> 'blocked' THEN 'jobs_active_held'
+        WHEN octet_length(job_name) NOT BETWEEN 1 AND 255
+            OR octet_length(queue_name) NOT BETWEEN 1 AND 63
+            OR idempotency_key IS NOT NULL AND octet_length(idempotency_key) NOT BETWEEN 1 AND 255
+            OR group_key IS NOT NULL AND octet_length(group_key) NOT BETWEEN 1 AND 255 THEN 'jobs_active_names'
+    END;
+BEGIN
+    IF broken IS NULL THEN
+        RETURN true;
+    END IF;
+    RAISE check_violation USING
+        MESSAGE = format('new row for relation "jobs_active" violates check constraint "%s"', broken),
+        TABLE = 'jobs_active',
+        CONSTRAINT = broken;
+END
+$$;
+
 CREATE TABLE jobs_active (
     id                bigint      NOT NULL DEFAULT nextval('jobs_id'),
     tenant_id         bigint      NOT NULL DEFAULT 0,
@@ -86,9 +138,10 @@ CREATE TABLE jobs_active (
     -- for strict order, or the queue's priority_aging.
     priority_worth    bigint      NOT NULL DEFAULT 70368744177664,
     -- The order in which a tenant's jobs are claimed: a priority is so many milliseconds of
-    -- head start. Stored, so that jobs age without anything being written.
+    -- head start. Stored, so that jobs age without anything being written. Not by extract(), whose
+    -- numeric is slow to compute.
     claim_order       bigint      NOT NULL GENERATED ALWAYS AS (
-        (extract(epoch FROM scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint
+        (date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint
         - priority * priority_worth
     ) STORED,
     priority          smallint    NOT NULL DEFAULT 0,
@@ -119,30 +172,12 @@ CREATE TABLE jobs_active (
     progress          jsonb,
 
     CONSTRAINT jobs_active_pkey PRIMARY KEY (id),
-    -- Keep these short: PostgreSQL parses all of them for each statement that writes a row, which
-    -- is more than a third of what an INSERT costs.
-    -- A final row belongs to jobs_completed.
-    CONSTRAINT jobs_active_status CHECK (status < 'completed'),
-    -- A lease if and only if running.
-    CONSTRAINT jobs_active_lease CHECK (
-        num_nonnulls(fence_token, locked_by, locked_at, lease_expires)
-        = CASE WHEN status = 'running' THEN 4 ELSE 0 END
-    ),
-    -- A row that is not running has an attempt left, so a claim can always
-    -- count one and no single row can fail a whole batch.
-    CONSTRAINT jobs_active_attempt CHECK (
-        attempt >= 0 AND attempt <= max_attempts - (status <> 'running')::integer
-    ),
-    CONSTRAINT jobs_active_max_attempts CHECK (max_attempts BETWEEN 1 AND 10000),
-    CONSTRAINT jobs_active_priority_worth CHECK (priority_worth BETWEEN 1 AND 70368744177664),
-    CONSTRAINT jobs_active_claims CHECK (claims >= attempt AND generation >= 0),
-    CONSTRAINT jobs_active_cancel CHECK (NOT cancel_requested OR status = 'running'),
-    CONSTRAINT jobs_active_progress CHECK (progress IS NULL OR status = 'running'),
-    CONSTRAINT jobs_active_held CHECK (held_by IS NULL OR status = 'blocked'),
-    CONSTRAINT jobs_active_names CHECK (
-        greatest(octet_length(job_name), octet_length(idempotency_key), octet_length(group_key)) <= 255
-        AND octet_length(queue_name) <= 63
-        AND '' <> ALL (ARRAY[job_name, queue_name, idempotency_key, group_key])
+    CONSTRAINT jobs_active_rules CHECK (
+        check_job(
+            status, num_nonnulls(fence_token, locked_by, locked_at, lease_expires),
+            attempt, max_attempts, claims, generation, priority_worth, cancel_requested, progress, held_by,
+            job_name, queue_name, idempotency_key, group_key
+        )
     )
 ) WITH (
     -- Room on each page for the renewal of leases, which touches no indexed
