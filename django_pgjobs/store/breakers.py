@@ -200,6 +200,7 @@ def count_outcomes(
     counts: Sequence[Outcomes],
     *,
     periods: Sequence[timedelta],
+    ages: Sequence[timedelta] = (),
     worker_id: WorkerId,
 ) -> list[Outcomes]:
     """Add counts; return the sums of all workers. See sql/finish/count_outcomes.sql."""
@@ -207,6 +208,7 @@ def count_outcomes(
         "subjects": [count.subject for count in counts],
         "successes": [count.successes for count in counts],
         "failures": [count.failures for count in counts],
+        "ages": list(ages),
         "periods": list(periods),
         "worker_id": worker_id,
     }

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from time import monotonic
 
 import psycopg
 import pytest
 
 from django_pgjobs import RetryBudget
+from django_pgjobs.administration.operations import close_breaker, open_breaker
+from django_pgjobs.administration.probes import probe_breaker
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import Breaker
@@ -223,3 +226,23 @@ def test_what_is_no_retry_waits_as_it_would(tally, outcome):
         tally.note([(claimed("pay"), ending())])
 
     assert tally.judge(claimed("pay"), outcome) == outcome
+
+
+@pytest.mark.parametrize(
+    ("act", "state"), [(probe_breaker, "half_open"), (close_breaker, "closed")]
+)
+def test_failures_from_before_an_act_do_not_undo_it(connection, tally, monkeypatch, act, state):
+    failures = [(claimed("pay"), ending())] * 50
+    tally.exchange(connection)
+    open_breaker(None, "bank", reason="It is down.")
+    with monkeypatch.context() as earlier:
+        earlier.setattr(tally_module, "monotonic", lambda: monotonic() - 30)
+        tally.note(failures)
+    act(None, "bank")
+
+    tally.exchange(connection)
+    assert Breaker.objects.get(pk="bank").state == state
+
+    tally.note(failures)
+    tally.exchange(connection)
+    assert Breaker.objects.get(pk="bank").state == "open"

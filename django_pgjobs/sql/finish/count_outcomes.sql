@@ -3,6 +3,7 @@
 -- subjects   text[]    a breaker or a job with a retry budget
 -- successes  int[]     of the same length, as all that follow
 -- failures   int[]     of a breaker; retries to come, of a job
+-- ages       interval[]  since the last of those failures
 -- periods    interval[]
 -- worker_id  text
 --
@@ -12,14 +13,19 @@
 WITH given AS MATERIALIZED (
     SELECT named.subject,
         named.successes,
-        named.failures,
+        -- Workers report once a second. What failed before the probes began, or before somebody closed the
+        -- breaker, must not open it again.
+        CASE WHEN breakers.changed_at > statement_timestamp() - named.age THEN 0 ELSE named.failures END AS failures,
         named.period
     FROM unnest(
         %(subjects)s::text[],
         %(successes)s::integer[],
         %(failures)s::integer[],
+        %(ages)s::interval[],
         %(periods)s::interval[]
-    ) AS named (subject, successes, failures, period)
+    ) AS named (subject, successes, failures, age, period)
+    LEFT JOIN breakers ON 'breaker ' || breakers.name = named.subject
+        AND (breakers.state = 'half_open' OR breakers.changed_by <> '')
 ),
 written AS (
     INSERT INTO outcome_counts (subject, counted_at, worker_id, successes, failures)

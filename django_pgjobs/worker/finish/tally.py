@@ -53,6 +53,8 @@ _KEYS_AT_MOST: Final = 1_000
 class _Count:
     successes: int = 0
     failures: int = 0
+    #: Of the last failure, on the monotonic clock.
+    failed_at: float = 0.0
     #: The declared breaker, of a key.
     declared: Breaker | None = None
 
@@ -147,6 +149,7 @@ class Tally:
         count = self._counts[subject]
         if has_failed:
             count.failures += 1
+            count.failed_at = monotonic()
         else:
             count.successes += 1
         return count
@@ -183,8 +186,10 @@ class Tally:
             periods = [every[count.subject] for count in given]
             try:
                 _watch(connection, {key: keys[key] for key in keys if counts[key].failures})
+                now = monotonic()
+                ages = [timedelta(seconds=now - counts[one.subject].failed_at) for one in given]
                 found = count_outcomes(
-                    connection, given, periods=periods, worker_id=self._worker_id
+                    connection, given, periods=periods, ages=ages, worker_id=self._worker_id
                 )
             except psycopg.Error:
                 self._restore(counts)
@@ -210,6 +215,7 @@ class Tally:
                 here = self._counts[subject]
                 here.successes += count.successes
                 here.failures += count.failures
+                here.failed_at = max(here.failed_at, count.failed_at)
                 here.declared = count.declared
 
 
