@@ -7,6 +7,7 @@ from random import Random
 
 import pytest
 
+from django_pgjobs.worker.claim import queue_order
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer, configure, fill, finish
 
@@ -180,3 +181,21 @@ def test_four_claimers_never_exceed_random_caps(connect, seed):
     assert failures == []
     assert check_invariants(setup) == []
     assert setup.execute("SELECT count(*) FROM jobs_completed").fetchone()[0] > 100
+
+
+def test_with_room_under_a_cap_its_queues_take_turns_before_empty_ones(connection, monkeypatch):
+    monkeypatch.setattr(queue_order, "EMPTY_FOR", 3_600)
+    configure(connection, 1, cap=1)
+    fill(connection, 1, 20, queue="a")
+    fill(connection, 1, 20, queue="b")
+    claims, served = claimer(empty=1, a=1, b=1), []
+
+    for _ in range(10):
+        (job,) = claims.claim(connection, 10)
+        assert claims.claim(connection, 10) == []
+        finish(connection, [job])
+        claims.note_room_under_caps()
+        assert claims.order.candidates()[-1] == "empty"
+        served.append(job.queue_name)
+
+    assert served.count("a") == served.count("b")

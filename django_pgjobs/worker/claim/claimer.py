@@ -170,7 +170,8 @@ class Claimer(ServiceThread):
         # Read before the claim: what ended handlers have enqueued is committed, and the claim
         # sees it.
         was_empty_handed = not self._in_hand
-        below_caps = self._in_hand.take_below_caps()
+        if below_caps := self._in_hand.take_below_caps():
+            self._walker.note_room_under_caps()
         jobs = self._claim() if has_room else []
         if has_room:
             self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)

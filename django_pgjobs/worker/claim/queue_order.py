@@ -87,6 +87,10 @@ class QueueOrder:
         self._empty_until[queue] = monotonic() + EMPTY_FOR
         self.pass_over(queue)
 
+    def note_refilled(self, queue: str) -> None:
+        """Note that ``queue`` may have jobs again: it does not come last any more."""
+        self._empty_until[queue] = min(self._empty_until[queue], monotonic())
+
     def pass_over(self, queue: str) -> None:
         """Note that ``queue`` was not served: it may not save up its turns."""
         ahead = [position for name, position in self._positions.items() if name != queue]

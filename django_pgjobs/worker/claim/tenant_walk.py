@@ -50,6 +50,7 @@ class TenantWalk:
         sole_tenant: the only tenant with work, if so.
         is_at_cap: the only tenant with work has a cap, and gave less than was asked for. The rest
             of its jobs wait until an attempt ends.
+        has_caps: some tenant with work has a cap.
         has_come_round: ``mean_weight`` is of a whole round.
     """
 
@@ -59,6 +60,7 @@ class TenantWalk:
     carry: int = 0
     sole_tenant: int | None = None
     is_at_cap: bool = False
+    has_caps: bool = False
     _distance: int = 0
     _weights: float = 0.0
     _walks: int = 0
@@ -72,6 +74,7 @@ class TenantWalk:
         self.after_tenant = _before(claim.last_tenant) if self.carry else claim.last_tenant
         self.sole_tenant = claim.sole_tenant
         self.is_at_cap = claim.sole_tenant in claim.capped and len(claim.jobs) < limit
+        self.has_caps = bool(claim.capped)
         if claim.mean_weight is not None:
             self._weights += claim.mean_weight
             self._walks += 1
@@ -150,6 +153,15 @@ class TenantWalker:
                 return jobs
             self.order.note_empty(queue)
         return []
+
+    def note_room_under_caps(self) -> None:
+        """Try the queues with capped tenants before the empty ones: an attempt of one has ended.
+
+        All of them, or a tenant's jobs in one queue would starve those in another.
+        """
+        for queue, walk in self.walks.items():
+            if walk.has_caps:
+                self.order.note_refilled(queue)
 
     def _claim_from(
         self, connection: psycopg.Connection[Any], queue: str, limit: int
