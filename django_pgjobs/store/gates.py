@@ -179,8 +179,8 @@ def step_aside(
         worker_id: who has claimed them.
     """
     params = {
-        "ids": [refusal.id for refusal in refusals],
-        "fence_tokens": list(fence_tokens),
+        "ids": bigints(refusal.id for refusal in refusals),
+        "fence_tokens": bigints(fence_tokens),
         "gates": [refusal.gate for refusal in refusals],
         "costs": [refusal.cost for refusal in refusals],
         "worker_id": worker_id,
@@ -260,16 +260,16 @@ def prune_uses(connection: Executor, *, limit: int) -> int:
 
 
 def _gates(entries: Sequence[Entry]) -> list[str]:
-    return [entry.gate for entry in entries]
+    return list({entry.gate for entry in entries})
 
 
 def _seats(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:
-    return {**_turns(entries), "costs": [entry.cost for entry in entries], "now": now}
+    return {**_turns(entries), "costs": bigints(entry.cost for entry in entries), "now": now}
 
 
 def _turns(entries: Sequence[Entry]) -> dict[str, Any]:
     return {
         "ids": bigints(entry.id for entry in entries),
         "fence_tokens": bigints(entry.fence_token for entry in entries),
-        "gates": _gates(entries),
+        "gates": [entry.gate for entry in entries],
     }

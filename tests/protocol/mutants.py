@@ -78,8 +78,7 @@ def a_job_that_does_not_run_is_refused(connection):
     """A CHECK makes such rows impossible; the fence must not lean on it."""
     job = factories.running_job()
     with connection.transaction(force_rollback=True):
-        for name in ("jobs_active_lease", "jobs_active_progress"):
-            connection.execute(f"ALTER TABLE jobs_active DROP CONSTRAINT {name}")
+        connection.execute("ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_rules")
         connection.execute("UPDATE jobs_active SET status = 'pending'")
         assert calls.complete(connection, job) == []
         assert calls.end(connection, job) == []
@@ -808,7 +807,7 @@ MUTANTS = [
     ),
     Mutant(
         "let the new ones overtake who waits",
-        {"gates/take_seats": [("OR NOT EXISTS (", "OR true OR NOT EXISTS (")]},
+        {"gates/take_seats": [("AND heads.id IS NULL", "")]},
         oracle=new_jobs_do_not_overtake_those_in_line,
     ),
     Mutant(

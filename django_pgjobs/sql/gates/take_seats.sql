@@ -27,15 +27,10 @@ asked AS MATERIALIZED (
         given.gate,
         given.cost,
         given.position,
-        job.id IS NOT NULL AND (
-            job.held_cost IS NOT NULL
-            OR NOT EXISTS (
-                SELECT FROM jobs_active AS ahead
-                WHERE ahead.held_by = given.gate
-                    AND ahead.tenant_id = job.tenant_id
-                    AND (ahead.claim_order, ahead.id) < (job.claim_order, job.id)
-            )
-        ) AS is_next
+        job.id IS NOT NULL AS is_owned,
+        job.tenant_id,
+        job.claim_order,
+        job.held_cost
     FROM unnest(
         %(ids)s::bigint[],
         %(fence_tokens)s::bigint[],
@@ -52,6 +47,19 @@ asked AS MATERIALIZED (
             AND jobs_active.fence_token = given.fence_token
         LIMIT 1
     ) AS job ON true
+),
+-- The first in each line. Looked up once, not for each job: every look reads a whole page of the index.
+heads AS MATERIALIZED (
+    SELECT line.gate, line.tenant_id, head.claim_order, head.id
+    FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.claim_order, jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.held_by = line.gate
+            AND jobs_active.tenant_id = line.tenant_id
+        ORDER BY jobs_active.claim_order, jobs_active.id
+        LIMIT 1
+    ) AS head
 ),
 rooms AS MATERIALIZED (
     SELECT named.gate,
@@ -71,12 +79,17 @@ judged AS MATERIALIZED (
         asked.gate,
         least(asked.cost, rooms.most) AS cost,
         rooms.period IS NOT NULL AS has_row,
-        asked.is_next
+        asked.is_owned
+            AND heads.id IS NULL
             AND rooms.period IS NOT NULL
             AND sum(least(asked.cost, rooms.most)) OVER (PARTITION BY asked.gate ORDER BY asked.position)
                 <= coalesce(least(rooms.seats, rooms.uses), 9223372036854775807) AS is_open
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
+    LEFT JOIN heads ON heads.gate = asked.gate
+        AND heads.tenant_id = asked.tenant_id
+        AND asked.held_cost IS NULL
+        AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
 ),
 closed AS MATERIALIZED (
     SELECT DISTINCT ON (judged.id) judged.id,
