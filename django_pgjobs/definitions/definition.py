@@ -209,8 +209,11 @@ class JobDefinition:
 
     def _bound(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         # Fast path: binding is slow, and not needed when every argument is given by its name.
-        if self._keywords is not None and not args and kwargs.keys() == set(self._keywords):
-            return {name: kwargs[name] for name in self._keywords}
+        if self._keywords is not None and not args:
+            if tuple(kwargs) == self._keywords:
+                return kwargs.copy()
+            if kwargs.keys() == set(self._keywords):
+                return {name: kwargs[name] for name in self._keywords}
         try:
             return flatten(self.signature.bind(*args, **kwargs))
         except TypeError as error:

@@ -9,7 +9,8 @@ from django.utils import timezone
 from ..definitions.keys import shortened
 from ..exceptions import InvalidOption
 from ..producer.enqueued import EnqueuedJob
-from ..producer.jobs import PreparedJob, enqueue_many
+from ..producer.enqueueing import enqueue_one
+from ..producer.jobs import PreparedJob
 from .jobs import asend_events, send_events
 from .targets import AsyncTarget, get_target
 
@@ -46,10 +47,8 @@ def publish(
         InvalidOption: the target needs another address. Nothing was written.
         InvalidPayload: the data cannot be stored. Nothing was written.
     """
-    (job,) = enqueue_many(
-        [new_event(event_type, data, to=to, key=key, address=address, tenant=tenant)]
-    )
-    return job
+    event = new_event(event_type, data, to=to, key=key, address=address, tenant=tenant)
+    return enqueue_one(event.row)
 
 
 def new_event(

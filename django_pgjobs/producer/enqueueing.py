@@ -6,6 +6,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import replace
 from datetime import datetime, timedelta
+from itertools import repeat
 from time import monotonic
 from typing import Any, Final
 
@@ -79,16 +80,16 @@ def new_job(
             arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
         )
     tenant = current_tenant(conf.current_tenant) if options.tenant is None else options.tenant
+    # By position and by assignment, which takes half the time that keyword arguments do.
     job = NewJob(
-        job_name=definition.name,
-        queue=options.queue or definition.queue or conf.default_queue,
-        tenant_id=tenant,
-        priority=definition.priority if options.priority is None else options.priority,
-        payload=payload,
-        payload_version=definition.payload_version,
-        max_attempts=options.max_attempts or definition.max_attempts or conf.default_max_attempts,
+        definition.name,
+        options.queue or definition.queue or conf.default_queue,
+        tenant,
+        definition.priority if options.priority is None else options.priority,
+        payload,
+        definition.payload_version,
+        options.max_attempts or definition.max_attempts or conf.default_max_attempts,
     )
-    # Assigned, which takes a fraction of the time that so many keyword arguments do.
     job.scheduled_at = aware(options.at) if options.at else None
     job.delay = options.delay
     if isinstance(options.expires, timedelta):
@@ -97,7 +98,7 @@ def new_job(
         job.expires_at = aware(options.expires)
     job.idempotency_key = options.idempotency_key
     job.group_key = options.group or definition.group_of(payload)
-    job.meta = encode_meta(options, meta)
+    job.meta = encode_meta(options, meta, conf)
     job.batch_id = options.batch
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
@@ -237,8 +238,10 @@ def _write(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
         # Django wraps what a cursor's own methods raise, and COPY is none of them.
         with connection.wrap_database_errors:
             ids = copy_jobs(connection, jobs)
-        pairs = zip(ids, jobs, strict=True)
-        enqueued = [EnqueuedJob(job_id, job.job_name, created=True) for job_id, job in pairs]
+        enqueued = list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
+    elif len(jobs) == 1 and (inserted := enqueue_job(connection, jobs[0])):
+        # A job of a group or a batch: the statement for one is prepared, that for many is not.
+        enqueued = [EnqueuedJob(inserted.id, jobs[0].job_name, created=True)]
     else:
         insert = _insert if len(jobs) <= INSERT_AT_MOST else _insert_in_parts
         enqueued = insert(connection, jobs)

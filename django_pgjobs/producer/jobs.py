@@ -35,7 +35,8 @@ P = ParamSpec("P")
 R = TypeVar("R")
 
 
-@dataclass(frozen=True, slots=True)
+# Not frozen: that takes twice as long to make, and bulks make thousands.
+@dataclass(slots=True)
 class PreparedJob:
     """A job that is ready to be enqueued: made by ``prepare``, taken by ``enqueue_many``."""
 

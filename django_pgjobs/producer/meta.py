@@ -6,24 +6,26 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from ..conf import PgJobsSettings, find_function, get_settings
+from ..conf import PgJobsSettings, find_function
 from ..definitions.languages import current_language
 from ..definitions.payloads import encode, encode_payload
 from ..exceptions import InvalidOption, InvalidPayload
 from .options import EnqueueOptions
 
 
-def encode_meta(options: EnqueueOptions, own: Mapping[str, Any]) -> str | None:
+def encode_meta(
+    options: EnqueueOptions, own: Mapping[str, Any], conf: PgJobsSettings
+) -> str | None:
     """Return the meta of a new job; None if there is nothing to keep.
 
     Args:
         options: with tags and data of the project.
         own: what django-pgjobs itself has to know when the job runs.
+        conf: of the project.
 
     Raises:
         InvalidOption: the data cannot be stored.
     """
-    conf = get_settings()
     if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
         # Most jobs: they stay plain.
         return None

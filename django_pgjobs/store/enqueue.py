@@ -23,7 +23,10 @@ _COPY: Final = (
     "queue_name, group_key, meta, payload) FROM STDIN"
 )
 
-#: Rows that are sent as one text.
+#: Lines that are sent as one text. The server works on them while the next are made.
+_LINES_AT_ONCE: Final = 100
+
+#: Rows of each INSERT that replaces a COPY.
 _ROWS_AT_ONCE: Final = 1_000
 
 _UNIX_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
@@ -49,7 +52,7 @@ class KeyPolicy:
 
 
 # Not frozen: that takes twice as long to make, and bulks make thousands.
-@dataclass(slots=True, kw_only=True)
+@dataclass(slots=True)
 class NewJob:
     """A job that is about to be written: validated and encoded."""
 
@@ -140,13 +143,13 @@ STRICT: Final = 2**46
 
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
     """Write one job; None when its key is taken. See sql/enqueue/enqueue_job.sql."""
-    rows = _insert(connection, statement("enqueue/enqueue_job"), params_of(job))
+    rows = _run_prepared(connection, statement("enqueue/enqueue_job"), params_of(job))
     return InsertedJob(*rows[0]) if rows else None
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write one job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
-    (row,) = _insert(connection, statement("enqueue/enqueue_plain_job"), params_of(job))
+    (row,) = _run_prepared(connection, statement("enqueue/enqueue_plain_job"), params_of(job))
     return InsertedJob(*row)
 
 
@@ -158,14 +161,14 @@ def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob
     """
     insert = "enqueue/enqueue_plain_job" if job.is_plain else "enqueue/enqueue_job"
     sql = _returning_also(insert, "enqueue/wake_workers")
-    rows = _insert(connection, sql, {**params_of(job), "count": 1})
+    rows = _run_prepared(connection, sql, {**params_of(job), "count": 1})
     if not rows:
         return None
     ((job_id, created_at, notified),) = rows
     return InsertedJob(job_id, created_at), notified
 
 
-def _insert(connection: Executor, sql: str, params: dict[str, Any]) -> list[tuple[Any, ...]]:
+def _run_prepared(connection: Executor, sql: str, params: dict[str, Any]) -> list[tuple[Any, ...]]:
     with preparing_cursor(connection) as cursor:
         cursor.execute(sql, params)
         rows: list[tuple[Any, ...]] = cursor.fetchall()
@@ -237,8 +240,8 @@ def find_unfinished(connection: Executor, jobs: Sequence[NewJob]) -> list[Writte
 
 def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:
     """Return ids for rows to be copied. See sql/enqueue/reserve_ids.sql."""
-    (reserved,) = fetch_rows(connection, "enqueue/reserve_ids", {"count": count}, ReservedIds)
-    return reserved
+    (row,) = _run_prepared(connection, statement("enqueue/reserve_ids"), {"count": count})
+    return ReservedIds(*row)
 
 
 def wake_workers(connection: Executor, *, queue: str, count: int) -> int:
@@ -276,7 +279,7 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
                 middle = _middle_of_line(job, reserved, worth.get(job.queue, STRICT))
                 middles[shared] = middle
             lines.append(f"{job_id}\t{middle}\t{_escaped(job.payload)}\n")
-            if len(lines) == _ROWS_AT_ONCE:
+            if len(lines) == _LINES_AT_ONCE:
                 copy.write("".join(lines))
                 lines.clear()
         copy.write("".join(lines))
