@@ -145,8 +145,10 @@ def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
     found: dict[int, str] = {}
     errors: dict[str, Exception] = {}
     makers = {job_id: _likeliest_first(job_id)[0] for job_id in ids}
-    for alias in dict.fromkeys([*makers.values(), *get_shards()]):
-        if missing := [job_id for job_id in ids if job_id not in found]:
+    # Twice, as in ask_for.
+    for alias in 2 * list(dict.fromkeys([*makers.values(), *get_shards()])):
+        missing = [job_id for job_id in ids if job_id not in found]
+        if missing and alias not in errors:
             with noting_outage(alias, errors):
                 found |= dict.fromkeys(find_known_ids(connections[alias], missing), alias)
     if errors and len(found) < len(makers):

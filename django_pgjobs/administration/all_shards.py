@@ -56,7 +56,7 @@ def on_shards_of_jobs(act: Act) -> Act:
     def spread(actor: Any, ids: Any, *args: Any, **kwargs: Any) -> Any:
         ids = list(ids)
         # What is no id the act itself refuses.
-        if len(shards_in_reach()) == 1 or not (ids and all(map(_is_id, ids))):
+        if len(shards_in_reach()) == 1 or not (ids and all(map(is_id, ids))):
             return act(actor, ids, *args, **kwargs)
         parts = split_by_shard(ids)
         done = ask_each(lambda: act(actor, parts[get_settings().database], *args, **kwargs), parts)
@@ -68,12 +68,13 @@ def on_shards_of_jobs(act: Act) -> Act:
 def shard_of_row(model: Any, key: Any) -> str:
     """Find a row's shard by its primary key; the current shard if none has it."""
     found = None
-    if len(shards_in_reach()) > 1 and _is_id(key):
+    if len(shards_in_reach()) > 1 and is_id(key):
         found = ask_for(key, lambda: model.objects.filter(pk=key).only("pk").first())
     return get_settings().database if found is None else str(found._state.db)
 
 
-def _is_id(value: object) -> bool:
+def is_id(value: object) -> bool:
+    """Return whether a job or another row could have a value as its id."""
     return type(value) is int and 0 < value < 2**63
 
 

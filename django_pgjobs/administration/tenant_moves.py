@@ -117,9 +117,7 @@ class TenantMove:
                 "needs. Set max_prepared_transactions = 2 there, and restart it."
             )
         for alias in self._both:
-            with on_shard(alias), transaction.atomic(using=alias):
-                moves.hold_tenant(connections[alias], self.tenant)
-                record(self.actor, "hold tenant", str(self.tenant), tenants=[self.tenant])
+            self._hold_on(alias)
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
         began = monotonic()
@@ -163,6 +161,22 @@ class TenantMove:
     @property
     def _prefix(self) -> str:
         return f"{moves.MOVE} {self.tenant} to "
+
+    def _hold_on(self, alias: str) -> None:
+        # Claims lock the row too, but for a moment.
+        seconds = max(1, round(self.patience.total_seconds()))
+        try:
+            with on_shard(alias), transaction.atomic(using=alias):
+                limit_lock_wait(connections[alias], timeout=f"{min(seconds, 86_400)}s")
+                moves.hold_tenant(connections[alias], self.tenant)
+                record(self.actor, "hold tenant", str(self.tenant), tenants=[self.tenant])
+        except DatabaseError as error:
+            if not _is_contention(error.__cause__):
+                raise
+            raise OperationError(
+                f"Another transaction locks the settings of tenant {self.tenant} on {alias!r}, so "
+                "nothing was moved. End that and try again, or release the tenant."
+            ) from error
 
     def _pause(self, began: float, cause: str) -> None:
         if monotonic() - began >= self.patience.total_seconds():

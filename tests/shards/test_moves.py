@@ -431,3 +431,12 @@ def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
 
     with pytest.raises((AssertionError, IntegrityError, PgJobsError, pytest.fail.Exception)):
         test(*map(request.getfixturevalue, signature(test).parameters))
+
+
+def test_a_hold_does_not_wait_for_ever_for_the_settings_of_the_tenant(switch, addresses):
+    TenantConfig.objects.using("eu").create(tenant_id=ABROAD)
+
+    with psycopg.connect(addresses["eu"]) as other:
+        other.execute("SELECT FROM tenant_config FOR UPDATE")
+        with pytest.raises(OperationError, match="locks the settings of tenant 7 on 'eu'"):
+            switch().hold()

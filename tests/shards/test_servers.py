@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any
@@ -158,6 +159,36 @@ def test_the_others_go_on_while_a_server_is_down_and_its_jobs_wait(site, tmp_pat
     site.check_completed(caught + others)
     worker.send(signal.SIGTERM)
     assert worker.wait() == 0
+
+
+@pytest.mark.thorough
+def test_the_others_go_on_while_a_server_hangs(site, tmp_path):
+    gate = tmp_path / "gate"
+    caught = enqueue(gated.using(tenant=11), 4, gate=str(gate))
+    site.processes.worker("--concurrency=2", "--maintain")
+    wait_until(lambda: len(site.started()) >= 2, "jobs of that server have all places")
+
+    with suspended(site.servers["s1"]):
+        gate.touch()
+        others = enqueue(quick.using(tenant=1), 20)
+        wait_until(lambda: not ActiveJob.objects.exists(), "the jobs of another server end")
+
+    site.check_completed(caught + others)
+
+
+@contextmanager
+def suspended(server):
+    """Stop all processes of a server: its connections stay open, and nothing answers."""
+    with ExitStack() as stack:
+        with psycopg.connect(server.url()) as connection:
+            os.kill(server.pid, signal.SIGSTOP)
+            stack.callback(os.kill, server.pid, signal.SIGCONT)
+            others = "SELECT pid FROM pg_stat_activity WHERE pid <> pg_backend_pid()"
+            pids = connection.execute(others).fetchall()
+        for (pid,) in pids:
+            os.kill(pid, signal.SIGSTOP)
+            stack.callback(os.kill, pid, signal.SIGCONT)
+        yield
 
 
 @pytest.mark.thorough

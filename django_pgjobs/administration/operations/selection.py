@@ -19,7 +19,7 @@ from ...store.administer import (
     find_chosen_jobs,
 )
 from ...store.execute import JobId
-from ..all_shards import on_all_shards
+from ..all_shards import is_id, on_all_shards
 from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
@@ -28,8 +28,6 @@ Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJ
 
 #: Jobs of one statement.
 BATCH: Final = 1_000
-
-_IDS: Final = range(1, 2**63)
 
 #: Most tries to change jobs whose rows another session locks.
 _TRIES: Final = 5
@@ -43,7 +41,7 @@ def wanted_ids(ids: Iterable[int]) -> list[JobId]:
     """
     wanted = list(dict.fromkeys(ids))
     for job_id in wanted:
-        if type(job_id) is not int or job_id not in _IDS:
+        if not is_id(job_id):
             raise OperationError(f"The id of a job is a whole number above zero, not {job_id!r}.")
     return [JobId(job_id) for job_id in wanted]
 
