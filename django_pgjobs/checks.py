@@ -40,6 +40,7 @@ def check_settings(
     for key, paths in (
         ("META_PROCESSORS", settings.meta_processors),
         ("OPERATOR_TENANTS", [settings.operator_tenants]),
+        ("TENANT_NAMES", [settings.tenant_names]),
         ("SHARD_OF_TENANT", [settings.shard_of_tenant]),
         ("CURRENT_TENANT", [settings.current_tenant]),
     ):

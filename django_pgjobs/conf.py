@@ -172,6 +172,8 @@ class PgJobsSettings:
     release: str = ""
     #: Dotted path of a function that returns the tenants of a user, to whom the admin is limited.
     operator_tenants: str | None = None
+    #: Dotted path of a function that takes ids of tenants and returns their names, for the admin.
+    tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant of an enqueue that names none.
     current_tenant: str | None = None
     #: Days for which history partitions are created ahead.

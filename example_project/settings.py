@@ -87,6 +87,7 @@ TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES":
 PGJOBS = {
     "RELEASE": env.str("RELEASE", default=""),
     "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
+    "TENANT_NAMES": "example_project.shop.models.merchant_names",
     "KEEP_LANGUAGE": True,
     # "parent" where OpenTelemetry is set up, for instance by opentelemetry-instrument.
     "TRACING": env.str("SHOP_TRACING", default=None),

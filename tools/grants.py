@@ -84,6 +84,7 @@ PRIVATE: Final = frozenset(
         "idempotency_key",
         "log",
         "meta",
+        "origin",
         "pause_reason",
         "payload",
         "progress",

@@ -26,9 +26,11 @@ from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import AuditEntry, BulkAct
 from ..store.administer import Ends, count_ends
+from ..store.bundles import Bundle
 from .act_words import in_words, sentence_of
 from .addresses import address_of
-from .base import BIGINT, ReadOnlyAdmin
+from .base import BIGINT, ReadOnlyAdmin, is_key
+from .csv_export import export_log
 
 #: Entries on a page.
 _PAGE: Final = 100
@@ -124,15 +126,21 @@ class AuditEntryAdmin(ReadOnlyAdmin):
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> HttpResponse:
+    ) -> Any:
         """Show what people have asked for, without the batches of bulk acts."""
         if not self.has_view_permission(request):
             raise PermissionDenied
         form = LogForm(request.GET)
         entries = self.get_queryset(request).filter(part_of=None).order_by("-pk")
-        names = list(entries.values_list("actor", "act")[:_NAMES_OF])
-        found = list(entries.filter(form.condition())[: _PAGE + 1]) if form.is_valid() else []
-        acts = BulkAct.objects.in_bulk([entry.pk for entry in found])
+        wanted = entries.filter(form.condition()) if form.is_valid() else entries.none()
+        if "csv" in request.GET:
+            return export_log(wanted)
+        bundle = Bundle()
+        newest = bundle.rows(entries.only("actor", "act")[:_NAMES_OF])
+        page = bundle.rows(wanted[: _PAGE + 1])
+        bulks = bundle.rows(BulkAct.objects.filter(pk__in=wanted[:_PAGE].values("pk")))
+        names = {(entry.actor, entry.act) for entry in newest()}
+        found, acts = page(), {act.pk: act for act in bulks()}
         response: HttpResponse = self.render(
             request,
             "pgjobs/log.html",
@@ -159,12 +167,11 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         """Show an entry and, of a bulk act, how far it is. A POST stops that."""
         if not self.has_view_permission(request):
             raise PermissionDenied
-        entry = self.get_object(request, object_id or "")
+        entry, act = self._find(request, object_id or "")
         if entry is None:
             raise Http404
         if request.method == "POST":
             return self._stop(request, entry)
-        act = BulkAct.objects.filter(pk=entry.pk).first()
         progress = _progress_of(act) if act else None
         ids = entry.details.get("ids", [])
         response: HttpResponse = self.render(
@@ -181,6 +188,15 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             has_more_ids=len(ids) > _IDS_SHOWN,
         )
         return response
+
+    def _find(self, request: HttpRequest, key: str) -> tuple[Any, Any]:
+        """Return an entry and its bulk act; None for what there is not."""
+        if not is_key(AuditEntry, key):
+            return None, None
+        bundle = Bundle()
+        entry = bundle.first(self.get_queryset(request).filter(pk=key))
+        act = bundle.first(BulkAct.objects.filter(pk=key))
+        return entry(), act()
 
     def _stop(self, request: HttpRequest, entry: Any) -> HttpResponse:
         try:

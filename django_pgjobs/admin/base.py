@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from functools import partial
+from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django.contrib import admin, messages
@@ -18,13 +18,13 @@ from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 
 from ..administration.actors import is_in_reach, may
-from ..administration.audit import record
+from ..administration.audit import acting_from, record
 from ..administration.tenants import is_own, tenants_of, within
 from ..conf import get_settings
 from ..shards import shard_of_tenant
 from ..store.hidden_values import bound_on_server
 from .addresses import address_of
-from .shards import on_its_shard
+from .shards import View, on_its_shard
 
 if TYPE_CHECKING:
     Admin = admin.ModelAdmin[Any]
@@ -68,7 +68,12 @@ class GuardedAdmin(Admin):
     def urls(self) -> list[URLPattern]:
         """The addresses of all its pages, each of which works on the shard of its request."""
         return [
-            URLPattern(one.pattern, on_its_shard(self, one.callback), one.default_args, one.name)
+            URLPattern(
+                one.pattern,
+                on_its_shard(self, _with_origin(one.callback)),
+                one.default_args,
+                one.name,
+            )
             for one in self.get_urls()
         ]
 
@@ -144,7 +149,7 @@ class GuardedAdmin(Admin):
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
         """Return the row; None also for an id that no row can have."""
-        if not _is_key(self.model, object_id):
+        if not is_key(self.model, object_id):
             return None
         return super().get_object(request, object_id, from_field)
 
@@ -153,7 +158,7 @@ class GuardedAdmin(Admin):
     ) -> Any:
         """Refuse a selection that no checkbox of the page could have made."""
         selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
-        if not all(_is_key(self.model, key) for key in selected):
+        if not all(is_key(self.model, key) for key in selected):
             self.message_user(request, _("That selection is invalid."), messages.ERROR)
             return None
         return super().response_action(request, queryset, *args, **kwargs)
@@ -277,6 +282,19 @@ class ConfigAdmin(GuardedAdmin):
             self.delete_model(request, obj)
 
 
+def _with_origin(view: View) -> View:
+    """Return a view whose acts are logged with the address of the client."""
+
+    @wraps(view)
+    def traced(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        # Not X-Forwarded-For, which any client can write: only the project knows its proxies.
+        address = request.META.get("REMOTE_ADDR")
+        with acting_from(f"admin, {address}" if address else "admin"):
+            return view(request, *args, **kwargs)
+
+    return traced
+
+
 def _tenants_of(row: Any) -> list[int] | None:
     tenant = getattr(row, "tenant_id", None)
     return None if tenant is None else [tenant]
@@ -287,7 +305,8 @@ def is_storable(value: Any) -> bool:
     return value in BIGINT if isinstance(value, int) else "\x00" not in str(value)
 
 
-def _is_key(model: type[models.Model], text: str) -> bool:
+def is_key(model: type[models.Model], text: str) -> bool:
+    """Return whether a row of a model could have a text as its primary key."""
     try:
         return is_storable(model._meta.pk.to_python(text))
     except ValidationError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from datetime import datetime
 from typing import Any, Final
 
 from django.contrib import admin
@@ -14,13 +15,16 @@ from ..administration.actors import may
 from ..administration.operations import CANCEL_JOB, REDRIVE_JOB
 from ..conf import get_settings
 from ..models import ActiveJob, JobBatch
+from ..store.bundles import Bundle
 from ..store.lists import find_open_batches, list_batches, list_steps
 from .base import BIGINT, ReadOnlyAdmin
 from .batch_progress import BatchLine, StepLine, draw_steps
 from .lists import ListPage
 from .timeouts import in_time
 
-_SHOWN: Final = 50
+#: Batches on a page. The members of each are counted.
+_UNFINISHED_SHOWN: Final = 50
+_FINISHED_SHOWN: Final = 20
 
 #: Ids of batches that are looked at for unfinished ones.
 _WALKED: Final = 2_000
@@ -41,9 +45,10 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
         before = request.GET.get("before", "")
         last = int(before) if before.isdecimal() and int(before) in BIGINT else BIGINT.stop - 1
         found = in_time(lambda: _read_finished(last) if are_finished else _read_open())
+        shown = _FINISHED_SHOWN if are_finished else _UNFINISHED_SHOWN
         return {
-            "batches": found and found[:_SHOWN],
-            "older": found[_SHOWN - 1].row.id if found and len(found) > _SHOWN else None,
+            "batches": found and found[:shown],
+            "older": found[shown - 1].row.id if found and len(found) > shown else None,
             "are_finished": are_finished,
             **self._rights(request),
         }
@@ -66,13 +71,12 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
         batch = self.get_object(request, object_id)
         if batch is None:
             raise Http404
-        found = in_time(lambda: _read([batch.pk]))
-        steps = in_time(lambda: _read_steps(batch.pk))
+        line, steps = in_time(lambda: _read_one(batch)) or (None, None)
         response: HttpResponse = self.render(
             request,
             "pgjobs/batch.html",
             title=str(batch),
-            line=found[0] if found else None,
+            line=line,
             steps=steps,
             graph=draw_steps(steps) if steps else None,
             **self._rights(request),
@@ -89,21 +93,22 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
 
 def _read_open() -> list[BatchLine]:
     connection = connections[get_settings().database]
-    return _read(find_open_batches(connection, walked=_WALKED, limit=_SHOWN + 1))
+    return _read(find_open_batches(connection, walked=_WALKED, limit=_UNFINISHED_SHOWN + 1))
 
 
 def _read_finished(last: int) -> list[BatchLine]:
     unfinished = ActiveJob.objects.filter(batch_id=OuterRef("pk"))
     ended = JobBatch.objects.filter(~Exists(unfinished), pk__lt=last).order_by("-pk")
-    return _read(list(ended.values_list("pk", flat=True)[: _SHOWN + 1]))
+    return _read(dict(ended.values_list("pk", "created_at")[: _FINISHED_SHOWN + 1]))
 
 
-def _read(ids: list[int]) -> list[BatchLine]:
+def _read(made: dict[int, datetime]) -> list[BatchLine]:
     connection = connections[get_settings().database]
-    return [BatchLine(row) for row in list_batches(connection, ids, counted=COUNT_AT_MOST)]
+    return [BatchLine(row) for row in list_batches(connection, made, counted=COUNT_AT_MOST)]
 
 
-def _read_steps(batch_id: int) -> list[StepLine]:
-    connection = connections[get_settings().database]
-    steps = list_steps(connection, batch_id, counted=COUNT_AT_MOST)
-    return [StepLine(row, batch_id) for row in steps]
+def _read_one(batch: Any) -> tuple[BatchLine | None, list[StepLine]]:
+    bundle = Bundle()
+    rows = bundle.add(list_batches, {batch.pk: batch.created_at}, counted=COUNT_AT_MOST)
+    steps = bundle.add(list_steps, batch.pk, made_at=batch.created_at, counted=COUNT_AT_MOST)
+    return next(map(BatchLine, rows()), None), [StepLine(row, batch.pk) for row in steps()]

@@ -152,7 +152,8 @@ class Confirmation:
         # What comes after this question is not meant.
         query.setdefault("until", timezone.localtime().strftime("%Y-%m-%d %H:%M:%S.%f"))
         try:
-            wanted = self._read(query)
+            # No job has come later yet; and without a time, an index alone may count them.
+            wanted = self._read(query if request.method == "POST" else request.GET)
         except OperationError as error:
             return self._ask(page, request, problem=str(error))
         parts, silent = ask_those_up(lambda: bulk.preview(request.user, wanted))

@@ -5,12 +5,10 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import timedelta
-from functools import partial
 from typing import Any, Final
 
 from django.contrib import messages
 from django.core.exceptions import BadRequest, PermissionDenied
-from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
@@ -24,6 +22,7 @@ from ..conf import get_settings
 from ..observability.errors import error_groups
 from ..observability.mutes import is_muted
 from ..observability.tracebacks import own_frames
+from ..store.bundles import Bundle
 from ..store.mutes import list_muted_errors
 from ..store.observe import ErrorGroup
 from .addresses import address_of
@@ -111,25 +110,25 @@ def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
     return response
 
 
-def read_errors(
-    request: HttpRequest, *, within: timedelta, job: str | None = None, bars: int = 48, limit: int
-) -> list[ErrorRow] | None:
-    """Return the kinds of errors of a time, those with dead jobs first; None if too slow."""
-    read = partial(
-        error_groups,
-        within=within,
-        job=job,
-        tenants=tenants_of(request.user),
-        bars=bars,
-        limit=limit,
-    )
-    groups = shared(request, read, "errors", read.keywords)
-    return None if groups is None else list(_rows_of(groups, request))
-
-
-def _rows_of(groups: Iterable[ErrorGroup], request: HttpRequest) -> Iterator[ErrorRow]:
+def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
+    """Return the kinds of errors, as ``error_groups`` with these options; None if too slow."""
     settings = get_settings()
-    muted = list_muted_errors(connections[settings.database], release=settings.release)
+    options["tenants"] = tenants_of(request.user)
+
+    def read() -> tuple[list[ErrorGroup], dict[str, int]]:
+        bundle = Bundle()
+        groups = bundle.add(error_groups, **options)
+        muted = bundle.add(list_muted_errors, release=settings.release)
+        return groups(), muted()
+
+    found = shared(request, read, "errors", options)
+    return None if found is None else list(_rows_of(*found, request))
+
+
+def _rows_of(
+    groups: Iterable[ErrorGroup], muted: dict[str, int], request: HttpRequest
+) -> Iterator[ErrorRow]:
+    settings = get_settings()
     shows_messages = may_see_payloads(request)
     for group in groups:
         yield ErrorRow(

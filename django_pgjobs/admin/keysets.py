@@ -9,14 +9,15 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from django.core.exceptions import ValidationError
-from django.db import models
+from django.db import connections, models
 from django.db.models import F, Func, TextField, Value
 from django.db.models.lookups import GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual
 
+from ..store.bundles import Bundle
 from .base import is_storable
 
 #: Values of the columns of a keyset, of one row.
@@ -88,61 +89,70 @@ class Stretch:
     is_cut: bool = False
 
 
-def read_stretch(
-    rows: models.QuerySet[Any],
-    keyset: Keyset,
-    after: Key | None,
-    *,
-    limit: int,
-    examined: models.QuerySet[Any] | None = None,
-    is_common: bool = False,
-) -> Stretch:
-    """Read the next rows of a table.
+@dataclass(frozen=True, slots=True)
+class Scan:
+    """The next rows of a table.
 
-    Args:
+    Attributes:
         rows: that match.
         keyset: their order.
         after: where the last look ended; None for the beginning.
-        limit: how many at most.
         examined: the rows that the index finds, of which ``rows`` are some; None where it finds
             them all.
         is_common: many of those are likely to match, so that a short look is tried first.
     """
-    if examined is None:
-        return _read_between(rows, keyset, after, None, limit)
 
-    def look(most: int) -> Stretch:
-        border = _find_border(examined, keyset, after, most)
-        return _read_between(rows, keyset, after, border, limit)
+    rows: models.QuerySet[Any]
+    keyset: Keyset
+    after: Key | None
+    examined: models.QuerySet[Any] | None = None
+    is_common: bool = False
 
-    if is_common and not (short := look(EXAMINED_AT_MOST // _SHORTER + 1)).is_cut:
-        return short
-    return look(EXAMINED_AT_MOST)
+    def border(self) -> models.QuerySet[Any]:
+        """Return the last row that a look may examine; none if there are fewer."""
+        if self.examined is None:
+            return self.rows.none()
+        most = EXAMINED_AT_MOST // _SHORTER + 1 if self.is_common else EXAMINED_AT_MOST
+        # Not values_list(): Django would order by what it selects. For times that is an
+        # expression, which no index has.
+        return self._rest(self.examined).only(*self.keyset.columns)[most - 1 : most]
+
+    def until(self, border: Any) -> models.QuerySet[Any]:
+        """Return the rows that match, up to a row if one is given."""
+        rows = self._rest(self.rows)
+        return self.keyset.until(rows, self.keyset.key_of(border)) if border else rows
+
+    def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
+        rows = self.keyset.order(rows)
+        return rows if self.after is None else self.keyset.after(rows, self.after)
 
 
-def _read_between(
-    rows: models.QuerySet[Any], keyset: Keyset, after: Key | None, border: Key | None, limit: int
-) -> Stretch:
-    if border is not None:
-        rows = keyset.until(rows, border)
-    if after is not None:
-        rows = keyset.after(rows, after)
-    found = list(keyset.order(rows)[: limit + 1])
+def read_stretches(scans: Mapping[str, Scan], *, limit: int) -> dict[str, Stretch]:
+    """Read at most ``limit`` rows of each table, by the names that the scans have."""
+    if not scans:
+        return {}
+    # Their own database: a CSV file is read when the view has left its shard.
+    (alias,) = {scan.rows.db for scan in scans.values()}
+    bundle = Bundle(connections[alias])
+    asked = {name: bundle.first(scan.border()) for name, scan in scans.items()}
+    borders = {name: border() for name, border in asked.items()}
+    found = {name: bundle.rows(scans[name].until(borders[name])[: limit + 1]) for name in scans}
+    stretches = {
+        name: _stretch_of(scan.keyset, found[name](), borders[name], limit)
+        for name, scan in scans.items()
+    }
+    longer = {
+        name: replace(scan, is_common=False)
+        for name, scan in scans.items()
+        if scan.is_common and stretches[name].is_cut
+    }
+    return stretches | read_stretches(longer, limit=limit)
+
+
+def _stretch_of(keyset: Keyset, found: list[Any], border: Any, limit: int) -> Stretch:
     if len(found) > limit:
         return Stretch(found[:limit], keyset.key_of(found[limit - 1]))
-    return Stretch(found, border, is_cut=border is not None)
-
-
-def _find_border(
-    examined: models.QuerySet[Any], keyset: Keyset, after: Key | None, most: int
-) -> Key | None:
-    """Return the key of the last row that a look may examine; None if there are fewer."""
-    rows = examined if after is None else keyset.after(examined, after)
-    # Not values_list(): Django would order by what it selects. For times that is an expression,
-    # which no index has.
-    ordered = keyset.order(rows).only(*keyset.columns)
-    last = ordered[most - 1 : most].first()
-    return None if last is None else keyset.key_of(last)
+    return Stretch(found, border and keyset.key_of(border), is_cut=border is not None)
 
 
 def write_position(ends: Mapping[str, Key | None]) -> str | None:

@@ -8,6 +8,8 @@ from typing import Any, Final
 
 from ..administration.tenants import tenants_of, within
 from ..models import ActiveJob, CompletedJob, CronSchedule
+from ..store.bundles import Bundle
+from ..store.partitions import CLOCK_SKEW
 
 _AT_MOST: Final = 5
 
@@ -36,15 +38,16 @@ def read_next_schedules(user: Any) -> list[NextSchedule]:
     )
     visible = within(enabled, tenants_of(user))
     schedules = list(visible.order_by("next_run_at")[:_AT_MOST])
-    keys = [schedule.last_job_id for schedule in schedules if schedule.last_job_id]
-    jobs: dict[int, Any] = {}
-    if keys:
-        jobs = ActiveJob.objects.only("status").in_bulk(keys)
-        columns = ("status", "locked_at", "completed_at", "error_class")
-        # Unfinished ones are not in the history, which is large.
-        jobs |= CompletedJob.objects.only(*columns).in_bulk(
-            [key for key in keys if key not in jobs]
-        )
+    fired = [schedule for schedule in schedules if schedule.last_job_id]
+    keys = [schedule.last_job_id for schedule in fired]
+    history = CompletedJob.objects.only("status", "locked_at", "completed_at", "error_class")
+    if fired:
+        since = min(schedule.last_run_at or schedule.created_at for schedule in fired)
+        history = history.filter(completed_at__gt=since - CLOCK_SKEW)
+    bundle = Bundle()
+    unfinished = bundle.rows(ActiveJob.objects.only("status").filter(pk__in=keys))
+    finished = bundle.rows(history.filter(pk__in=keys))
+    jobs = {job.pk: job for job in (*unfinished(), *finished())}
     return [_with_last_run(schedule, jobs) for schedule in schedules]
 
 

@@ -16,7 +16,7 @@ from ..administration.actors import may
 from ..administration.operations import PAUSE_QUEUE
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
-from ..observability.health import Health, read_health
+from ..observability.health import DEAD_WITHIN, Symptoms, read_symptoms
 from ..observability.problems import Problem
 from ..store.minutes import QueueHistory, read_history
 from .errors import read_errors
@@ -93,7 +93,9 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "sees": sees,
         "queues": rows_of(health.queues, history, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
-        "errors": read_errors(request, within=_HOUR, bars=60, limit=_ERRORS_AT_MOST)
+        "errors": read_errors(
+            request, within=_HOUR, dead_for=DEAD_WITHIN, bars=60, limit=_ERRORS_AT_MOST
+        )
         if sees["errors"]
         else None,
         "hosts": in_time(read_hosts) if sees["workers"] else None,
@@ -101,11 +103,11 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
 
 
-def _read_health() -> Health:
+def _read_health() -> Symptoms:
     settings = get_settings()
     wrapper = connections[settings.database]
     with wrapper.wrap_database_errors:
-        return read_health(wrapper.connection, settings)
+        return read_symptoms(wrapper.connection, settings)
 
 
 def _read_history() -> list[QueueHistory]:

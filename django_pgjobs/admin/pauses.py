@@ -98,7 +98,7 @@ def show_pause(page: Any, request: HttpRequest) -> HttpResponse:
         until=form.data.get("until", "hour"),
         hour=time_format(timezone.localtime(ends["hour"]), "H:i"),
         morning=time_format(timezone.localtime(ends["morning"]), "H:i"),
-        queues=known_queues(),
+        queues=known_queues(QueueConfig.objects.values_list("pk", flat=True)),
     )
 
 

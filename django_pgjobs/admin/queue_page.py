@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -10,7 +11,6 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import connections
-from django.db.models import Count
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils import timezone
 from django.utils.translation import gettext as _
@@ -21,22 +21,21 @@ from ..administration.operations import PAUSE_QUEUE
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import ActiveJob, AuditEntry, JobWorker, QueueConfig
-from ..observability.health import read_queue_states
+from ..observability.health import add_queue_states
+from ..store.bundles import Bundle
 from ..store.minutes import QueueHistory, read_history
-from ..store.observe import QueueState, read_usual_times
+from ..store.observe import QueueState
 from ..store.pending import PendingJobs, read_pending
 from .addresses import address_of
 from .charts import Sparkline, sparkline
 from .queue_rows import QueueRow, failures_of, row_of
 from .timeouts import in_time
+from .usual_times import add_usual_times
 
 #: Pending jobs are looked at, and counted, no further.
 _PENDING_AT_MOST: Final = 10_000
 _WORKERS_AT_MOST: Final = 1_000
 _ACTS_AT_MOST: Final = 5
-
-#: Finished jobs of each name from which to tell what is usual.
-_USUAL_OF: Final = 100
 
 #: Those of the log whose subject is a queue, in words.
 _ACTS: Final = {
@@ -145,13 +144,12 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_row(name: str, request: HttpRequest) -> QueueRow:
-    settings = get_settings()
-    connection = connections[settings.database]
-    silent_after = 3 * settings.heartbeat_interval
-    states = read_queue_states(connection, silent_after=silent_after)
-    state = next((state for state in states if state.queue_name == name), QueueState(name))
-    hours = {hour.queue_name: hour for hour in read_history(connection)}
-    return row_of(state, hours.get(name), request)
+    bundle = Bundle()
+    silent_after = 3 * get_settings().heartbeat_interval
+    states = add_queue_states(bundle, silent_after=silent_after, queue=name)
+    history = bundle.add(read_history)
+    hours = {hour.queue_name: hour for hour in history()}
+    return row_of(next(iter(states()), QueueState(name)), hours.get(name), request)
 
 
 def _chart_of(hour: QueueHistory) -> Sparkline | None:
@@ -171,8 +169,7 @@ def _time_to_empty(row: QueueRow) -> timedelta | None:
 def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
     connection = connections[get_settings().database]
     found = read_pending(connection, name, most=_PENDING_AT_MOST)
-    names = [jobs.job_name for jobs in found]
-    usual = read_usual_times(connection, names, most=_USUAL_OF) if names else {}
+    usual = add_usual_times(Bundle(), {jobs.job_name for jobs in found})()
     return [
         PendingRow(
             jobs,
@@ -194,14 +191,16 @@ def _read_acts(name: str) -> list[tuple[datetime, str, str]]:
 
 def _read_servers(name: str) -> list[Server]:
     running = ActiveJob.objects.running().of_queue(name).filter(locked_at__isnull=False)
-    jobs = dict(running.values_list("locked_by").annotate(Count("pk")))
-    workers = JobWorker.objects.order_by("hostname", "pid")[:_WORKERS_AT_MOST]
+    bundle = Bundle()
+    owned = bundle.rows(running.only("locked_by"))
+    workers = bundle.rows(JobWorker.objects.order_by("hostname", "pid")[:_WORKERS_AT_MOST])
+    jobs = Counter(job.locked_by for job in owned())
     return [
         Server(
             worker,
-            jobs.get(worker.pk, 0),
+            jobs[worker.pk],
             ", ".join(sorted(set(worker.queues) - {name})),
         )
-        for worker in workers
+        for worker in workers()
         if name in worker.queues
     ]

@@ -9,18 +9,18 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
-from django.db import connections, models
+from django.db import models
 from django.db.models import Case, Value, When
 from django.db.models.functions import Now
 from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
-from ..conf import get_settings
 from ..definitions.previews import preview
 from ..exceptions import InvalidSchedule
 from ..models import AuditEntry, CronSchedule
 from ..states import JobStatus
+from ..store.bundles import Bundle
 from ..store.lists import RunRow, list_runs
 from .charts import HEIGHT
 from .cron_words import in_words
@@ -93,15 +93,11 @@ def read_schedules(rows: models.QuerySet[CronSchedule], text: str) -> list[Sched
     if text:
         rows = rows.filter(name__icontains=text)
     found = list(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id")[: SHOWN + 1])
-    connection = connections[get_settings().database]
-    runs = {
-        schedule_id: list(group)
-        for schedule_id, group in groupby(
-            list_runs(connection, [schedule.pk for schedule in found], limit=_RUNS),
-            key=attrgetter("schedule_id"),
-        )
-    }
-    pauses = _read_pauses([schedule.name for schedule in found if not schedule.enabled])
+    bundle = Bundle()
+    last_runs = bundle.add(list_runs, [schedule.pk for schedule in found], limit=_RUNS)
+    entries = bundle.rows(_pauses_of([one.name for one in found if not one.enabled]))
+    runs = {key: list(group) for key, group in groupby(last_runs(), attrgetter("schedule_id"))}
+    pauses = {(one.subject, tenant): one for one in entries() for tenant in one.tenants or ()}
     return [_line_of(schedule, runs.get(schedule.pk, ()), pauses) for schedule in found]
 
 
@@ -115,13 +111,10 @@ def _urgency() -> Case:
     )
 
 
-def _read_pauses(names: Sequence[str]) -> dict[tuple[str, int], AuditEntry]:
-    """Return the last entry of the log about each paused schedule, by its name and tenant."""
-    if not names:
-        return {}
+def _pauses_of(names: Sequence[str]) -> models.QuerySet[Any]:
+    """Return the last entry of the log about the pause of each schedule, of each tenant."""
     entries = AuditEntry.objects.filter(act="pause schedule", subject__in=names)
-    last = entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
-    return {(entry.subject, tenant): entry for entry in last for tenant in entry.tenants or ()}
+    return entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
 
 
 def _line_of(

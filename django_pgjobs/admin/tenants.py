@@ -22,6 +22,7 @@ from ..store.shards import list_held_tenants
 from .addresses import address_of
 from .base import BIGINT, ConfigAdmin
 from .lists import ListPage
+from .tenant_names import names_of
 from .timeouts import shared
 
 
@@ -67,12 +68,14 @@ class TenantLine:
 
     Attributes:
         row: its figures.
+        name: as the project calls it, or empty.
         reason: why its jobs wait, if that is known.
         is_late: the oldest one has been pending for longer than the target of its queue.
         settings: address of its settings, or of a form that makes them.
     """
 
     row: TenantRow
+    name: str
     reason: str
     is_late: bool
     settings: str
@@ -111,12 +114,14 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         """Return the tenants that have jobs, and settings of some others."""
         tenants = tenants_of(request.user)
         rows = shared(request, lambda: _read_tenants(tenants), "tenants", tenants)
-        others = self.get_queryset(request).exclude(pk__in=[row.tenant_id for row in rows or ()])
+        busy = [row.tenant_id for row in rows or ()]
+        others = self.get_queryset(request).exclude(pk__in=busy).order_by("pk")[:TENANTS_AT_MOST]
+        names = names_of([*busy, *(row.pk for row in others)])
         return {
             "heading": _("Tenants that have jobs"),
-            "tenants": None if rows is None else [_line_of(request, row) for row in rows],
+            "tenants": None if rows is None else [_line_of(request, row, names) for row in rows],
             "count": rows[0].tenants if rows else 0,
-            "others": others.order_by("pk")[:TENANTS_AT_MOST],
+            "others": [(row, names.get(row.pk)) for row in others],
             "may_change": self.has_change_permission(request),
             "may_add": self.has_add_permission(request),
             "counted": PENDING_AT_MOST,
@@ -136,10 +141,14 @@ def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
     return read_tenants(connections[settings.database], settings, tenants)
 
 
-def _line_of(request: HttpRequest, row: TenantRow) -> TenantLine:
+def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:
     is_late = row.oldest_at is not None and timezone.now() - row.oldest_at > row.target
     return TenantLine(
-        row, _reason_of(row), is_late, _settings_of(request, row.tenant_id, row.has_settings)
+        row,
+        names.get(row.tenant_id, ""),
+        _reason_of(row),
+        is_late,
+        _settings_of(request, row.tenant_id, row.has_settings),
     )
 
 

@@ -10,12 +10,11 @@ from hashlib import sha256
 from typing import Final, TypeVar
 
 from django.core.cache.backends.locmem import LocMemCache
-from django.db import OperationalError, connections, transaction
+from django.db import connections
 from django.http import HttpRequest
-from psycopg.errors import QueryCanceled
 
 from ..conf import get_settings
-from ..store.observe import limit_run_time
+from ..store.observe import read_in_time
 
 T = TypeVar("T")
 
@@ -28,19 +27,7 @@ _FIGURES: Final = LocMemCache(__name__, {"TIMEOUT": 3})
 
 def in_time(read: Callable[[], T]) -> T | None:
     """Call ``read`` under a statement timeout; return None when that is over."""
-    alias = get_settings().database
-    try:
-        # A savepoint where the site has a transaction for each request.
-        with transaction.atomic(using=alias):
-            limit_run_time(connections[alias], timeout=LONGEST)
-            found = read()
-            # Takes back the settings; nothing was written.
-            transaction.set_rollback(True, using=alias)
-            return found
-    except OperationalError as error:
-        if isinstance(error.__cause__, QueryCanceled):
-            return None
-        raise
+    return read_in_time(connections[get_settings().database], read, timeout=LONGEST)
 
 
 def shared(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import socket
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import Any, Final
 
 from ..conf import get_settings
@@ -12,6 +15,18 @@ from .deputies import Deputy
 
 #: Ids that are kept of one act.
 IDS_AT_MOST: Final = 1_000
+
+_origin: Final[ContextVar[str]] = ContextVar("pgjobs_origin", default="")
+
+
+@contextmanager
+def acting_from(origin: str) -> Iterator[None]:
+    """Have the acts of a block recorded as coming from there, and not from this host."""
+    token = _origin.set(origin)
+    try:
+        yield
+    finally:
+        _origin.reset(token)
 
 
 def record(
@@ -42,6 +57,7 @@ def record(
     kept = {} if ids is None else {"ids": list(ids[:IDS_AT_MOST])}
     entry: AuditEntry = AuditEntry.objects.using(get_settings().database).create(
         actor=name_of(actor),
+        origin=_origin.get() or socket.gethostname(),
         act=act,
         subject=subject,
         jobs=count if ids is None else len(ids),

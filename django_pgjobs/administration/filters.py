@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final, Protocol
@@ -14,6 +14,7 @@ from ..exceptions import OperationError
 from ..states import FINAL, JobStatus
 from ..store.administer import (
     FoundJobs,
+    Wanted,
     find_chosen_jobs,
     find_unfinished_jobs,
     find_unsuccessful_jobs,
@@ -111,13 +112,7 @@ class UnfinishedFilter:
             after_id=after_id,
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
-            job_name=self.job,
-            queue=self.queue,
-            tenants=_tenants(self.tenant, tenants),
-            batch_id=self.batch,
-            status=None if self.status is None else JobStatus(self.status),
-            since=self.since,
-            until=self.until,
+            **parameters_of(self, tenants),
         )
 
 
@@ -166,14 +161,8 @@ class UnsuccessfulFilter:
             after_id=after_id,
             until_id=until_id,
             limit=EXAMINED_AT_MOST,
-            status=JobStatus(self.status),
-            job_name=self.job,
-            queue=self.queue,
-            tenants=_tenants(self.tenant, tenants),
-            batch_id=self.batch,
             fingerprint=self.fingerprint,
-            since=self.since,
-            until=self.until,
+            **parameters_of(self, tenants),
         )
 
 
@@ -198,9 +187,24 @@ def search(
         last_id = found.last_id if found.examined >= EXAMINED_AT_MOST else None
 
 
-def _tenants(wanted: int | None, allowed: frozenset[int] | None) -> Collection[int] | None:
+def parameters_of(
+    wanted: UnfinishedFilter | UnsuccessfulFilter, tenants: frozenset[int] | None
+) -> Wanted:
+    """Return the values of a filter for a statement; only of ``tenants``, unless that is None."""
+    return Wanted(
+        status=wanted.status and JobStatus(wanted.status).value,
+        job_name=wanted.job,
+        queue=wanted.queue,
+        tenants=_tenants(wanted.tenant, tenants),
+        batch_id=wanted.batch,
+        since=wanted.since,
+        until=wanted.until,
+    )
+
+
+def _tenants(wanted: int | None, allowed: frozenset[int] | None) -> list[int] | None:
     if wanted is None:
-        return allowed
+        return None if allowed is None else list(allowed)
     return [wanted] if allowed is None or wanted in allowed else []
 
 

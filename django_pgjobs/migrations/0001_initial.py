@@ -520,6 +520,7 @@ STATE_OPERATIONS = [
             ("tenants", fields.IdListField(null=True, verbose_name="tenants")),
             ("reason", models.TextField(blank=True, default="", verbose_name="reason")),
             ("details", models.JSONField(blank=True, default=dict, verbose_name="details")),
+            ("origin", models.TextField(blank=True, default="", verbose_name="origin")),
             ("part_of", models.BigIntegerField(null=True, verbose_name="part of")),
         ],
         options={

@@ -16,6 +16,7 @@ class AuditEntry(models.Model):
     id = models.BigAutoField(_("id"), primary_key=True)
     acted_at = models.DateTimeField(_("acted at"), db_default=Now())
     actor = models.TextField(_("actor"))
+    origin = models.TextField(_("origin"), default="", blank=True)
     act = models.TextField(_("act"))
     subject = models.TextField(_("subject"))
     jobs = models.IntegerField(_("jobs"), null=True)

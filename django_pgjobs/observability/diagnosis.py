@@ -26,7 +26,6 @@ from .obstacles import (
     find_lock,
     find_pause,
     find_unknown,
-    last_attempt,
     look_around,
 )
 
@@ -83,28 +82,29 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
         shows_errors: with the messages of errors, which may hold private data.
     """
     with on_shard_of(job_id):
-        return _diagnose(job_id, shows_errors=shows_errors)
+        job = _find(job_id)
+        if job is None:
+            return Diagnosis(job_id, None, [_absence_of(job_id)], [])
+        return diagnose_row(job, shows_errors=shows_errors)
 
 
-def _diagnose(job_id: int, *, shows_errors: bool) -> Diagnosis:
-    site = look_around(shows_errors=shows_errors)
-    status: str | None = None
-    reasons: list[str] = []
-    conditions: list[Condition] = []
-    seen: set[int] = set()
-    next_id: int | None = job_id
+def diagnose_row(job: Any, *, shows_errors: bool) -> Diagnosis:
+    """As ``diagnose``, of a job that has just been read."""
+    site = look_around(job, shows_errors=shows_errors)
+    conditions, next_id = _check(site, job)
+    reasons = [*_explain(site, job, conditions)]
+    seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         seen.add(next_id)
-        job = _find(next_id)
-        if job is None:
+        other = _find(next_id)
+        if other is None:
             reasons.append(_absence_of(next_id))
             break
-        checked, next_id = _check(site, job)
-        reasons += _explain(site, job, checked)
-        if status is None:
-            status, conditions = str(job.status), checked
+        site = look_around(other, shows_errors=shows_errors)
+        checked, next_id = _check(site, other)
+        reasons += _explain(site, other, checked)
     # What holds up several of them is said once.
-    return Diagnosis(job_id, status, list(dict.fromkeys(reasons)), conditions)
+    return Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
 
 
 def _find(job_id: int) -> Any:
@@ -152,7 +152,7 @@ def _check(site: Site, job: Any) -> tuple[list[Condition], int | None]:
         _condition(_("Its queue is not paused"), find_pause(site, job), f"{job.queue_name}."),
         _condition(
             _("A worker serves its queue"),
-            [*find_lack_of_workers(site, job), *find_unknown(job)],
+            [*find_lack_of_workers(site, job), *find_unknown(site, job)],
             describe_workers(site, job),
         ),
     ]
@@ -161,7 +161,7 @@ def _check(site: Site, job: Any) -> tuple[list[Condition], int | None]:
     is_pending = job.status == JobStatus.PENDING
     conditions += [
         _condition(_("Its breaker is closed"), find_breakers(site, job) if is_pending else None),
-        _condition(_("Its tenant is below its cap"), find_cap(job) if is_pending else None),
+        _condition(_("Its tenant is below its cap"), find_cap(site, job) if is_pending else None),
     ]
     is_next = is_pending and all(one.is_met for one in conditions)
     return [*conditions, _check_turn(site, job, is_asked=is_next)], next_id
@@ -246,7 +246,7 @@ def _explain_waiting(site: Site, job: Any) -> Iterator[str]:
 
 
 def _cause_of_delay(site: Site, job: Any) -> str:
-    last = last_attempt(job)
+    last = site.last_attempt
     if job.status == JobStatus.SCHEDULED or last is None:
         return _("Job %(job)d is scheduled for later.") % {"job": job.pk}
     values = {

@@ -9,6 +9,7 @@ from typing import Final
 from django.db import connections
 
 from ..conf import get_settings
+from ..store.execute import Executor
 from ..store.observe import ErrorGroup, read_error_groups
 
 #: Attempts of a group are counted no further.
@@ -16,12 +17,14 @@ _COUNT_AT_MOST: Final = 10_000
 
 
 def error_groups(
+    connection: Executor | None = None,
     *,
     within: timedelta = timedelta(days=1),
     job: str | None = None,
     tenants: Collection[int] | None = None,
     bars: int = 48,
     limit: int = 50,
+    dead_for: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors in groups: those with dead jobs first, then the most frequent.
 
@@ -29,18 +32,21 @@ def error_groups(
     ``definitions.errors.fingerprint_of``.
 
     Args:
+        connection: to the tables; Django's unless given.
         within: attempts that ended no longer ago than this.
         job: only of jobs of this name.
         tenants: only of these tenants.
         bars: parts of that time in which attempts are counted, for a chart.
         limit: most groups.
+        dead_for: count only jobs that have died in this time until now.
     """
     return read_error_groups(
-        connections[get_settings().database],
+        connection or connections[get_settings().database],
         within=within,
         job_name=job,
         tenants=tenants,
         most=_COUNT_AT_MOST,
         bars=bars,
         limit=limit,
+        dead_for=dead_for,
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
@@ -14,6 +15,7 @@ from ..conf import PgJobsSettings
 from ..definitions.errors import NEEDS_NEWER_CODE
 from ..schedule_policies import ON_TIME
 from ..store.breakers import BreakerState, read_breakers
+from ..store.bundles import Bundle
 from ..store.database_state import DatabaseState, read_database_state
 from ..store.epochs import Epochs, read_epochs
 from ..store.execute import Executor
@@ -34,7 +36,7 @@ from ..store.observe import (
     read_vitals,
     read_waits,
 )
-from ..store.partitions import PARTITIONED, count_default_rows
+from ..store.partitions import PARTITIONED, count_default_rows, measure_defaults
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards import list_held_tenants
 from .job_problems import deaths_of, problems_of_queues, refusals_of
@@ -68,19 +70,17 @@ SILENT_AT_MOST: Final = 10
 
 # Without slots: the problems are kept in its __dict__.
 @dataclass(frozen=True, kw_only=True)
-class Health:
-    """The state of a site.
+class Symptoms:
+    """All that the problems of a site are found in.
 
     Attributes:
         queues: that have work, are paused, or are served by a worker.
         vitals: workers and maintenance.
         strays: rows of each history table without a partition of their day; a bounded count, or
             None where the DEFAULT partition that holds them is missing.
-        epochs: of the claim index, and the xmin horizon.
         late: schedules that have not fired in time or cannot be fired, the latest first.
         breakers: that jobs declare.
         held: jobs that each breaker holds, by its name; bounded counts.
-        waiting: how many jobs wait for each limit, likewise.
         dead: jobs that died lately, by error.
         refused: jobs that no worker can run.
         silent: workers with jobs in hand that have missed heartbeats.
@@ -91,11 +91,9 @@ class Health:
     queues: list[QueueState]
     vitals: Vitals
     strays: dict[str, int | None]
-    epochs: Epochs
     late: list[LateSchedule]
     breakers: list[BreakerState]
     held: dict[str, HeldJobs]
-    waiting: dict[str, int]
     dead: list[DeadJobs]
     refused: list[RefusedJobs]
     silent: list[SilentWorker]
@@ -118,6 +116,19 @@ class Health:
             *problems_of_database(self.database),
         ]
         return sorted(problems, key=lambda problem: not problem.is_error)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Health(Symptoms):
+    """The state of a site: its symptoms, and further figures for monitoring.
+
+    Attributes:
+        epochs: of the claim index, and the xmin horizon.
+        waiting: how many jobs wait for each limit; bounded counts.
+    """
+
+    epochs: Epochs
+    waiting: dict[str, int]
 
     def held_by(self, breaker: BreakerState) -> HeldJobs:
         """Return the jobs that a breaker holds."""
@@ -149,64 +160,84 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
         connection: to the tables.
         settings: of the project.
     """
-    silent_after = settings.heartbeat_interval * 3
     return Health(
-        queues=read_queue_states(connection, silent_after=silent_after),
-        vitals=read_vitals(connection, lost_after=settings.lease_duration),
+        **vars(read_symptoms(connection, settings)),
+        epochs=read_epochs(connection),
+        waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
+    )
+
+
+def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
+    """Return the symptoms of the site, all as of one moment."""
+    silent_after = settings.heartbeat_interval * 3
+    bundle = Bundle(connection)
+    queues = add_queue_states(bundle, silent_after=silent_after)
+    vitals = bundle.add(read_vitals, lost_after=settings.lease_duration)
+    defaults = bundle.add(measure_defaults)
+    late = bundle.add(list_late_schedules, late_after=ON_TIME, limit=LATE_AT_MOST)
+    breakers = bundle.add(read_breakers)
+    held = bundle.add(count_held, limit=COUNT_AT_MOST)
+    muted = bundle.add(list_muted_errors, release=settings.release)
+    dead = bundle.add(list_dead_jobs, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST)
+    refused = bundle.add(
+        list_refused_jobs,
+        fingerprint=NEEDS_NEWER_CODE,
+        within=REFUSED_WITHIN,
+        most=COUNT_AT_MOST,
+        limit=GROUPS_AT_MOST,
+    )
+    silent = bundle.add(list_silent_workers, silent_after=silent_after, limit=SILENT_AT_MOST)
+    database = bundle.add(read_database_state)
+    moving = bundle.add(list_held_tenants)
+    alarming = [jobs for jobs in dead() if not is_muted(jobs.fingerprint, jobs.jobs, muted())]
+    return Symptoms(
+        queues=queues(),
+        vitals=vitals(),
         strays={
-            table: count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
+            table: defaults()[table]
+            and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
             for table in PARTITIONED
         },
-        epochs=read_epochs(connection),
-        late=list_late_schedules(connection, late_after=ON_TIME, limit=LATE_AT_MOST),
+        late=late(),
         # Of keys only those that hold jobs: others may be many.
-        breakers=[
-            one
-            for one in read_breakers(connection)
-            if one.keyed_by is None or one.state != "closed"
-        ],
-        held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
-        waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
-        dead=_read_dead_jobs(connection, settings),
-        refused=list_refused_jobs(
-            connection,
-            fingerprint=NEEDS_NEWER_CODE,
-            within=REFUSED_WITHIN,
-            most=COUNT_AT_MOST,
-            limit=GROUPS_AT_MOST,
-        ),
-        silent=list_silent_workers(connection, silent_after=silent_after, limit=SILENT_AT_MOST),
-        database=read_database_state(connection),
-        moving=list_held_tenants(connection) if settings.shards else {},
+        breakers=[one for one in breakers() if one.keyed_by is None or one.state != "closed"],
+        held={row.name: row for row in held()},
+        dead=alarming[:GROUPS_AT_MOST],
+        refused=refused(),
+        silent=silent(),
+        database=database(),
+        moving=moving(),
     )
 
 
 def read_queue_states(connection: Executor, *, silent_after: timedelta) -> list[QueueState]:
-    """Return the state of each queue, with how long its jobs have waited.
+    """Return the state of each queue, with how long its jobs have waited."""
+    return add_queue_states(Bundle(connection), silent_after=silent_after)()
+
+
+def add_queue_states(
+    bundle: Bundle, *, silent_after: timedelta, queue: str | None = None
+) -> Callable[[], list[QueueState]]:
+    """As ``read_queue_states``, together with other reads.
 
     Args:
-        connection: to the tables.
+        bundle: of those.
         silent_after: a worker without a sign of life for so long does not count.
+        queue: only this one; None for all.
     """
-    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=silent_after)
-    waits = {wait.queue_name: wait for wait in read_waits(connection, walked=COUNT_AT_MOST)}
-    return [
-        dataclasses.replace(queue, oldest_pending_age=wait.age, tenants=wait.tenants)
-        if (wait := waits.get(queue.queue_name))
-        else queue
-        for queue in queues
-    ]
+    states = bundle.add(read_queues, limit=COUNT_AT_MOST, silent_after=silent_after, queue=queue)
+    waits = bundle.add(read_waits, walked=COUNT_AT_MOST, queue=queue)
 
+    def result() -> list[QueueState]:
+        by_queue = {wait.queue_name: wait for wait in waits()}
+        return [
+            dataclasses.replace(state, oldest_pending_age=wait.age, tenants=wait.tenants)
+            if (wait := by_queue.get(state.queue_name))
+            else state
+            for state in states()
+        ]
 
-def _read_dead_jobs(
-    connection: psycopg.Connection[Any], settings: PgJobsSettings
-) -> list[DeadJobs]:
-    """Return the jobs that died lately, but for errors that somebody has muted."""
-    muted = list_muted_errors(connection, release=settings.release)
-    dead = list_dead_jobs(
-        connection, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=GROUPS_AT_MOST + len(muted)
-    )
-    return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
+    return result
 
 
 def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:

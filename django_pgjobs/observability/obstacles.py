@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 from django.db import connections
@@ -15,22 +15,37 @@ from django.utils.translation import ngettext
 from ..administration.actors import shown
 from ..conf import get_settings
 from ..exceptions import UnknownJob
-from ..models import ActiveJob, Breaker, JobAttempt, JobWorker, QueueConfig, TenantConfig
+from ..models import Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ..store.bundles import Bundle
 from ..store.maintain import read_clock
-from ..store.observe import Vitals, count_ahead, find_locker, read_vitals
-from ..store.shards import list_held_tenants
+from ..store.observe import (
+    Locker,
+    TenantCap,
+    Vitals,
+    count_ahead,
+    find_locker,
+    list_caps,
+    read_vitals,
+)
+from ..store.partitions import CLOCK_SKEW
 from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """Facts shared by the diagnoses of all jobs.
+    """The site as one job finds it, all as of one moment.
 
     Attributes:
         connection: to the tables.
         now: by the server's clock.
         vitals: of workers and maintenance.
         workers: with a recent heartbeat.
+        pause: the settings of its queue, if that is paused.
+        breakers: that are not closed, without those of keys.
+        cap: of its tenant, or None.
+        locker: of its row, or None.
+        ahead: how many jobs come before it; a bounded count.
+        last_attempt: that did not succeed, or None.
         shows_errors: with the messages of errors, which may hold private data.
     """
 
@@ -38,6 +53,12 @@ class Site:
     now: datetime
     vitals: Vitals
     workers: list[Any]
+    pause: Any
+    breakers: list[Any]
+    cap: TenantCap | None
+    locker: Locker | None
+    ahead: int
+    last_attempt: Any
     shows_errors: bool
 
     def workers_of(self, queue: str) -> list[Any]:
@@ -45,17 +66,32 @@ class Site:
         return [worker for worker in self.workers if queue in worker.queues]
 
 
-def look_around(*, shows_errors: bool) -> Site:
-    """Read the clock, the vitals and the workers, once for all sentences."""
+def look_around(job: Any, *, shows_errors: bool) -> Site:
+    """Read all that can keep a job from being claimed."""
     settings = get_settings()
-    connection: Any = connections[settings.database]
-    now = read_clock(connection).now
-    alive = JobWorker.objects.filter(heartbeat_at__gt=now - settings.lease_duration)
+    bundle = Bundle()
+    clock = bundle.add(read_clock)
+    vitals = bundle.add(read_vitals, lost_after=settings.lease_duration)
+    workers = bundle.rows(JobWorker.objects.all())
+    pause = bundle.first(QueueConfig.objects.filter(pk=job.queue_name, paused=True))
+    declared = Breaker.objects.filter(keyed_by=None)
+    breakers = bundle.rows(declared.exclude(state=Breaker.State.CLOSED))
+    caps = bundle.add(list_caps, [job.tenant_id])
+    locker = bundle.add(find_locker, job.pk)
+    ahead = bundle.add(count_ahead, job.pk, limit=COUNT_AT_MOST)
+    last = bundle.first(attempts_of([job]).defer("traceback", "log").order_by("-claim"))
+    now = clock().now
     return Site(
-        connection=connection,
+        connection=connections[settings.database],
         now=now,
-        vitals=read_vitals(connection, lost_after=settings.lease_duration),
-        workers=list(alive),
+        vitals=vitals(),
+        workers=[one for one in workers() if now - one.heartbeat_at < settings.lease_duration],
+        pause=pause(),
+        breakers=breakers(),
+        cap=next(iter(caps()), None),
+        locker=locker(),
+        ahead=ahead(),
+        last_attempt=last(),
         shows_errors=shows_errors,
     )
 
@@ -73,22 +109,18 @@ def describe_workers(site: Site, job: Any) -> str:
 
 def attempts_of(jobs: Sequence[Any]) -> QuerySet[Any]:
     """Return the attempts of jobs, from the partitions that can have any."""
-    # Planning for months of partitions takes ten times as long as the query. The day is for clocks
-    # that were set back.
-    since = min(job.created_at for job in jobs) - timedelta(days=1)
-    return JobAttempt.objects.filter(job_id__in=[job.pk for job in jobs], finished_at__gt=since)
-
-
-def last_attempt(job: Any) -> Any:
-    """Return the last attempt of a job that did not succeed, or None."""
-    if not job.claims:
-        return None
-    return attempts_of([job]).order_by("-claim").first()
+    attempts = JobAttempt.objects.filter(job_id__in=[job.pk for job in jobs])
+    if not jobs:
+        return attempts
+    if all(isinstance(job, CompletedJob) for job in jobs):
+        until = max(job.completed_at for job in jobs) + CLOCK_SKEW
+        attempts = attempts.filter(finished_at__lt=until)
+    return attempts.filter(finished_at__gt=min(job.created_at for job in jobs) - CLOCK_SKEW)
 
 
 def find_lock(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if another session has locked the row of a job."""
-    locker = find_locker(site.connection, job.pk)
+    locker = site.locker
     if locker is not None:
         text = _(
             "The row of job %(job)d is locked, so that workers pass it over: by server process "
@@ -115,7 +147,7 @@ def find_expiry(site: Site, job: Any) -> Iterator[str]:
 
 def find_pause(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if the queue of a job is paused."""
-    queue = QueueConfig.objects.filter(pk=job.queue_name, paused=True).first()
+    queue = site.pause
     if queue is not None:
         text = (
             _("The queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
@@ -143,9 +175,9 @@ def find_lack_of_workers(site: Site, job: Any) -> Iterator[str]:
         yield text % {"queue": job.queue_name}
 
 
-def find_unknown(job: Any) -> Iterator[str]:
+def find_unknown(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if the last worker did not know a job by its name."""
-    last = last_attempt(job)
+    last = site.last_attempt
     if last is not None and (last.error_class or "").endswith(f".{UnknownJob.__name__}"):
         text = _("Worker %(worker)s could not run job %(job)d.")
         then = _("Deploy the code that declares it, and restart the workers.")
@@ -154,42 +186,32 @@ def find_unknown(job: Any) -> Iterator[str]:
 
 def find_breakers(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence for each breaker that would hold a job back."""
-    for breaker in Breaker.objects.exclude(state=Breaker.State.CLOSED):
+    for breaker in site.breakers:
         if job.job_name in breaker.job_names:
             yield explain_breaker(job, breaker, site.now)
 
 
-def find_cap(job: Any) -> Iterator[str]:
+def find_cap(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if the tenant of a job runs as many as it may, or is being moved."""
-    tenants = TenantConfig.objects.filter(max_concurrent_jobs__isnull=False)
-    tenant = tenants.filter(pk=job.tenant_id).first()
-    if tenant is None:
+    cap = site.cap
+    if cap is None:
         return
-    settings = get_settings()
-    if settings.shards and tenant.pk in list_held_tenants(connections[settings.database]):
+    if cap.is_held:
         # With a higher cap its jobs would run while its data is being moved.
-        text = _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": tenant.pk}
+        text = _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": job.tenant_id}
         then = _("End it with manage.py pgjobs_move_tenant.")
         yield f"{text} {then}"
-        return
-    # The second condition is that of the index of running jobs.
-    mine = ActiveJob.objects.running().filter(locked_at__isnull=False).of_tenant(tenant.pk)
-    running = mine.count()
-    if running >= tenant.max_concurrent_jobs:
+    elif cap.running >= cap.cap:
         text = _(
             "Tenant %(tenant)d may run %(jobs)s at a time, and runs %(running)d. Raise its cap in "
             "the admin, under Tenants."
         )
-        yield text % {
-            "tenant": tenant.pk,
-            "jobs": count_jobs(tenant.max_concurrent_jobs),
-            "running": running,
-        }
+        yield text % {"tenant": job.tenant_id, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
 def find_ahead(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if other jobs are claimed before one."""
-    ahead = count_ahead(site.connection, job.pk, limit=COUNT_AT_MOST)
+    ahead = site.ahead
     if ahead:
         yield _words_of_line(job, ahead) % {
             "jobs": count_jobs(ahead),

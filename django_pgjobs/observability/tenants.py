@@ -16,7 +16,7 @@ from ..store.lists import TenantRow, list_tenants
 
 TENANTS_AT_MOST: Final = 50
 
-#: Pending jobs of a tenant are counted no further, in each queue.
+#: Pending jobs of a tenant are counted no further.
 PENDING_AT_MOST: Final = 2_000
 
 #: Pairs of a queue and a tenant that are looked at.

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import TypedDict, Unpack
 
 from ..states import JobStatus
 from .arrays import bigints
@@ -107,6 +108,28 @@ class FoundJobs:
     examined: int
 
 
+@dataclass(frozen=True, slots=True)
+class CountedJobs:
+    """How many jobs match, of how many tenants; how many of them run; and some of their ids."""
+
+    jobs: int
+    tenants: int
+    running: int
+    samples: list[JobId]
+
+
+class Wanted(TypedDict):
+    """The values of a filter as parameters; None for any."""
+
+    status: str | None
+    job_name: str | None
+    queue: str | None
+    tenants: list[int] | None
+    batch_id: int | None
+    since: datetime | None
+    until: datetime | None
+
+
 def cancel_jobs(
     connection: Executor, ids: Sequence[JobId], *, reason: str, error_class: str | None = None
 ) -> list[CancelledJob]:
@@ -168,33 +191,20 @@ def limit_lock_wait(connection: Executor, *, timeout: str) -> str:
 
 
 def find_unfinished_jobs(
-    connection: Executor,
-    *,
-    after_id: int,
-    until_id: int,
-    limit: int,
-    job_name: str | None,
-    queue: str | None,
-    tenants: Collection[int] | None,
-    batch_id: int | None,
-    status: JobStatus | None,
-    since: datetime | None,
-    until: datetime | None,
+    connection: Executor, *, after_id: int, until_id: int, limit: int, **wanted: Unpack[Wanted]
 ) -> FoundJobs:
     """Search one batch of unfinished jobs. See sql/administer/find_unfinished_jobs.sql."""
-    params = {
-        "after_id": after_id,
-        "until_id": until_id,
-        "limit": limit,
-        "job_name": job_name,
-        "queue": queue,
-        "tenants": None if tenants is None else list(tenants),
-        "batch_id": batch_id,
-        "status": None if status is None else status.value,
-        "since": since,
-        "until": until,
-    }
+    params = {"after_id": after_id, "until_id": until_id, "limit": limit, **wanted}
     (found,) = fetch_rows(connection, "administer/find_unfinished_jobs", params, FoundJobs)
+    return found
+
+
+def count_unfinished_jobs(
+    connection: Executor, *, limit: int, samples: int, **wanted: Unpack[Wanted]
+) -> CountedJobs:
+    """Count the unfinished jobs that match. See sql/administer/count_unfinished_jobs.sql."""
+    params = {"limit": limit, "samples": samples, **wanted}
+    (found,) = fetch_rows(connection, "administer/count_unfinished_jobs", params, CountedJobs)
     return found
 
 
@@ -204,29 +214,12 @@ def find_unsuccessful_jobs(
     after_id: int,
     until_id: int,
     limit: int,
-    status: JobStatus,
-    job_name: str | None,
-    queue: str | None,
-    tenants: Collection[int] | None,
-    batch_id: int | None,
     fingerprint: str | None,
-    since: datetime | None,
-    until: datetime | None,
+    **wanted: Unpack[Wanted],
 ) -> FoundJobs:
     """Search a batch of dead or cancelled jobs. See sql/administer/find_unsuccessful_jobs.sql."""
-    params = {
-        "after_id": after_id,
-        "until_id": until_id,
-        "limit": limit,
-        "status": status.value,
-        "job_name": job_name,
-        "queue": queue,
-        "tenants": None if tenants is None else list(tenants),
-        "batch_id": batch_id,
-        "fingerprint": fingerprint,
-        "since": since,
-        "until": until,
-    }
+    batch = {"after_id": after_id, "until_id": until_id, "limit": limit}
+    params = {**batch, "fingerprint": fingerprint, **wanted}
     (found,) = fetch_rows(connection, "administer/find_unsuccessful_jobs", params, FoundJobs)
     return found
 

@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping
 from typing import Any
 
 import psycopg
 
 from ..sql import statement, statement_names
+from .placeholders import PLACEHOLDER
 
-_PLACEHOLDER = re.compile(r"%\((\w+)\)s")
+#: A tenant's move, and the count before a bulk act.
+_MAY_READ_ALL = ("move/", "administer/count_unfinished_jobs")
 
 
 def routine_statements() -> list[str]:
-    """Return the names of all statements but those of a tenant's move, which may read all rows."""
-    return [name for name in statement_names() if not name.startswith("move/")]
+    """Return the names of all statements but those that may read all rows."""
+    return [name for name in statement_names() if not name.startswith(_MAY_READ_ALL)]
 
 
 def explain(
@@ -29,7 +30,7 @@ def explain(
         values: likely values of its parameters; a missing one is null.
     """
     text = statement(name)
-    wanted = {parameter: values.get(parameter) for parameter in _PLACEHOLDER.findall(text)}
+    wanted = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
     # Bound on the client's side: EXPLAIN takes no parameters.
     cursor = psycopg.ClientCursor(connection)
     cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)

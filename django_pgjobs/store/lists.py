@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
-from .execute import Executor, JobId, fetch_rows, fetch_values
+from .execute import Executor, JobId, fetch_rows, run
 from .observe import TARGET
+from .partitions import CLOCK_SKEW
 
 
 @dataclass(frozen=True, slots=True)
@@ -253,19 +254,27 @@ def list_outcomes(connection: Executor, names: Sequence[str]) -> list[BreakerHou
     return fetch_rows(connection, "observe/list_outcomes", {"names": list(names)}, BreakerHour)
 
 
-def find_open_batches(connection: Executor, *, walked: int, limit: int) -> list[int]:
-    """Return the batches that have unfinished jobs. See sql/observe/find_open_batches.sql."""
-    params = {"walked": walked, "limit": limit}
-    return fetch_values(connection, "observe/find_open_batches", params)
+def find_open_batches(connection: Executor, *, walked: int, limit: int) -> dict[int, datetime]:
+    """Return when each unfinished batch was made. See sql/observe/find_open_batches.sql."""
+    return dict(run(connection, "observe/find_open_batches", {"walked": walked, "limit": limit}))
 
 
-def list_batches(connection: Executor, ids: Sequence[int], *, counted: int) -> list[BatchRow]:
-    """Return how far batches have come. See sql/observe/list_batches.sql."""
-    params = {"ids": list(ids), "counted": counted}
+def list_batches(
+    connection: Executor, made: Mapping[int, datetime], *, counted: int
+) -> list[BatchRow]:
+    """Return how far batches have come, given when each was made.
+
+    See sql/observe/list_batches.sql.
+    """
+    if not made:
+        return []
+    params = {"ids": list(made), "counted": counted, "since": min(made.values()) - CLOCK_SKEW}
     return fetch_rows(connection, "observe/list_batches", params, BatchRow)
 
 
-def list_steps(connection: Executor, batch_id: int, *, counted: int) -> list[StepRow]:
+def list_steps(
+    connection: Executor, batch_id: int, *, made_at: datetime, counted: int
+) -> list[StepRow]:
     """Return the jobs of a batch by name. See sql/observe/list_steps.sql."""
-    params = {"batch_id": batch_id, "counted": counted}
+    params = {"batch_id": batch_id, "counted": counted, "since": made_at - CLOCK_SKEW}
     return fetch_rows(connection, "observe/list_steps", params, StepRow)

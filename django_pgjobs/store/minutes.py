@@ -5,12 +5,15 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Final
+from typing import Any, Final
 
-from .execute import Executor, execute, fetch_rows, fetch_values
+from .execute import Executor, execute, fetch_values, run
 
 #: Full minutes that a rate is the average of.
 _RATE_OVER: Final = 5
+
+#: The series of a QueueHistory in a minute without a row.
+_NOTHING: Final = (0, 0, 0, 0, None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,7 +94,18 @@ def note_pending(connection: Executor, pending: Mapping[str, int | None]) -> Non
 
 def read_history(connection: Executor) -> list[QueueHistory]:
     """Return the last hour of each queue. See sql/observe/read_history.sql."""
-    return fetch_rows(connection, "observe/read_history", {}, QueueHistory)
+    return [
+        QueueHistory(
+            queue, *(_spread(minutes, *pair) for pair in zip(columns, _NOTHING, strict=True))
+        )
+        for queue, minutes, *columns in run(connection, "observe/read_history", {})
+    ]
+
+
+def _spread(minutes: Sequence[int], values: Sequence[Any], missing: Any) -> list[Any]:
+    """Return a value for each minute of the hour."""
+    known = dict(zip(minutes, values, strict=True))
+    return [known.get(minute, missing) for minute in range(60)]
 
 
 def prune_minutes(connection: Executor, *, kept: timedelta, limit: int) -> int:

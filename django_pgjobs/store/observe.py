@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Final
+from typing import Final, TypeVar
+
+from django.db import OperationalError, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import QueryCanceled
 
 from .execute import Executor, JobId, fetch_rows, fetch_values, run
+
+T = TypeVar("T")
 
 #: How long a job may be pending, in a queue for which nobody has set another target.
 TARGET: Final = timedelta(minutes=5)
@@ -174,7 +180,6 @@ class ErrorGroup:
         fingerprint: of the errors.
         error_class: of the newest.
         count: recent attempts, at most 10,000.
-        jobs: number of their jobs.
         tenants: number of their tenants.
         dead: jobs that died of it and have not been redriven, at most 10,000.
         first_seen: in all of the history.
@@ -190,7 +195,6 @@ class ErrorGroup:
     fingerprint: str
     error_class: str | None
     count: int
-    jobs: int
     tenants: int
     dead: int
     first_seen: datetime
@@ -259,6 +263,16 @@ class LimitRoom:
 
 
 @dataclass(frozen=True, slots=True)
+class TenantCap:
+    """How many jobs a tenant may run and does run; ``is_held`` for a move between shards."""
+
+    tenant_id: int
+    cap: int
+    running: int
+    is_held: bool
+
+
+@dataclass(frozen=True, slots=True)
 class ConnectionLimit:
     """The connection limit of the server, the database or the role, and its use."""
 
@@ -283,9 +297,27 @@ def read_schema_owner(connection: Executor) -> SchemaOwner | None:
     return found[0] if found else None
 
 
-def limit_run_time(connection: Executor, *, timeout: str) -> None:
+def limit_run_time(connection: Executor, *, timeout: str, may_scan: bool = False) -> None:
     """Set statement_timeout for this transaction. See sql/observe/limit_run_time.sql."""
-    run(connection, "observe/limit_run_time", {"timeout": timeout})
+    run(connection, "observe/limit_run_time", {"timeout": timeout, "may_scan": may_scan})
+
+
+def read_in_time(
+    wrapper: BaseDatabaseWrapper, read: Callable[[], T], *, timeout: str, may_scan: bool = False
+) -> T | None:
+    """Call ``read`` under ``limit_run_time``; return None when a statement takes too long."""
+    try:
+        # A savepoint where the site has a transaction for each request.
+        with transaction.atomic(using=wrapper.alias):
+            limit_run_time(wrapper, timeout=timeout, may_scan=may_scan)
+            found = read()
+            # Takes back the settings; nothing was written.
+            transaction.set_rollback(True, using=wrapper.alias)
+            return found
+    except OperationalError as error:
+        if isinstance(error.__cause__, QueryCanceled):
+            return None
+        raise
 
 
 def read_table_sizes(connection: Executor) -> list[TableSize]:
@@ -315,15 +347,19 @@ def count_pending(connection: Executor, *, limit: int) -> int:
     return int(pending)
 
 
-def read_queues(connection: Executor, *, limit: int, silent_after: timedelta) -> list[QueueState]:
+def read_queues(
+    connection: Executor, *, limit: int, silent_after: timedelta, queue: str | None = None
+) -> list[QueueState]:
     """Return the state of each queue. See sql/observe/read_queues.sql."""
-    params = {"limit": limit, "silent_after": silent_after, "target": TARGET}
+    params = {"limit": limit, "silent_after": silent_after, "target": TARGET, "only": queue}
     return fetch_rows(connection, "observe/read_queues", params, QueueState)
 
 
-def read_waits(connection: Executor, *, walked: int) -> list[QueueWait]:
+def read_waits(connection: Executor, *, walked: int, queue: str | None = None) -> list[QueueWait]:
     """Return since when jobs of each queue wait. See sql/observe/read_waits.sql."""
-    return fetch_rows(connection, "observe/read_waits", {"walked": walked}, QueueWait)
+    return fetch_rows(
+        connection, "observe/read_waits", {"walked": walked, "only": queue}, QueueWait
+    )
 
 
 def list_dead_jobs(
@@ -380,10 +416,12 @@ def read_error_groups(
     most: int,
     bars: int,
     limit: int,
+    dead_for: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors by fingerprint. See sql/observe/read_error_groups.sql."""
     params = {
         "within": within,
+        "dead_for": dead_for,
         "job_name": job_name,
         "tenants": None if tenants is None else list(tenants),
         "most": most,
@@ -405,6 +443,12 @@ def read_room(connection: Executor, gate: str) -> LimitRoom | None:
     return found[0] if found else None
 
 
+def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantCap]:
+    """Return the caps of those tenants that have one. See sql/observe/list_caps.sql."""
+    params = {"tenant_ids": sorted(tenant_ids)}
+    return fetch_rows(connection, "observe/list_caps", params, TenantCap) if tenant_ids else []
+
+
 def find_next_of_group(connection: Executor, gate: str) -> JobId | None:
     """Return the job of a group whose turn it is. See sql/observe/find_next_of_group.sql."""
     found = fetch_values(connection, "observe/find_next_of_group", {"gate": gate})
@@ -419,10 +463,12 @@ def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
 
 
 def read_usual_times(
-    connection: Executor, names: Iterable[str], *, most: int
+    connection: Executor, names: Collection[str], *, most: int, within: timedelta | None
 ) -> dict[str, UsualTime]:
     """Return how long jobs usually take, by name. See sql/observe/read_usual_times.sql."""
-    params = {"names": sorted(set(names)), "most": most}
+    if not names:
+        return {}
+    params = {"names": sorted(names), "most": most, "within": within}
     found = fetch_rows(connection, "observe/read_usual_times", params, UsualTime)
     return {usual.job_name: usual for usual in found}
 

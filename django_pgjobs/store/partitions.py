@@ -13,11 +13,15 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
-from .execute import fetch_rows, fetch_values
+from .execute import Executor, fetch_rows, fetch_values, run
 from .observe import read_schema_owner
 
 #: The partitioned tables and the column that decides the partition.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
+
+#: Planning for months of partitions takes ten times as long as a query, so reads of the history
+#: say between which times their rows must lie. This margin is for clocks that were set back.
+CLOCK_SKEW: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,15 +62,16 @@ def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | No
     return names[0] if names else None
 
 
-def count_default_rows(
-    connection: psycopg.Connection[Any], *, table: str, limit: int
-) -> int | None:
-    """Return how many rows of ``table`` have no partition of their day, at most ``limit``.
+def measure_defaults(connection: Executor) -> dict[str, int | None]:
+    """Return the bytes of each table's DEFAULT partition; None where it has none.
 
-    None if the table has no DEFAULT partition to hold them.
+    See sql/observe/measure_defaults.sql.
     """
-    if find_default(connection, table=table) is None:
-        return None
+    return dict(run(connection, "observe/measure_defaults", {}))
+
+
+def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
+    """Return how many rows of ``table`` have no partition of their day, at most ``limit``."""
     # Through the parent, since only the owner has rights to a partition. Asked for the times
     # between the other partitions, the planner prunes all of these.
     column = sql.Identifier(PARTITIONED[table])

@@ -16,7 +16,7 @@ import psycopg
 
 from .hidden_values import Discreet
 
-_PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
+PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
 
 
 class NumberedCursor(Discreet, psycopg.RawCursor[Any]):
@@ -42,4 +42,4 @@ def numbered(query: str) -> tuple[bytes, list[str]]:
             names.append(name)
         return f"${names.index(name) + 1}"
 
-    return _PLACEHOLDER.sub(number, query).encode(), names
+    return PLACEHOLDER.sub(number, query).encode(), names

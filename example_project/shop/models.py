@@ -126,3 +126,8 @@ class Export(models.Model):
 
     def __str__(self) -> str:
         return f"Export of {self.merchant}"
+
+
+def merchant_names(ids: list[int]) -> dict[int, str]:
+    """Return the names of some tenants, for the admin of jobs."""
+    return dict(Merchant.objects.filter(pk__in=ids).values_list("pk", "name"))

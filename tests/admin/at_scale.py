@@ -5,15 +5,14 @@ With ``DATABASE_URL`` and ``--reuse-db`` the tables are filled only once.
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
 from math import inf
+from statistics import median
 
 import psycopg
 import pytest
 
 from django_pgjobs.admin import timeouts
 from django_pgjobs.administration.bulk import previews
-from django_pgjobs.store.partitions import PARTITIONED
 from tests.night import Night
 
 from .costs import budget_of, cost_of
@@ -21,8 +20,8 @@ from .costs import budget_of, cost_of
 #: The days are those of the default retention, and each has its partitions.
 NIGHT = Night(finished=10_000_000, days=90)
 
-#: Rows that sequential scans may read: those of a small partition.
-SCANNED_AT_MOST = 5_000
+#: Requests of each page. The first ones warm the caches.
+ROUNDS = 9
 
 
 @pytest.fixture(scope="module")
@@ -30,13 +29,7 @@ def _filled(conninfo, django_db_blocker):
     with psycopg.connect(conninfo, autocommit=True) as raw, django_db_blocker.unblock():
         if raw.execute("SELECT FROM jobs_active LIMIT 1").fetchone() is not None:
             return
-        for ahead in range(-NIGHT.days, 8):
-            day = datetime.now(UTC).date() + timedelta(days=ahead)
-            for table in PARTITIONED:
-                raw.execute(
-                    f"CREATE TABLE IF NOT EXISTS {table}_{day:%Y%m%d} PARTITION OF {table} "
-                    f"FOR VALUES FROM ('{day} 00:00Z') TO ('{day} 24:00Z')"
-                )
+        NIGHT.make_partitions(raw)
         NIGHT.fill(raw)
         raw.execute("VACUUM ANALYZE")
 
@@ -46,15 +39,20 @@ def test_every_page_keeps_its_budget(admin_client, monkeypatch):
     # On a busy machine a page would give up, and so look cheap.
     monkeypatch.setattr(timeouts, "LONGEST", "0")
     monkeypatch.setattr(previews, "_SECONDS", inf)
+    monkeypatch.setattr(previews, "_AT_ONCE", "0")
     beyond = []
 
-    print("\n| page | statements | rows | of sequential scans | ms |")
+    print("\n| page | statements | rows | scanned | partitions | best ms | median ms | goal |")
     for name, address in NIGHT.pages().items():
-        costs = [cost_of(admin_client, address) for _ in range(3)]
-        cost, budget = min(costs, key=lambda cost: cost.milliseconds), budget_of(name)
-        count = len(cost.statements)
-        print(f"| {name} | {count} | {cost.rows:,} | {cost.scanned:,} | {cost.milliseconds:.0f} |")
-        if count > budget.statements or cost.rows > budget.rows or cost.scanned > SCANNED_AT_MOST:
+        costs = [cost_of(admin_client, address) for _ in range(ROUNDS)]
+        times = [cost.milliseconds for cost in costs]
+        cost, budget = costs[-1], budget_of(name)
+        print(
+            f"| {name} | {len(cost.statements)} | {cost.rows:,} | {cost.scanned:,} "
+            f"| {cost.partitions} | {min(times):.1f} | {median(times):.1f} "
+            f"| {budget.milliseconds} |"
+        )
+        if not cost.is_within(budget):
             beyond.append(name)
 
     assert beyond == []

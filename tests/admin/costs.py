@@ -13,7 +13,7 @@ from typing import NamedTuple
 from django.db import connection, transaction
 
 #: The admin's own, and what sets the timeout of a section.
-NOT_COUNTED = re.compile(r'SAVEPOINT|limit_run_time|FROM "(django|auth)_|pg_stat_get_xact|^SET ')
+NOT_COUNTED = re.compile(r'SAVEPOINT|limit_run_time|FROM "(django|auth)_|^SET |AS planned')
 
 LOG_TO_CLIENT = """
     SET LOCAL max_parallel_workers_per_gather = 0;
@@ -29,36 +29,51 @@ READ = """
     WHERE relname ~ '^(jobs_active|jobs_completed|job_attempts|admin_audit_log)'
 """
 
+LOCKED = """
+    SELECT relation AS planned FROM pg_locks JOIN pg_class ON pg_class.oid = relation
+    WHERE pid = pg_backend_pid() AND relispartition AND relkind = 'r'
+"""
+
 
 class Budget(NamedTuple):
-    """The most that a page may cost; see ``Cost``."""
+    """The most that a page may cost; see ``Cost``.
+
+    The time is a goal, and only printed. What is asserted is what it depends on.
+    """
 
     statements: int
+    milliseconds: int
     rows: int
+    partitions: int = 0
+    #: Those of a small partition.
+    scanned: int = 5_000
 
+
+#: Partitions of one table: those from two days ago on, and all of 90 days.
+RECENT, ALL = 11, 99
 
 #: By the name of the page in ``Night.pages``, or by its first word.
 BUDGETS = {
-    "overview": Budget(28, 160_000),
-    "queue": Budget(10, 80_000),
-    "jobs": Budget(10, 120_000),
-    "search": Budget(10, 420_000),
-    "job": Budget(16, 10_000),
-    "errors": Budget(2, 80_000),
-    "tenants": Budget(2, 220_000),
-    "workers": Budget(2, 200),
-    "schedules": Budget(3, 500),
-    "limits": Budget(4, 25_000),
-    "batches": Budget(2, 60_000),
-    "batch": Budget(3, 5_000),
-    "confirm": Budget(8, 70_000),
-    # No index fits: it walks the unfinished jobs, 10,000 in a statement, until it has 100,000.
-    "confirm cancel": Budget(80, 800_000),
-    "progress": Budget(2, 10),
-    "health": Budget(1, 0),
-    "log": Budget(3, 1_200),
-    "list": Budget(2, 500),
-    "form": Budget(3, 500),
+    "overview": Budget(10, 50, 100_000, ALL + RECENT),
+    "queue": Budget(6, 40, 25_000, RECENT),
+    "jobs": Budget(4, 40, 80_000, ALL + RECENT),
+    "search": Budget(4, 300, 420_000, 2 * ALL),
+    "job": Budget(5, 20, 10_000, ALL + RECENT),
+    "errors": Budget(2, 100, 80_000, 2 * ALL),
+    "tenants": Budget(3, 60, 120_000, RECENT),
+    "workers": Budget(2, 10, 200),
+    "schedules": Budget(2, 30, 500, ALL),
+    "limits": Budget(4, 20, 25_000),
+    "batches": Budget(2, 10, 25_000, RECENT + 3),
+    "batch": Budget(2, 10, 5_000, RECENT),
+    "confirm": Budget(4, 200, 110_000, ALL),
+    # No index has the names of unfinished jobs: each enqueue would pay for it.
+    "confirm cancel by name": Budget(4, 200, 1_000_100, scanned=1_000_000),
+    "progress": Budget(1, 2, 10),
+    "health": Budget(1, 2, 0),
+    "log": Budget(1, 5, 1_300),
+    "list": Budget(2, 20, 500, ALL),
+    "form": Budget(3, 20, 500, ALL),
 }
 
 
@@ -75,11 +90,18 @@ class Cost:
         statements: the text of each, and its milliseconds.
         rows: rows and index entries that were read of the tables that grow.
         scanned: those of them that sequential scans have read.
+        partitions: of the history, that the planner has not pruned.
     """
 
     statements: list[tuple[str, float]]
     rows: int
     scanned: int
+    partitions: int
+
+    def is_within(self, budget: Budget) -> bool:
+        """Return whether no count exceeds a budget."""
+        counts = {**vars(self), "statements": len(self.statements)}
+        return all(count <= getattr(budget, name) for name, count in counts.items())
 
     @property
     def milliseconds(self) -> float:
@@ -89,10 +111,16 @@ class Cost:
 
 def cost_of(client, address) -> Cost:
     """Request a page, and return what that has cost."""
-    log = []
+    log, planned = [], set()
 
     def note(notice):
         log.append((notice.message_primary, notice.message_detail))
+
+    def note_partitions(execute, sql, *args):
+        # They are locked from planning on, until the section of the page is rolled back.
+        if sql.startswith("ROLLBACK"):
+            planned.update(raw.execute(LOCKED))
+        return execute(sql, *args)
 
     with transaction.atomic():
         raw = connection.connection
@@ -100,14 +128,16 @@ def cost_of(client, address) -> Cost:
         raw.execute(LOG_TO_CLIENT)
         raw.add_notice_handler(note)
         try:
-            response = client.get(address)
+            with connection.execute_wrapper(note_partitions):
+                response = client.get(address)
         finally:
             raw.remove_notice_handler(note)
+        planned.update(raw.execute(LOCKED))
         after = raw.execute(READ).fetchone()
         transaction.set_rollback(True)
     assert response.status_code == 200
     statements = [one for one in _read_log(log) if not NOT_COUNTED.search(one[0])]
-    return Cost(statements, after[0] - before[0], after[1] - before[1])
+    return Cost(statements, after[0] - before[0], after[1] - before[1], len(planned))
 
 
 def _read_log(log):

@@ -9,6 +9,7 @@ from .costs import budget_of, cost_of
 
 def test_no_page_has_more_statements_than_its_budget(connection, admin_client):
     night = Night()
+    night.make_partitions(connection)
     night.fill(connection)
 
     for name, address in night.pages().items():

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import pytest
+from django.db import connections
 
 from django_pgjobs.administration import bulk, filters
 from django_pgjobs.administration.bulk import previews
@@ -211,8 +212,16 @@ def test_jobs_behind_many_others_are_found_however_long_it_takes(operator, monke
     monkeypatch.setattr(previews, "_SECONDS", 0)
     factories.pending_jobs(4)
     factories.pending_job(queue_name="email")
+    monkeypatch.setattr(previews, "_AT_ONCE", "10ms")
 
-    assert operator.get(url("activejob", "cancel"), {"queue": "email"}).context["seen"].count == 1
+    def slow_count(execute, sql, params, many, context):
+        is_count = "count_unfinished_jobs" in sql
+        return execute("SELECT pg_sleep(60)" if is_count else sql, params, many, context)
+
+    with connections["default"].execute_wrapper(slow_count):
+        response = operator.get(url("activejob", "cancel"), {"queue": "email"})
+
+    assert response.context["seen"].count == 1
 
 
 @pytest.mark.parametrize(("release", "is_said"), [("1.4", True), ("1.5", False)])

@@ -9,7 +9,7 @@ import pytest
 from django.db import connection
 from django.utils.html import strip_tags
 
-from django_pgjobs.models import AuditEntry, Breaker, CronSchedule, JobWorker
+from django_pgjobs.models import AuditEntry, Breaker, CronSchedule, JobWorker, TenantConfig
 from django_pgjobs.store.schedules import fire_slots
 from tests import factories
 from tests.store.calls import firing
@@ -94,7 +94,7 @@ def test_the_tenant_that_waits_longest_comes_first_with_the_reason(operator):
     ]
     assert [line.is_late for line in lines] == [True, False, False]
     assert (lines[1].row.share, round(lines[1].row.due_share, 2)) == (1.0, 0.33)
-    assert [tenant.pk for tenant in page.context["others"]] == [77]
+    assert [tenant.pk for tenant, _name in page.context["others"]] == [77]
     assert "43 min email is paused" in words_of(page)
 
 
@@ -292,3 +292,29 @@ def test_a_list_needs_the_right_to_see_its_rows(client_of):
     for model in (*LISTS, "breaker"):
         others = [name for name in VIEW_ALL if name != f"view_{model}"]
         assert client_of(*others).get(url(model)).status_code == 403
+
+
+def names_of(ids):
+    """Return the names of tenants: the setting names this function."""
+    return {tenant: {7: "Vinyl & Co", 8: "Teeladen"}[tenant] for tenant in ids}
+
+
+def test_tenants_have_the_names_that_the_project_knows(admin_client, settings):
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.names_of"}
+    job = factories.pending_job(tenant_id=7)
+    factories.pending_job(tenant_id=0)
+    TenantConfig.objects.create(tenant_id=8)
+
+    for address in (url("tenantconfig"), url("activejob"), url("activejob", "change", job.pk)):
+        assert "Vinyl &amp; Co" in admin_client.get(address).text
+    assert "Teeladen" in admin_client.get(url("tenantconfig")).text
+
+
+def test_a_page_stands_when_the_names_of_tenants_fail(admin_client, settings, caplog):
+    settings.PGJOBS = {"TENANT_NAMES": f"{__name__}.names_of"}
+    factories.pending_job(tenant_id=9)
+
+    (line,) = admin_client.get(url("tenantconfig")).context["tenants"]
+
+    assert (line.row.tenant_id, line.name) == (9, "")
+    assert "PGJOBS['TENANT_NAMES'] has failed" in caplog.text

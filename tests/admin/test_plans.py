@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import psycopg
 import pytest
 from django.db import connection
@@ -118,6 +120,9 @@ def rows_read(plan):
     )
 
 
+#: One of the reads that a statement has.
+BUNDLED = re.compile(r"bundled_position, \* FROM \((.*?)\) AS found\) AS part_", re.DOTALL)
+
 FILTERS = (
     {},
     {"queue": "email"},
@@ -137,8 +142,9 @@ def queries_of(client, address, query=None):
         response = client.get(address, query)
     assert response.status_code == 200
     tables = ("jobs_active", "jobs_completed", "job_attempts")
-    ours = [item["sql"] for item in queries if any(f'"{name}"' in item["sql"] for name in tables)]
-    counts = [sql for sql in ours if "AS counted" in sql]
+    reads = [sql for item in queries for sql in BUNDLED.findall(item["sql"]) or [item["sql"]]]
+    ours = [sql for sql in reads if any(f'"{name}"' in sql for name in tables)]
+    counts = [sql for sql in ours if "AS marked" in sql]
     return response, [sql for sql in ours if sql not in counts], counts
 
 
@@ -172,10 +178,10 @@ def test_a_search_by_exact_values_reads_few_rows(search, operator, explain):
 @pytest.mark.django_db
 @pytest.mark.parametrize("given", [{}, {"job": "tests.gone"}, {"queue": "email", "tenant": "0"}])
 def test_counts_end_at_their_limit(given, operator, explain):
-    (sql,) = queries_of(operator, url("activejob"), given)[2]
+    counts = queries_of(operator, url("activejob"), given)[2]
 
     # Of nine states, of which three share an index.
-    assert rows_read(explain(sql)) <= 12 * LOOK
+    assert 0 < sum(rows_read(explain(sql)) for sql in counts) <= 10 * LOOK
 
 
 @pytest.mark.django_db

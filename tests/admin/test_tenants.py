@@ -191,3 +191,12 @@ def test_an_act_that_could_reach_no_tenant_is_not_shown_to_those_of_all(client):
     page = client.get(reverse("admin:django_pgjobs_auditentry_changelist"))
 
     assert "stranger" not in page.content.decode()
+
+
+def test_the_file_of_the_log_has_no_act_of_others(client):
+    for tenant, reason in ((OWN, "ours"), (OTHER, "theirs")):
+        operations.cancel(None, [factories.pending_job(tenant_id=tenant).pk], reason=reason)
+
+    text = client.get("/admin/django_pgjobs/auditentry/", {"csv": 1}).getvalue().decode()
+
+    assert ("ours" in text, "theirs" in text) == (True, False)

@@ -6,6 +6,7 @@ A queue is paused, jobs are dead, a breaker is open and a worker is silent.
 from __future__ import annotations
 
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +17,7 @@ from django_pgjobs.administration import bulk
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import BulkAct
+from django_pgjobs.store.partitions import PARTITIONED
 
 ADMIN = "/admin/django_pgjobs/"
 
@@ -43,6 +45,17 @@ class Night:
         self._run(connection, "present.sql")
         Inspector().run_once(connection, batch_size=1)
         bulk.ask(None, "redrive", UnsuccessfulFilter(), reason="The bug is fixed.", total=5)
+
+    def make_partitions(self, connection: psycopg.Connection[Any]) -> None:
+        """Make the partitions of its days and of the next week, as maintenance does."""
+        for table in PARTITIONED:
+            connection.execute(f"TRUNCATE {table}_default")
+            for ahead in range(-self.days, 8):
+                day = datetime.now(UTC).date() + timedelta(days=ahead)
+                connection.execute(
+                    f"CREATE TABLE IF NOT EXISTS {table}_{day:%Y%m%d} PARTITION OF {table} "
+                    f"FOR VALUES FROM ('{day} 00:00Z') TO ('{day} 24:00Z')"
+                )
 
     @property
     def jobs(self) -> dict[str, int]:
@@ -79,9 +92,10 @@ class Night:
             "limits": "limit/",
             "batches": "jobbatch/",
             "batches finished": "jobbatch/?finished=1",
-            "batch": f"jobbatch/{2 * self.finished}/change/",
+            "batch": f"jobbatch/{2 * self.finished + (self.finished - 1) // 10_000}/change/",
             "confirm redrive": "completedjob/redrive/?status=dead&fingerprint=f7",
             "confirm cancel": "activejob/cancel/?status=pending&queue=email",
+            "confirm cancel by name": f"activejob/cancel/?job={JOBS['email']}",
             "confirm reschedule": f"activejob/reschedule/?id={pending}",
             "confirm purge": "completedjob/purge/?status=cancelled",
             "confirm pause": "queueconfig/pause/?queue=images",

@@ -31,6 +31,7 @@ FROM jobs_completed, generate_series(1, 3) AS claim
 WHERE status = 'dead';
 
 -- Unfinished jobs, a tenth as many. The first 50 run; of the others 80 in 100 are pending.
+-- The first 4,000 are the rest of the newest batches.
 INSERT INTO jobs_active (id, epoch, tenant_id, created_at, scheduled_at, status, attempt, claims,
     job_name, queue_name, batch_id, held_by, payload, progress, fence_token, locked_by, locked_at,
     lease_expires)
@@ -39,7 +40,7 @@ SELECT {finished} + n, 1, 1 + mod(n, 211), now() - interval '43 min',
         + CASE WHEN status < 'blocked' THEN interval '1 day' ELSE interval '-43 min' END,
     status, (status IN ('running', 'failed'))::int, (status IN ('running', 'failed'))::int,
     ({names}::text[])[1 + mod(n, 6)], ({queues}::text[])[1 + mod(n, 6)],
-    CASE WHEN n <= 4000 THEN 2 * {finished} + n / 1001 END,
+    CASE WHEN n <= 4000 THEN 2 * {finished} + greatest(0, ({finished} - 1) / 10000 - n / 1001) END,
     CASE mod(n, 100) WHEN 51 THEN 'breaker erp' WHEN 52 THEN 'limit hooks/' || mod(n, 37) END,
     jsonb_build_object('order_id', {finished} + n),
     CASE WHEN n <= 50 THEN jsonb_build_object('current', n, 'total', 60) END,

@@ -31,8 +31,9 @@ VALUES ('erp', ARRAY['hooks.jobs.send_webhook'], 'open', '48 of 50 failed.', now
 
 INSERT INTO limits (name, at_a_time) VALUES ('hooks', 2);
 
-INSERT INTO job_batches (id, name)
-SELECT 2 * {finished} + n, 'Import ' || n FROM generate_series(0, {finished} / 10000) AS n;
+INSERT INTO job_batches (id, name, created_at)
+SELECT 2 * {finished} + n, 'Import ' || n, now() - (1 - n * 10000.0 / {finished}) * {days} * interval '24 h'
+FROM generate_series(0, {finished} / 10000) AS n;
 
 -- The last one is paused.
 INSERT INTO cron_schedules (id, name, job_name, cron_expression, timezone, next_run_at, last_job_id, enabled)

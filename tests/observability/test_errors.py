@@ -34,7 +34,7 @@ def test_each_kind_is_counted_once_the_most_frequent_first():
 
     first, second = error_groups()
 
-    assert (first.fingerprint, first.count, first.jobs, first.dead) == ("a", 3, 2, 0)
+    assert (first.fingerprint, first.count, first.dead) == ("a", 3, 0)
     assert (first.first_seen, first.last_seen) == (oldest.finished_at, newest.finished_at)
     assert (first.job_id, first.job_name) == (2, "tests.mail")
     assert (first.error_class, first.error_message) == ("ValueError", "last")

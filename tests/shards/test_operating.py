@@ -233,3 +233,12 @@ class TestAdmin:
 
     def test_a_stranger_learns_nothing_of_shards(self, client, ids):
         assert "shard" not in client.get(f"{ADMIN}activejob/{ids[1]}/change/").url
+
+
+@pytest.mark.parametrize(("page", "word"), [("activejob", "cancelled"), ("auditentry", "cancel")])
+def test_a_file_is_of_the_shard_of_its_page(admin_client, ids, page, word):
+    cancel(None, ids[1:])
+
+    for shard in ("home", "eu"):
+        text = admin_client.get(f"{ADMIN}{page}/?csv=1&shard={shard}").getvalue().decode()
+        assert (word in text) == (shard == "eu")

@@ -7,16 +7,16 @@ read the whole table.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
+from django.core.exceptions import EmptyResultSet
 from django.db import models
-from django.db.models import BooleanField, ExpressionWrapper, Q, Subquery
-from django.db.models.sql import Query
-from django.db.models.sql.constants import SINGLE
+from django.db.models import Q
 from django.utils.formats import number_format
 
-from ...conf import get_settings
+from ...store.bundles import Bundle
 
 #: Jobs of each state are counted no further.
 COUNTED_AT_MOST: Final = 10_000
@@ -34,26 +34,31 @@ class Count:
         return f"{text}+" if self.is_cut else text
 
 
-class Tally(Subquery):
-    """An array of two numbers: the rows of a queryset that are wanted, and all of them."""
-
-    template = (
-        "(SELECT ARRAY[count(*) FILTER (WHERE is_wanted), count(*)] "
-        "FROM (%(subquery)s) AS counted)"
-    )
-
-
 def count_all(jobs: Mapping[str, tuple[models.QuerySet[Any], Q]]) -> dict[str, Count]:
-    """Count among the first rows of each queryset those that meet its condition."""
-    # Some more, so that a state which most of the rows have reaches the round number.
-    most = COUNTED_AT_MOST + COUNTED_AT_MOST // 5 + 1
-    # A query of no table, as those by which Django checks constraints.
-    query = Query(None)
+    """Count among the first rows of each queryset those that meet its condition.
+
+    Querysets that are equal, as those of the states that share an index, are read once.
+    """
+    scans: dict[str, tuple[models.QuerySet[Any], dict[str, Q]]] = {}
     for name, (rows, condition) in jobs.items():
-        marked = rows.values(is_wanted=ExpressionWrapper(condition, BooleanField()))
-        query.add_annotation(Tally(marked[:most]), name)
-    tallies: Any = query.get_compiler(using=get_settings().database).execute_sql(SINGLE)
-    return {
-        name: Count(min(found, COUNTED_AT_MOST), examined == most or found > COUNTED_AT_MOST)
-        for name, (found, examined) in zip(jobs, (one or (0, 0) for one in tallies), strict=True)
-    }
+        with suppress(EmptyResultSet):
+            key = repr(rows.query.get_compiler(using=rows.db).as_sql())
+            _rows, conditions = scans.setdefault(key, (rows, {}))
+            conditions[name] = condition
+    bundle = Bundle()
+    asked = [
+        (conditions, bundle.counts(rows[: _most(conditions)], list(conditions.values())))
+        for rows, conditions in scans.values()
+    ]
+    counts = dict.fromkeys(jobs, Count(0))
+    for conditions, answer in asked:
+        examined, *numbers = answer()
+        for name, found in zip(conditions, numbers, strict=True):
+            is_cut = examined == _most(conditions) or found > COUNTED_AT_MOST
+            counts[name] = Count(min(found, COUNTED_AT_MOST), is_cut)
+    return counts
+
+
+def _most(conditions: Mapping[str, Q]) -> int:
+    """Return the rows to examine: some more, so that a common state reaches the round number."""
+    return COUNTED_AT_MOST + 1 + (COUNTED_AT_MOST // 5 if any(conditions.values()) else 0)

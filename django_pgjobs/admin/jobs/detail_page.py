@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import connections
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
@@ -23,17 +23,20 @@ from ...definitions.registry import registry
 from ...definitions.typed_text import text_of
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobCursor
-from ...observability.diagnosis import diagnose
+from ...observability.diagnosis import diagnose_row
 from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
+from ...store.bundles import Bundle
 from ...store.dependencies import Relative, list_relatives
-from ...store.observe import UsualTime, find_query, read_usual_times
+from ...store.observe import UsualTime, find_query
 from ..addresses import address_of
 from ..base import may_see_payloads
 from ..bulk import REDRIVE
 from ..remedies import remedy_for_job
+from ..tenant_names import names_of
 from ..timeouts import in_time
+from ..usual_times import add_usual_times
 from .acts import acts_on
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar, short_class, state_badge
@@ -120,9 +123,15 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         gone: HttpResponse = page._get_obj_does_not_exist_redirect(request, page.opts, object_id)
         return gone
     shows = may_see_payloads(request)
-    attempts, has_older = _read_attempts(job, shows_payloads=shows)
+    bundle = Bundle()
+    newest = bundle.rows(_newest_attempts(job, shows_payloads=shows))
+    links = bundle.add(list_relatives, job.pk, limit=_RELATIVES_SHOWN)
+    saved = bundle.first(JobCursor.objects.filter(pk__in=[job.pk] if shows else []))
+    attempts = newest()[:ATTEMPTS_SHOWN][::-1]
+    for attempt in attempts:
+        attempt.text = error_text(attempt, shows_payloads=shows)
     is_waiting = job.status not in {*FINAL, JobStatus.RUNNING}
-    diagnosis = diagnose(job.pk, shows_errors=shows) if is_waiting else None
+    diagnosis = diagnose_row(job, shows_errors=shows) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
     usual = _read_usual(job)
     status = JobStatus(job.status)
@@ -133,6 +142,7 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         crumb=str(job.pk),
         parents=[(TITLES[status], _list_of(request, job, status=status.value))],
         job=job,
+        tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
         headline=headline_of(job, attempts, usual, reasons, shows_payloads=shows),
         acts=list(acts_on(job, request)),
         remedy=remedy_for_job(job, request),
@@ -142,8 +152,9 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
         query=find_query(_connection(), job.pk) if shows and status == JobStatus.RUNNING else None,
         events=list(_events_of(job, attempts, shows_payloads=shows)),
-        has_older=has_older,
-        relatives=_read_relatives(page, request, job),
+        has_older=len(newest()) > ATTEMPTS_SHOWN,
+        cursor=saved() and saved().cursor,
+        relatives=_read_relatives(page, request, job, links()),
         shows_payloads=shows,
         **(_private_context(job, request) if shows else {}),
     )
@@ -157,7 +168,7 @@ def _connection() -> Any:
 def _read_usual(job: Any) -> UsualTime | None:
     if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
         return None
-    usual = in_time(lambda: read_usual_times(_connection(), [job.job_name], most=_USUAL_OF))
+    usual = in_time(add_usual_times(Bundle(), {job.job_name}, most=_USUAL_OF))
     return (usual or {}).get(job.job_name)
 
 
@@ -165,14 +176,10 @@ def _list_of(request: HttpRequest, job: Any, **query: Any) -> str:
     return address_of(request, job._meta.model_name, **query)
 
 
-def _read_attempts(job: Any, *, shows_payloads: bool) -> tuple[list[Any], bool]:
-    """Return the newest attempts that did not succeed, oldest first, and whether more exist."""
+def _newest_attempts(job: Any, *, shows_payloads: bool) -> QuerySet[Any]:
+    """Return the newest attempts that did not succeed, one more than are shown."""
     hidden = ["traceback"] if shows_payloads else ["traceback", "error_message", "log"]
-    attempts = attempts_of([job]).order_by("-claim").defer(*hidden)
-    found = list(attempts[: ATTEMPTS_SHOWN + 1])
-    for attempt in found:
-        attempt.text = error_text(attempt, shows_payloads=shows_payloads)
-    return found[:ATTEMPTS_SHOWN][::-1], len(found) > ATTEMPTS_SHOWN
+    return attempts_of([job]).order_by("-claim").defer(*hidden)[: ATTEMPTS_SHOWN + 1]
 
 
 def _read_failure(
@@ -271,8 +278,9 @@ class ShownRelative:
     address: str
 
 
-def _read_relatives(page: Any, request: HttpRequest, job: Any) -> list[ShownRelative]:
-    links = list_relatives(_connection(), job.pk, limit=_RELATIVES_SHOWN)
+def _read_relatives(
+    page: Any, request: HttpRequest, job: Any, links: Sequence[Relative]
+) -> list[ShownRelative]:
     ids = [link.id for link in links if not link.is_batch]
     found: dict[int, Any] = {}
     if ids:
@@ -297,7 +305,6 @@ def _private_context(job: Any, request: HttpRequest) -> dict[str, Any]:
     context: dict[str, Any] = {
         "tags": meta.get("tags", ()),
         "meta": meta.get("data") or {},
-        "cursor": JobCursor.objects.filter(pk=job.pk).values_list("cursor", flat=True).first(),
     }
     if isinstance(job, CompletedJob):
         context["message"] = job.error_message

@@ -16,7 +16,7 @@ from django.utils.translation import gettext_lazy as _
 
 from ...conf import get_settings
 from ...definitions.registry import registry
-from ...models import CompletedJob, QueueConfig
+from ...models import CompletedJob
 from ...states import JobStatus
 from ..base import BIGINT
 from ..search import Search, SearchError, parse
@@ -38,11 +38,11 @@ _VALUES: Final = {
 }
 
 
-def known_queues() -> list[str]:
-    """Return the names of queues that are known without reading jobs."""
+def known_queues(configured: Iterable[str]) -> list[str]:
+    """Return the queues that are known without reading jobs: declared, or ``configured``."""
     default = get_settings().default_queue
     declared = {definition.queue or default for definition in registry}
-    return sorted({default, *declared, *QueueConfig.objects.values_list("pk", flat=True)})
+    return sorted({default, *declared, *configured})
 
 
 class NameField(forms.ChoiceField):
@@ -135,10 +135,14 @@ class JobFilterForm(forms.Form):
         super().__init__(data)
         self.shows_payloads = shows_payloads
         fields: dict[str, Any] = self.fields
-        fields["queue"].offer(_("Any queue"), known_queues(), data.get("queue"))
         fields["job"].offer(_("Any job"), sorted(registry.names), data.get("job"))
         for bound in self:
             bound.field.widget.attrs.setdefault("aria-label", bound.label)
+
+    def offer_queues(self, configured: Iterable[str]) -> None:
+        """Offer the declared queues, and those that have settings."""
+        queue: Any = self.fields["queue"]
+        queue.offer(_("Any queue"), known_queues(configured), self.data.get("queue"))
 
     def clean_q(self) -> Search:
         try:

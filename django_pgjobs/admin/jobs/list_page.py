@@ -18,13 +18,14 @@ from django.utils.translation import gettext_lazy, ngettext
 from ...states import FINAL, JobStatus
 from ..addresses import address_of
 from ..base import may_see_payloads
-from ..keysets import Stretch, read_position, read_stretch, write_position
+from ..csv_export import export_jobs
+from ..keysets import Scan, Stretch, read_position, read_stretches, write_position
+from ..tenant_names import names_of
 from ..timeouts import in_time, shared
 from .bulk_buttons import bulk_of
 from .columns import COLUMNS, preview
 from .counts import Count, count_all
-from .csv_export import export_jobs
-from .facts import read_facts
+from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
 from .lists import ALL, BY_STATUS, JobList
 from .tables import visible_jobs
@@ -106,6 +107,9 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     counts = _count(request, jobs, wanted, found, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
     count = next((tab.count for tab in tabs if tab.is_current), None)
+    shown = found or Page([], None, is_cut=False)
+    facts = in_time(lambda: read_facts(shown.jobs, shows_payloads=may_see_payloads(request)))
+    form.offer_queues(facts.queues if facts else ())
     response: HttpResponse = page.render(
         request,
         "pgjobs/jobs.html",
@@ -117,7 +121,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
         state=status and status.label,
         said=(BY_STATUS[status] if status else ALL[0]).said,
         acts=list(bulk_of(request, status, wanted, count)) if status and wanted else [],
-        **_context_of(request, found or Page([], None, False), status),
+        **_context_of(request, shown, status, facts),
     )
     return response
 
@@ -142,12 +146,13 @@ def read_page(
     lists = [one for one in ([BY_STATUS[status]] if status else ALL) if one.model in jobs]
     tables = [(_name(one), one.model, one.keyset) for one in lists]
     begins = read_position(position, tables) if position else None
-    stretches = {
-        _name(one): _read(one, jobs[one.model], wanted, (begins or {}).get(_name(one)), size)
+    scans = {
+        _name(one): _scan_of(one, jobs[one.model], wanted, (begins or {}).get(_name(one)))
         for one in lists
         # A table that the position does not name was read to its end.
         if begins is None or _name(one) in begins
     }
+    stretches = read_stretches(scans, limit=size)
     found = [job for stretch in stretches.values() for job in stretch.rows]
     if len(lists) > 1:
         found.sort(key=lambda job: -job.pk)
@@ -160,15 +165,12 @@ def read_page(
     return Page(shown, write_position(ends), any(one.is_cut for one in stretches.values()))
 
 
-def _read(
-    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Any, size: int
-) -> Stretch:
+def _scan_of(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Any) -> Scan:
     exact = wanted.exact(one.model)
-    return read_stretch(
+    return Scan(
         _light(wanted.narrow(one.of(jobs)), shows_payloads=wanted.shows_payloads),
         one.keyset,
         after,
-        limit=size,
         examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
         is_common=wanted.search.is_exact and not exact,
     )
@@ -294,16 +296,19 @@ def _title(form: JobFilterForm, status: JobStatus | None, found: Page | None) ->
     return sentence % {"count": count, "text": typed}
 
 
-def _context_of(request: HttpRequest, found: Page, status: JobStatus | None) -> dict[str, Any]:
+def _context_of(
+    request: HttpRequest, found: Page, status: JobStatus | None, facts: Facts | None
+) -> dict[str, Any]:
     """Return what the template shows of the jobs that were found."""
     shows = may_see_payloads(request)
-    facts = in_time(lambda: read_facts(found.jobs, shows_payloads=shows))
     columns = COLUMNS[status]
+    names = names_of(job.tenant_id for job in found.jobs)
     return {
         "columns": columns,
         "rows": [
             (
                 job,
+                names.get(job.tenant_id, ""),
                 address_of(request, job._meta.model_name, "change", job.pk),
                 preview(job.small_payload) if shows else "",
                 [(column.css, column.cell(job, facts)) for column in columns] if facts else [],

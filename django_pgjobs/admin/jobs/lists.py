@@ -42,6 +42,7 @@ class JobList:
         status: None for all of the table.
         condition: implied by the status; it leads the planner to an index.
         finds: columns whose values that index has.
+        is_implied: the condition says the status too, so that the index alone can count.
         is_short: workers bound the number of its rows.
     """
 
@@ -51,11 +52,12 @@ class JobList:
     status: JobStatus | None = None
     condition: Mapping[str, Any] = field(default_factory=dict)
     finds: frozenset[str] = frozenset()
+    is_implied: bool = False
     is_short: bool = False
 
     def of(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that belong here."""
-        return jobs.filter(**self._status, **self.condition)
+        return jobs.filter(**({} if self.is_implied else self._status), **self.condition)
 
     def examined(
         self, jobs: models.QuerySet[Any], exact: Mapping[str, Any], *, is_all: bool
@@ -124,6 +126,7 @@ UNFINISHED: Final = (
         JobStatus.BLOCKED,
         {"held_by__isnull": False},
         finds=frozenset({"status", "tenant_id"}),
+        is_implied=True,
     ),
 )
 

@@ -4,17 +4,23 @@ from __future__ import annotations
 
 from collections.abc import Collection
 from dataclasses import dataclass
+from functools import partial
 from time import monotonic
 from typing import Any, Final, Self
 
+from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
-from ..filters import JobFilter, search
+from ...store.observe import read_in_time
+from ..filters import JobFilter, UnfinishedFilter, parameters_of, search
 from ..operations.selection import connection
 from ..tenants import tenants_of
 
 #: Jobs are counted no further, and no longer than so many seconds.
 COUNT_AT_MOST: Final = 100_000
 _SECONDS: Final = 1.0
+
+#: Timeout of the try to count unfinished jobs in one statement.
+_AT_ONCE: Final = "1s"
 
 _SAMPLES: Final = 5
 
@@ -57,6 +63,26 @@ def preview(actor: Any, wanted: JobFilter) -> Preview:
         actor: a user, who may be limited to some tenants, or None.
         wanted: selects the jobs.
     """
+    if not isinstance(wanted, UnfinishedFilter):
+        return _walk(actor, wanted)
+    values = parameters_of(wanted, tenants_of(actor))
+    count = partial(
+        count_unfinished_jobs, connection(), limit=COUNT_AT_MOST, samples=_SAMPLES, **values
+    )
+    found = read_in_time(connection(), count, timeout=_AT_ONCE, may_scan=True)
+    if found is None:
+        return _walk(actor, wanted)
+    return Preview(
+        count=found.jobs,
+        is_complete=found.jobs < COUNT_AT_MOST,
+        tenants=found.tenants,
+        exceptions=found.running,
+        samples=sorted(found.samples),
+    )
+
+
+def _walk(actor: Any, wanted: JobFilter) -> Preview:
+    """Count batch by batch, as the act finds them: that has a result whenever it is stopped."""
     count, exceptions = 0, 0
     tenants: set[int] = set()
     samples: list[JobId] = []

@@ -34,6 +34,7 @@ DROP FUNCTION room_under_cap;
 DROP TABLE tenant_config;
 DROP TABLE queue_config;
 DROP TABLE muted_errors;
+DROP FUNCTION time_ago;
 DROP TABLE job_attempts;
 DROP TABLE jobs_completed;
 DROP TABLE claim_floors;

@@ -15,7 +15,7 @@
 -- Returns one row: `ids` (ascending; of the matching jobs), `tenants` (theirs), `exceptions` (of how many an
 -- unfinished job holds the idempotency key), `last_id` (the last one examined, or null) and `examined`
 -- (number of rows; fewer than limit: there are no more).
--- Index   jobs_completed_unsuccessful, in every partition; jobs_active_idempotency
+-- Index   jobs_completed_unsuccessful or jobs_completed_fingerprint, in every partition; jobs_active_idempotency
 
 -- A branch for each status, of which one runs: a plan for any status would prefer the primary key
 -- to the index, and read every job that succeeded.
@@ -31,6 +31,7 @@ WITH examined AS MATERIALIZED (
         FROM jobs_completed
         WHERE %(status)s::text = 'dead'
             AND jobs_completed.status = 'dead'
+            AND (%(fingerprint)s::text IS NULL OR jobs_completed.fingerprint = %(fingerprint)s::text)
             AND jobs_completed.id > %(after_id)s::bigint
             AND jobs_completed.id <= %(until_id)s::bigint
             AND jobs_completed.completed_at >= coalesce(%(since)s::timestamptz, '-infinity')

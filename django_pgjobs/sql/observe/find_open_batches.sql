@@ -3,7 +3,7 @@
 -- walked  int  ids to look at; a job that others wait for has one, too
 -- limit   int  at least 1
 --
--- Returns `id` of each.
+-- Returns `id` and `created_at` of each.
 -- Index   jobs_active_batch
 
 -- Loose index scan: from one batch to the one before it.
@@ -21,7 +21,8 @@ WITH RECURSIVE members AS (
     ) AS next
     WHERE members.step < %(walked)s::integer
 )
-SELECT job_batches.id
+SELECT job_batches.id,
+    job_batches.created_at
 FROM members
 JOIN job_batches ON job_batches.id = members.batch_id
 ORDER BY job_batches.id DESC

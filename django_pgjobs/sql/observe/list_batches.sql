@@ -1,7 +1,8 @@
 -- list_batches: read how far batches have come, and what runs when they have ended.
 --
 -- ids      bigint[]
--- counted  int       members of each batch are counted no further, unfinished and finished ones
+-- counted  int          members of each batch are counted no further, unfinished and finished ones
+-- since    timestamptz  before the first member can have ended
 --
 -- Returns `id`, `name`, `created_at`, `unfinished`, `completed`, `dead`, `cancelled`, `job_names` (of the first
 -- members), `last_at` (when the last member by id ended; null while there is none), `paused` (a queue that holds it up, or null) and
@@ -29,6 +30,7 @@ SELECT batch.id,
                 SELECT jobs_completed.job_name
                 FROM jobs_completed
                 WHERE jobs_completed.batch_id = batch.id
+                    AND jobs_completed.completed_at > %(since)s::timestamptz
                 LIMIT 20
             )
         ) AS member
@@ -38,6 +40,7 @@ SELECT batch.id,
         SELECT jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.batch_id = batch.id
+            AND jobs_completed.completed_at > %(since)s::timestamptz
         ORDER BY jobs_completed.batch_id DESC, jobs_completed.id DESC
         LIMIT 1
     ) AS last_at,
@@ -74,6 +77,7 @@ CROSS JOIN LATERAL (
         SELECT jobs_completed.status
         FROM jobs_completed
         WHERE jobs_completed.batch_id = batch.id
+            AND jobs_completed.completed_at > %(since)s::timestamptz
         LIMIT %(counted)s::integer
     ) AS member
 ) AS finished
@@ -95,6 +99,7 @@ CROSS JOIN LATERAL (
         SELECT jobs_completed.id, jobs_completed.job_name
         FROM jobs_completed
         WHERE jobs_completed.id = dependent.job_id
+            AND jobs_completed.completed_at > %(since)s::timestamptz
         LIMIT 1
     ) AS job
 ) AS after

@@ -23,7 +23,7 @@ FROM (
         jobs_completed.completed_at
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
-        AND jobs_completed.completed_at > statement_timestamp() - %(within)s::interval
+        AND jobs_completed.completed_at > time_ago(%(within)s::interval)
     ORDER BY jobs_completed.id DESC
     LIMIT %(most)s::integer
 ) AS dead

@@ -21,7 +21,7 @@ FROM (
         job_attempts.finished_at
     FROM job_attempts
     WHERE job_attempts.fingerprint = %(fingerprint)s::text
-        AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
+        AND job_attempts.finished_at > time_ago(%(within)s::interval)
     ORDER BY job_attempts.finished_at DESC
     LIMIT %(most)s::integer
 ) AS refused

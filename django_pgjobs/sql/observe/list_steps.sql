@@ -1,7 +1,8 @@
 -- list_steps: read how far the steps of a batch have come: its jobs by name.
 --
 -- batch_id  bigint
--- counted   int     members are read no further, unfinished and finished ones
+-- counted   int          members are read no further, unfinished and finished ones
+-- since     timestamptz  before the first member can have ended
 --
 -- Returns `job_name`, `waiting`, `running`, `completed`, `dead`, `cancelled`, `began_at`, `ended_at` (of the last finished one), `tenant_id` and `waits_for` (names
 -- of what its first job waits for) of each, in the order in which they were enqueued.
@@ -28,6 +29,7 @@ WITH members AS MATERIALIZED (
             jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.batch_id = %(batch_id)s::bigint
+            AND jobs_completed.completed_at > %(since)s::timestamptz
         LIMIT %(counted)s::integer
     )
 ),

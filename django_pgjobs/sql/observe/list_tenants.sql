@@ -1,7 +1,7 @@
 -- list_tenants: list the tenants that have jobs, the longest waiting first.
 --
 -- walked          int       how many pairs of a queue and a tenant to look at, the oldest epoch first
--- counted         int       pending jobs of each such pair are counted no further
+-- counted         int       pending jobs of each tenant are counted no further
 -- within          interval  jobs that have ended in this time until now
 -- most            int       dead jobs to look at, the newest
 -- sampled         int       finished jobs of each tenant to look at, the newest
@@ -101,7 +101,7 @@ deaths AS (
         SELECT jobs_completed.tenant_id
         FROM jobs_completed
         WHERE jobs_completed.status = 'dead'
-            AND jobs_completed.completed_at > statement_timestamp() - %(within)s::interval
+            AND jobs_completed.completed_at > time_ago(%(within)s::interval)
         ORDER BY jobs_completed.id DESC
         LIMIT %(most)s::integer
     ) AS dead
@@ -151,7 +151,7 @@ SELECT chosen.tenant_id,
     waiting.queue_name,
     coalesce(queue_config.paused, false) AS is_paused,
     coalesce(queue_config.target, %(target)s::interval) AS target,
-    coalesce(waiting.pending, 0)::integer AS pending,
+    bounded.pending,
     chosen.running,
     chosen.dead,
     chosen.max_concurrent_jobs,
@@ -180,31 +180,16 @@ LEFT JOIN LATERAL (
         WHERE jobs_completed.tenant_id = chosen.tenant_id
             AND jobs_completed.tenant_id <> 0
             -- Whole partitions: an exact time would search all of a day for the jobs of a quiet hour.
-            AND jobs_completed.completed_at >= date_trunc('day', statement_timestamp() - %(within)s::interval, 'UTC')
+            AND jobs_completed.completed_at >= date_trunc('day', time_ago(%(within)s::interval), 'UTC')
         ORDER BY jobs_completed.id DESC
         LIMIT %(sampled)s::integer
     ) AS last
-    WHERE last.completed_at > statement_timestamp() - %(within)s::interval
+    WHERE last.completed_at > time_ago(%(within)s::interval)
 ) AS pace ON chosen.tenant_id <> 0
 LEFT JOIN LATERAL (
-    SELECT sum(bounded.pending) AS pending,
-        min(front.oldest_at) AS oldest_at,
+    SELECT min(front.oldest_at) AS oldest_at,
         (array_agg(places.queue_name ORDER BY front.oldest_at))[1] AS queue_name
     FROM places
-    CROSS JOIN LATERAL (
-        SELECT count(*) AS pending
-        FROM (
-            SELECT
-            FROM jobs_active AS job
-            WHERE job.epoch = places.epoch
-                AND job.queue_name = places.queue_name
-                AND job.tenant_id = places.tenant_id
-                AND job.status = 'pending'
-                AND job.claim_order >= places.claim_order
-            ORDER BY job.claim_order
-            LIMIT %(counted)s::integer
-        ) AS first
-    ) AS bounded
     -- The first job of each priority, as in read_waits: the others are counted in the index alone.
     CROSS JOIN LATERAL (
         WITH RECURSIVE walk AS (
@@ -230,6 +215,25 @@ LEFT JOIN LATERAL (
     ) AS front
     WHERE places.tenant_id = chosen.tenant_id
 ) AS waiting ON true
+CROSS JOIN LATERAL (
+    SELECT count(*)::integer AS pending
+    FROM (
+        SELECT
+        FROM places
+        CROSS JOIN LATERAL (
+            SELECT job.claim_order
+            FROM jobs_active AS job
+            WHERE job.epoch = places.epoch
+                AND job.queue_name = places.queue_name
+                AND job.tenant_id = places.tenant_id
+                AND job.status = 'pending'
+                AND job.claim_order >= places.claim_order
+            ORDER BY job.claim_order
+        ) AS behind
+        WHERE places.tenant_id = chosen.tenant_id
+        LIMIT %(counted)s::integer
+    ) AS first
+) AS bounded
 LEFT JOIN queue_config ON queue_config.queue_name = waiting.queue_name
 ORDER BY waiting.oldest_at,
     chosen.tenant_id

@@ -1,6 +1,7 @@
 -- read_error_groups: group recent failed attempts by fingerprint, those with dead jobs first.
 --
 -- within    interval  attempts that ended in this time until now
+-- dead_for  interval  only jobs that have died in this time until now; null for all
 -- job_name  text      only of jobs of this name; null for all
 -- tenants   bigint[]  only of these tenants; null for all
 -- most      int       of each group, only so many of the newest attempts are counted
@@ -9,7 +10,7 @@
 --
 -- However many attempts have failed, it reads `most` of each group and a few rows besides.
 --
--- Returns for each group `fingerprint`, `error_class`, `count` (of attempts), `jobs` and `tenants`
+-- Returns for each group `fingerprint`, `error_class`, `count` (of attempts), `tenants`
 -- (how many different ones), `dead` (jobs dead of it that have not been redriven, counted up to
 -- 10,000), `first_seen` and `first_release` (in all of the history), `last_seen`, of the newest
 -- attempt `job_id`, `job_name`, `error_message` and `traceback` (its end), and `trend`, the number of
@@ -26,58 +27,48 @@ WITH RECURSIVE kinds AS (
         SELECT job_attempts.fingerprint
         FROM job_attempts
         WHERE job_attempts.fingerprint > kinds.fingerprint
-            AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
+            AND job_attempts.finished_at > time_ago(%(within)s::interval)
         ORDER BY job_attempts.fingerprint
         LIMIT 1
     ) AS next
 ),
-recent AS MATERIALIZED (
+bars AS MATERIALIZED (
+    SELECT array_agg(time_ago(%(within)s::interval) + %(within)s::interval / %(bars)s::integer * number) AS starts
+    FROM generate_series(0, %(bars)s::integer - 1) AS number
+),
+-- One pass over the attempts of a kind counts them by bar, and finds their tenants.
+counted AS MATERIALIZED (
     SELECT kinds.fingerprint,
-        latest.job_id,
-        latest.tenant_id,
-        ceil(
-            %(bars)s::integer
-                * (1 - date_part('epoch', statement_timestamp() - latest.finished_at)
-                    / date_part('epoch', %(within)s::interval))
-        )::integer AS bar
+        sum(part.count) FILTER (WHERE part.bar IS NOT NULL)::bigint AS count,
+        count(part.tenant_id) AS tenants,
+        jsonb_object_agg(part.bar, part.count) FILTER (WHERE part.bar IS NOT NULL) AS heights
     FROM kinds
     CROSS JOIN LATERAL (
-        SELECT job_attempts.job_id,
-            job_attempts.tenant_id,
-            job_attempts.finished_at
-        FROM job_attempts
-        WHERE job_attempts.fingerprint = kinds.fingerprint
-            AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
-            AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
-            AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
-        ORDER BY job_attempts.finished_at DESC
-        -- Hidden from the planner, which would read and sort all attempts of a day for each group.
-        LIMIT (SELECT %(most)s::integer)
-    ) AS latest
-),
-counted AS MATERIALIZED (
-    SELECT recent.fingerprint,
-        count(*) AS count,
-        count(DISTINCT recent.job_id) AS jobs,
-        count(DISTINCT recent.tenant_id) AS tenants
-    FROM recent
-    GROUP BY recent.fingerprint
-    ORDER BY count(*) DESC,
-        recent.fingerprint
+        SELECT latest.bar,
+            latest.tenant_id,
+            count(*) AS count
+        FROM (
+            SELECT width_bucket(job_attempts.finished_at, (SELECT bars.starts FROM bars)) AS bar,
+                job_attempts.tenant_id
+            FROM job_attempts
+            WHERE job_attempts.fingerprint = kinds.fingerprint
+                AND job_attempts.finished_at > time_ago(%(within)s::interval)
+                AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
+                AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
+            ORDER BY job_attempts.finished_at DESC
+            -- Hidden from the planner, which would read and sort all attempts of a day for each group.
+            LIMIT (SELECT %(most)s::integer)
+        ) AS latest
+        GROUP BY GROUPING SETS (latest.bar, latest.tenant_id)
+    ) AS part
+    GROUP BY kinds.fingerprint
+    ORDER BY count DESC,
+        kinds.fingerprint
     LIMIT %(limit)s::integer
-),
-heights AS MATERIALIZED (
-    SELECT recent.fingerprint,
-        recent.bar,
-        count(*) AS count
-    FROM recent
-    GROUP BY recent.fingerprint,
-        recent.bar
 )
 SELECT counted.fingerprint,
     newest.error_class,
     counted.count,
-    counted.jobs,
     counted.tenants,
     buried.count AS dead,
     oldest.finished_at AS first_seen,
@@ -88,11 +79,8 @@ SELECT counted.fingerprint,
     newest.error_message,
     newest.traceback,
     ARRAY(
-        SELECT coalesce(heights.count, 0)::integer
+        SELECT coalesce((counted.heights -> bar.number::text)::integer, 0)
         FROM generate_series(1, %(bars)s::integer) AS bar (number)
-        LEFT JOIN heights
-            ON heights.fingerprint = counted.fingerprint
-            AND heights.bar = bar.number
         ORDER BY bar.number
     ) AS trend
 FROM counted
@@ -114,7 +102,7 @@ CROSS JOIN LATERAL (
         right(job_attempts.traceback, 10000) AS traceback
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
-        AND job_attempts.finished_at > statement_timestamp() - %(within)s::interval
+        AND job_attempts.finished_at > time_ago(%(within)s::interval)
         AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
         AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at DESC
@@ -127,6 +115,7 @@ CROSS JOIN LATERAL (
         FROM jobs_completed
         WHERE jobs_completed.fingerprint = counted.fingerprint
             AND jobs_completed.status = 'dead'
+            AND (%(dead_for)s::interval IS NULL OR jobs_completed.completed_at > time_ago(%(dead_for)s::interval))
             AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
         LIMIT 10000
     ) AS bounded

@@ -3,6 +3,7 @@
 -- limit         int       pending jobs of each queue are counted no further
 -- silent_after  interval  workers without a heartbeat for so long do not count
 -- target        interval  of queues that have none
+-- only          text      this queue; null for all
 --
 -- Returns for each queue that has pending jobs, runs some, is paused or served by a worker: `queue_name`,
 -- `is_paused`, `pending` (at most `limit`), `running`, `workers` (that serve it), `slots` (how many jobs these
@@ -89,6 +90,7 @@ waiting AS (
         ) AS bounded
     ) AS counted
     WHERE counted.pending > 0
+        AND (%(only)s::text IS NULL OR counted.queue_name = %(only)s::text)
     GROUP BY counted.queue_name
 ),
 owned AS (
@@ -133,4 +135,5 @@ LEFT JOIN waiting ON waiting.queue_name = names.queue_name
 LEFT JOIN owned ON owned.queue_name = names.queue_name
 LEFT JOIN served ON served.queue_name = names.queue_name
 LEFT JOIN queue_config ON queue_config.queue_name = names.queue_name
+WHERE %(only)s::text IS NULL OR names.queue_name = %(only)s::text
 ORDER BY names.queue_name

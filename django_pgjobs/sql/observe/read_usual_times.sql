@@ -1,7 +1,8 @@
 -- read_usual_times: read how long the jobs of some names usually take.
 --
--- names  text[]
--- most   int     finished jobs of each name to look at, the newest
+-- names   text[]
+-- most    int       finished jobs of each name to look at, the newest
+-- within  interval  that have ended in this time until now; null for any
 --
 -- Returns for each name that has completed jobs among them `job_name`, `median`, `longest` and `jobs`.
 -- Index   jobs_completed_job, in every partition
@@ -18,6 +19,7 @@ CROSS JOIN LATERAL (
             jobs_completed.locked_at
         FROM jobs_completed
         WHERE jobs_completed.job_name = asked.job_name
+            AND (%(within)s::interval IS NULL OR jobs_completed.completed_at > time_ago(%(within)s::interval))
         ORDER BY jobs_completed.id DESC
         LIMIT %(most)s::integer
     ) AS last

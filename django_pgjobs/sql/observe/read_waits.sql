@@ -1,6 +1,7 @@
 -- read_waits: find the oldest pending job of each queue, wherever it is in the backlog.
 --
--- walked  int  pairs of a tenant and a priority to look at, of each queue
+-- walked  int   pairs of a tenant and a priority to look at, of each queue
+-- only    text  this queue; null for all
 --
 -- Where priorities age, the oldest is that of the jobs that are claimed next: an older one can be behind
 -- them only by what its lower priority is worth.
@@ -74,6 +75,7 @@ found AS MATERIALIZED (
         OFFSET 1
         LIMIT %(walked)s::integer
     ) AS front
+    WHERE %(only)s::text IS NULL OR starts.queue_name = %(only)s::text
 )
 SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,

@@ -1,4 +1,4 @@
-"""CSV export of jobs: read and sent page by page, so that its length costs no memory."""
+"""CSV export of jobs and of the audit log: streamed, so that its length costs no memory."""
 
 from __future__ import annotations
 
@@ -8,12 +8,13 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final
 
+from django.db.models import QuerySet
 from django.http import StreamingHttpResponse
 
 #: Rows of a file at most.
 EXPORTED_AT_MOST: Final = 100_000
 
-_COLUMNS: Final = (
+_OF_JOBS: Final = (
     "id",
     "job_name",
     "status",
@@ -31,6 +32,7 @@ _COLUMNS: Final = (
     "error_class",
 )
 _PRIVATE: Final = ("error_message", "payload")
+_OF_LOG: Final = ("id", "acted_at", "actor", "origin", "act", "subject", "jobs", "reason")
 
 #: A spreadsheet takes a text that begins so for a formula, and runs it.
 _FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
@@ -52,23 +54,40 @@ def export_jobs(
         pages: returns the jobs, some at a time.
         shows_payloads: with arguments and messages of errors.
     """
-    columns = (*_COLUMNS, *(_PRIVATE if shows_payloads else ()))
+    return _download("jobs", pages(), (*_OF_JOBS, *(_PRIVATE if shows_payloads else ())))
+
+
+def export_log(entries: QuerySet[Any]) -> StreamingHttpResponse:
+    """Return a CSV file of entries of the audit log, the newest first."""
+
+    def pages() -> Iterator[list[Any]]:
+        rest = newest = entries.only(*_OF_LOG).order_by("-pk")
+        while page := list(rest[:1_000]):
+            yield page
+            rest = newest.filter(pk__lt=page[-1].pk)
+
+    return _download("log", pages(), _OF_LOG)
+
+
+def _download(
+    name: str, pages: Iterable[list[Any]], columns: tuple[str, ...]
+) -> StreamingHttpResponse:
     return StreamingHttpResponse(
         _lines(pages, columns),
         content_type="text/csv; charset=utf-8",
-        headers={"Content-Disposition": 'attachment; filename="jobs.csv"'},
+        headers={"Content-Disposition": f'attachment; filename="{name}.csv"'},
     )
 
 
-def _lines(pages: Callable[[], Iterable[list[Any]]], columns: tuple[str, ...]) -> Iterator[str]:
+def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str]:
     writer: Any = csv.writer(_Echo())
     yield writer.writerow(columns)
-    for job in islice(chain.from_iterable(pages()), EXPORTED_AT_MOST):
-        yield writer.writerow([_text(job, column) for column in columns])
+    for row in islice(chain.from_iterable(pages), EXPORTED_AT_MOST):
+        yield writer.writerow([_text(row, column) for column in columns])
 
 
-def _text(job: Any, column: str) -> Any:
-    value = getattr(job, "small_payload" if column == "payload" else column, None)
+def _text(row: Any, column: str) -> Any:
+    value = getattr(row, "small_payload" if column == "payload" else column, None)
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)
     is_formula = isinstance(value, str) and value.startswith(_FORMULA)

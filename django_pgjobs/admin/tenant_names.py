@@ -1,0 +1,24 @@
+"""Names of tenants, from the project's function ``PGJOBS["TENANT_NAMES"]``."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+
+from ..conf import find_function, get_settings
+
+logger = logging.getLogger("django_pgjobs")
+
+
+def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
+    """Return the names that the project knows, by one call for a whole page."""
+    path, ids = get_settings().tenant_names, sorted(set(tenant_ids) - {0})
+    if path is None or not ids:
+        return {}
+    try:
+        found = dict(find_function("TENANT_NAMES", path)(ids))
+        return {tenant: str(name) for tenant, name in found.items() if name}
+    except Exception:
+        # These pages are needed most when something of the project's is broken.
+        logger.exception("PGJOBS['TENANT_NAMES'] has failed; tenants are shown by their ids.")
+        return {}

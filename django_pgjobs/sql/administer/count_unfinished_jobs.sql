@@ -1,0 +1,36 @@
+-- count_unfinished_jobs: count the unfinished jobs that match a filter, by whatever plan is fastest.
+--
+-- limit     int          count no further
+-- samples   int          ids to return
+-- job_name  text         null: any
+-- queue     text         null: any
+-- tenants   bigint[]     null: any
+-- batch_id  bigint       null: any
+-- status    job_status   null: any
+-- since     timestamptz  enqueued at or after; null: at any time
+-- until     timestamptz  enqueued before; null: at any time
+--
+-- Where no index fits it reads the whole table, several times as fast as find_unfinished_jobs walks it. So it
+-- is for a statement timeout.
+--
+-- Returns one row: `jobs`, `tenants` (how many), `running` and `samples` (the newest that were found).
+-- Index   jobs_active_claim, jobs_active_waiting, jobs_active_batch or none
+SELECT count(*)::integer AS jobs,
+    count(DISTINCT found.tenant_id)::integer AS tenants,
+    count(*) FILTER (WHERE found.is_running)::integer AS running,
+    coalesce((array_agg(found.id ORDER BY found.id DESC))[:%(samples)s::integer], '{}') AS samples
+FROM (
+    SELECT job.id,
+        job.tenant_id,
+        -- Without a look at the row where the status is given: pending jobs are counted in the index alone.
+        coalesce(%(status)s::job_status, job.status) = 'running' AS is_running
+    FROM jobs_active AS job
+    WHERE (%(job_name)s::text IS NULL OR job.job_name = %(job_name)s::text)
+        AND (%(queue)s::text IS NULL OR job.queue_name = %(queue)s::text)
+        AND (%(tenants)s::bigint[] IS NULL OR job.tenant_id = ANY (%(tenants)s::bigint[]))
+        AND (%(batch_id)s::bigint IS NULL OR job.batch_id = %(batch_id)s::bigint)
+        AND (%(status)s::job_status IS NULL OR job.status = %(status)s::job_status)
+        AND (%(since)s::timestamptz IS NULL OR job.created_at >= %(since)s::timestamptz)
+        AND (%(until)s::timestamptz IS NULL OR job.created_at < %(until)s::timestamptz)
+    LIMIT %(limit)s::integer
+) AS found

@@ -1,0 +1,51 @@
+"""The audit log in the admin: where acts came from, and its file."""
+
+from __future__ import annotations
+
+import csv
+import socket
+
+import pytest
+
+from django_pgjobs.administration.operations import pause
+from django_pgjobs.models import AuditEntry
+
+from .conftest import url
+
+pytestmark = pytest.mark.django_db
+
+
+def rows_of(response):
+    return list(csv.DictReader(line.decode() for line in response.streaming_content))
+
+
+def test_an_act_has_the_address_of_its_client_or_else_the_host(admin_client):
+    admin_client.post(
+        url("tenantconfig", "add"),
+        {"tenant_id": 7, "quota_weight": 10, "priority_boost": 0},
+        REMOTE_ADDR="10.0.3.7",
+        HTTP_X_FORWARDED_FOR="6.6.6.6",
+    )
+    pause(None, "email")
+
+    origins = AuditEntry.objects.order_by("pk").values_list("origin", flat=True)
+    assert list(origins) == ["admin, 10.0.3.7", socket.gethostname()]
+    assert "admin, 10.0.3.7" in admin_client.get(url("auditentry")).text
+
+
+def test_the_file_has_all_that_match_and_no_formula(admin_client):
+    entries = AuditEntry.objects.bulk_create(
+        AuditEntry(actor="anna", act="pause queue", subject="a", reason="=1+1")
+        for _ in range(1_001)
+    )
+    pause(None, "email")
+    assert "?who=anna&amp;csv=1" in admin_client.get(url("auditentry"), {"who": "anna"}).text
+
+    rows = rows_of(admin_client.get(url("auditentry"), {"who": "anna", "csv": 1}))
+
+    assert [int(row["id"]) for row in rows] == [entry.pk for entry in reversed(entries)]
+    assert rows[0]["reason"] == "'=1+1"
+
+
+def test_the_file_needs_the_right_to_see_the_log(client_of):
+    assert client_of("view_activejob").get(url("auditentry"), {"csv": 1}).status_code == 403
