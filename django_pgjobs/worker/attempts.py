@@ -60,7 +60,7 @@ class Attempt:
 
     @property
     def is_suspect(self) -> bool:
-        """True when the job may be a poison pill: it runs alone, in a process of its own."""
+        """True when the job may be a poison pill: it runs in a child process, alone."""
         return self.job.losses >= SUSPECT_AFTER
 
 

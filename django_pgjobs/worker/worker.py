@@ -17,6 +17,7 @@ import logging
 import threading
 from collections import Counter
 from contextlib import suppress
+from datetime import timedelta
 from enum import Enum
 from queue import Empty, SimpleQueue
 from random import Random, SystemRandom
@@ -43,6 +44,9 @@ _LAST_WRITE: Final = 10.0
 
 #: Seconds between two looks at an empty shard, while --until-empty waits for the others.
 _LOOK_AGAIN: Final = 0.1
+
+#: Delay of a suspect that has waited in vain for a child process.
+_SUSPECT_DELAY: Final = timedelta(seconds=10)
 
 
 class StopReason(Enum):
@@ -283,7 +287,11 @@ class Worker:
             self._capacity.loads[pool].run_time.note_at_least(WAIT_AT_MOST)
         if attempts:
             logger.info("releasing jobs that wait behind longer ones: jobs=%s", len(attempts))
-        self._release(attempts)
+        # Suspects wait for a pool that claims of their queue do not heed: without a delay this
+        # worker would take them back at once, for as long as those before them run.
+        self._finisher.submit_all(
+            [(one, released(one, delay=one.is_suspect * _SUSPECT_DELAY)) for one in attempts]
+        )
 
 
 def _until(deadline: float) -> float:

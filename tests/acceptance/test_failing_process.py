@@ -40,6 +40,18 @@ def test_what_cannot_be_written_down_ends_its_job_and_no_other(processes, defini
     processes.check_invariants([*jobs.values(), *neighbours])
 
 
+def test_a_suspect_that_waits_for_a_process_is_put_off_and_stays_one(processes, tmp_path):
+    # The jobs that this queue is known for run in threads.
+    in_mail = bystander.using(queue="mail")
+    ids = [in_mail.enqueue(gate=str(tmp_path / "gate")).id for _ in range(2)]
+    processes.connection.execute("UPDATE jobs_active SET losses = 2")
+
+    processes.worker("--process-concurrency", "1")
+
+    query = "SELECT losses FROM jobs_active WHERE id = ANY (%s) AND status = 'retryable'"
+    assert wait_until(lambda: processes.value(query, ids), "one is released") == 2
+
+
 def test_a_crash_loop_ends_and_takes_nobody_with_it(processes, tmp_path):
     """Two processes are lost; then the suspects run apart, and only the killer is buried."""
     gates = [tmp_path / f"gate-{number}" for number in range(3)]

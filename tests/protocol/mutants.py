@@ -15,6 +15,7 @@ from django.db import connections, transaction
 
 from django_pgjobs.models import ActiveJob, JobAttempt, Quota
 from django_pgjobs.producer.dependents import unblock_dependents
+from django_pgjobs.states import Outcome
 from django_pgjobs.store import administer, gates, keys, maintain, quotas, schedules
 from django_pgjobs.store.cursors import save_cursor, take_cursor
 from django_pgjobs.store.dependencies import Dependency, add_dependencies
@@ -283,6 +284,19 @@ def who_is_at_its_cap_does_not_count_for_the_mean(connection):
     factories.pending_job(tenant_id=1)
     factories.pending_job(tenant_id=2)
     assert calls.claim_jobs(connection).mean_weight == 10
+
+
+def suspects_in_company_are_not_buried(connection):
+    for _ in range(2):
+        factories.running_job(losses=2, max_attempts=9, lease_expired_by=calls.LEASE)
+    assert [job.status for job in calls.reap(connection)] == ["failed", "failed"]
+
+
+def a_release_clears_no_suspect(connection):
+    job = factories.running_job(losses=2)
+    calls.end(connection, job, Outcome.RELEASED)
+    job.refresh_from_db()
+    assert job.losses == 2
 
 
 def a_suspect_is_buried(connection):
@@ -751,8 +765,18 @@ MUTANTS = [
     ),
     Mutant(
         "reap a suspect like any other",
-        {"maintain/reap_leases": [("WHEN found.losses >= 2 THEN", "WHEN false THEN")]},
+        {"maintain/reap_leases": [("WHEN found.losses >= 2 AND", "WHEN false AND")]},
         oracle=a_suspect_is_buried,
+    ),
+    Mutant(
+        "bury every suspect of a lost worker",
+        {"maintain/reap_leases": [("AND NOT owners.had_company THEN", "THEN")]},
+        oracle=suspects_in_company_are_not_buried,
+    ),
+    Mutant(
+        "clear a suspect that has not run",
+        {"finish/end_attempts": [("WHEN 'released' THEN jobs_active.losses", "")]},
+        oracle=a_release_clears_no_suspect,
     ),
     Mutant(
         "charge the neighbours of a killer",
@@ -763,7 +787,7 @@ MUTANTS = [
         "run twice what may run once",
         {
             "maintain/reap_leases": [
-                ("owners.had_several AND found.max_attempts > 1", "owners.had_several")
+                ("owners.had_company AND found.max_attempts > 1", "owners.had_company")
             ]
         },
         oracle=one_run_is_one_run,

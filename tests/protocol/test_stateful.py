@@ -48,6 +48,8 @@ pytestmark = pytest.mark.slow
 
 LEASE = timedelta(seconds=60)
 SECOND = timedelta(seconds=1)
+#: Its jitter would decide the order of claims, and Hypothesis replays sequences.
+NO_BACKOFF = dict.fromkeys(BACKOFF, timedelta(0))
 WORKERS = st.sampled_from(["worker-a", "worker-b", "worker-c"])
 
 #: How often a run of 100 examples must meet each of these, at least. Low: a run that differs by
@@ -111,7 +113,8 @@ class Protocol(RuleBasedStateMachine):
     def begin(self):
         self.connection = MACHINE.connection
         empty_rows(self.connection)
-        self.now = factories.server_now()
+        # Far ahead: enqueues read the server's clock, which must not overtake on a slow machine.
+        self.now = factories.server_now() + timedelta(hours=1)
         self.jobs: dict[int, Job] = {}
         self.claims: list[tuple[int, int, str]] = []
         self.is_open = False
@@ -174,7 +177,7 @@ class Protocol(RuleBasedStateMachine):
         )
 
         assert len(claim.jobs) <= limit
-        for found in claim.jobs:
+        for found in sorted(claim.jobs, key=lambda found: found.id):
             job = self.jobs[found.id]
             assert job.status == JobStatus.PENDING
             assert job.expires is None or job.expires > self.now
@@ -287,7 +290,7 @@ class Protocol(RuleBasedStateMachine):
             status = JobStatus.FAILED
         assert ended[0].status == status
         self.end(job, status)
-        job.losses, job.due = 0, self.now + 3 * SECOND
+        job.losses, job.due = job.losses * (act == "release"), self.now + 3 * SECOND
 
     # Maintenance
 
@@ -307,31 +310,30 @@ class Protocol(RuleBasedStateMachine):
             )
         }
 
-        reaped = reap_leases(self.connection, limit=100, now=self.now, **BACKOFF)
+        reaped = reap_leases(self.connection, limit=100, now=self.now, **NO_BACKOFF)
 
         assert {row.id for row in reaped} == expired
         for row in reaped:
             job = self.jobs[row.id]
             worker = before[row.id]
-            in_company = (
-                worker in lost_before or list(before.values()).count(worker) > 1
-            ) and job.max_attempts > 1
-            status = self.fate(job, in_company=in_company)
+            in_company = worker in lost_before or list(before.values()).count(worker) > 1
+            is_given_back = in_company and job.max_attempts > 1 and job.losses < 2
+            status = self.fate(job, in_company=in_company, is_given_back=is_given_back)
             assert row.status == status
             self.end(job, status)
             if status == JobStatus.FAILED:
                 MACHINE.met["a job is reaped and goes on"] += 1
-                job.attempt -= in_company
+                job.attempt -= is_given_back
                 job.losses += 1
                 job.due = self.due(row.id)
 
-    def fate(self, job, *, in_company):
+    def fate(self, job, *, in_company, is_given_back):
         if job.is_asked:
             return JobStatus.CANCELLED
-        if job.losses >= 2:
+        if job.losses >= 2 and not in_company:
             MACHINE.met["a suspect is buried"] += 1
             return JobStatus.DEAD
-        if not in_company and job.attempt >= job.max_attempts:
+        if not is_given_back and job.attempt >= job.max_attempts:
             MACHINE.met["an exhausted job is reaped"] += 1
             return JobStatus.DEAD
         return JobStatus.FAILED
@@ -360,6 +362,25 @@ class Protocol(RuleBasedStateMachine):
         self.claim(other, 5)
         if self.claims:
             self.speak(data, "a zombie")
+
+    @rule(data=st.data(), worker=WORKERS, is_open=st.booleans())
+    def work(self, data, worker, is_open):
+        """An attempt ends while its worker owns it; the breaker may have opened meanwhile."""
+        self.turn_breaker(is_open=False)
+        self.enqueue(3, key=None, delay=0, ttl=None)
+        self.claim(worker, 1)
+        self.turn_breaker(is_open)
+        if self.claims:
+            self.speak(data, "an owner")
+
+    @rule(times=st.integers(1, 3))
+    def crash_loop(self, times):
+        """One new worker after the other dies of a single job."""
+        for _ in range(times):
+            self.stage()
+            self.claim(f"new-{len(self.claims)}", 1)
+            self.wait(61)
+            self.reap()
 
     @rule()
     def expire(self):

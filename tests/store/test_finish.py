@@ -294,14 +294,16 @@ class TestEndAttempts:
         # Twenty times in one half is one in a million.
         assert min(delays) < 1.5 * DAY < max(delays) <= 2 * DAY
 
-    @pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.SNOOZED, Outcome.RELEASED])
-    def test_an_attempt_that_ends_in_order_clears_its_job(self, outcome):
+    @pytest.mark.parametrize(
+        ("outcome", "losses"), [(Outcome.FAILED, 0), (Outcome.SNOOZED, 0), (Outcome.RELEASED, 2)]
+    )
+    def test_only_a_handler_that_has_ended_clears_a_suspect(self, outcome, losses):
         job = factories.running_job(losses=2, is_probe=True)
 
         end(connection, job, outcome)
 
         job.refresh_from_db()
-        assert (job.losses, job.is_probe) == (0, False)
+        assert (job.losses, job.is_probe) == (losses, False)
 
     def test_a_given_delay_wins(self):
         job = factories.running_job()

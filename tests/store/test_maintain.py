@@ -103,7 +103,7 @@ class TestReapLeases:
         job = factories.running_job(
             lease_expired_by=MINUTE, losses=2, attempt=attempt, claims=3, max_attempts=25
         )
-        other = factories.running_job(lease_expired_by=MINUTE)
+        other = factories.running_job(lease_expired_by=MINUTE, worker="worker-b")
 
         rows = {row.id: row.status for row in reap(connection)}
 
@@ -115,6 +115,15 @@ class TestReapLeases:
             f"last was {WORKER}."
         )
         assert rows == {job.id: "dead", other.id: "failed"}
+
+    def test_suspects_that_are_lost_together_spend_an_attempt_and_are_no_poison_pills(self):
+        for attempt in (1, 3):
+            factories.running_job(lease_expired_by=MINUTE, losses=2, attempt=attempt, claims=5)
+
+        reap(connection)
+
+        assert ActiveJob.objects.values_list("status", "attempt").get() == ("failed", 1)
+        assert CompletedJob.objects.get().error_class.endswith(".LeaseLost")
 
     def test_three_losses_in_company_end_a_job(self, connect):
         raw = connect()

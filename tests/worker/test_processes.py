@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import signal
 from datetime import timedelta
+from functools import partial
 from queue import SimpleQueue
 from random import Random
 
@@ -23,6 +24,7 @@ from django_pgjobs.worker.pools.processes import ProcessPool
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from tests.acceptance.jobs import gated_apart, grow, leave_alarm, outlive_alarm
 from tests.fix_workers import run_without_threads, wait_until
+from tests.ledger import read_ledger
 
 pytestmark = pytest.mark.process
 
@@ -98,13 +100,30 @@ def test_one_process_runs_one_job_after_the_other(pool, outcomes):
     assert pid_of(pool, outcomes) == pid_of(pool, outcomes, number=2)
 
 
-def test_a_suspect_has_a_fresh_process_which_ends(pool, outcomes):
+def test_suspects_get_a_fresh_process_and_share_it_while_they_succeed(pool, outcomes):
     before = pid_of(pool, outcomes)
 
-    alone = pid_of(pool, outcomes, number=2, losses=2)
-    after = pid_of(pool, outcomes, number=3)
+    first, second = (pid_of(pool, outcomes, number=number, losses=2) for number in (2, 3))
 
-    assert len({before, alone, after}) == 3
+    assert before != first == second
+
+
+def test_only_the_first_job_of_a_process_can_prove_to_be_a_poison_pill(pool, outcomes, tmp_path):
+    pid_of(pool, outcomes, losses=2)
+    errors = []
+
+    for number in (2, 3):
+        payload = f'{{"gate":"{tmp_path / "gate"}"}}'
+        pool.submit([attempt_of(gated_apart, payload, number=number, losses=2)])
+        os.kill(wait_until(partial(pid_in_ledger, tmp_path, number), "it runs"), signal.SIGKILL)
+        errors.append(outcomes.get(timeout=PATIENCE)[1].error_class.rpartition(".")[2])
+
+    assert errors == ["ProcessDied", "PoisonPill"]
+
+
+def pid_in_ledger(folder, job_id):
+    events = read_ledger(folder / "ledger").events
+    return next((event.pid for event in events if event.job_id == job_id), None)
 
 
 def test_a_process_that_has_died_while_idle_costs_no_attempt(pool, outcomes):

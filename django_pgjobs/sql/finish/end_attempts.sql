@@ -34,11 +34,12 @@
 -- done in seconds: a long interval times 2^29 is out of its range.
 -- See https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
 --
--- Losses of processes add up; see reap_leases. An attempt that ends in order proves that the job
--- does not kill its process, and ends its part as a probe of a breaker.
+-- Losses of processes add up; see reap_leases. A failure, a timeout or a snooze proves that the
+-- job does not kill its process. A release proves nothing: the handler may never have begun.
+-- Every ending ends the job's part as a probe of a breaker.
 --
--- While a breaker is not closed, a failure says nothing about the job. A job with a single attempt
--- does not run twice whatever the cause.
+-- While a breaker is not closed, a failure says nothing about the job. But a job with a single
+-- attempt does not run again after a failure.
 --
 -- Only the owner of a running attempt writes anything. Each attempt gets its row of
 -- job_attempts in this statement.
@@ -227,7 +228,11 @@ waiting AS (
                 )
             ) + CASE owned.status WHEN 'failed' THEN random() * owned.spread ELSE interval '0' END
         END,
-        losses = CASE owned.outcome WHEN 'lost' THEN jobs_active.losses + 1 ELSE 0 END,
+        losses = CASE owned.outcome
+            WHEN 'lost' THEN jobs_active.losses + 1
+            WHEN 'released' THEN jobs_active.losses
+            ELSE 0
+        END,
         is_probe = false,
         locked_by = NULL,
         locked_at = NULL,

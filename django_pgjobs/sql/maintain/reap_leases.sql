@@ -6,15 +6,17 @@
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 --     cancel was requested    -> cancelled  (history)
---     a suspect               -> dead       (history)
+--     a suspect, alone        -> dead       (history)
 --     the last attempt        -> dead       (history)
---     otherwise               -> failed, to run again at once after the first loss and
---                                with backoff after further ones
+--     otherwise               -> failed, to run again at once until two attempts are spent,
+--                                and then with backoff
 --
--- A job that was in flight in two lost processes is a suspect: it runs alone from then on, and a
--- third loss proves that it kills its process. Where several jobs were in flight, only one of them
--- may have killed it, so that the attempt does not count for any. It does where max_attempts is 1:
--- such a job does not run twice.
+-- Where several jobs were in flight, only one of them may have killed the worker, so that the attempt
+-- does not count for any. It does where max_attempts is 1: such a job does not run twice.
+--
+-- A job that was in flight in two lost processes is a suspect, and runs in a child process from then on.
+-- The loss of its whole worker proves something only if that had no other job: hundreds of suspects may
+-- have waited there for their turn. But their attempts count, so that one that kills workers comes to an end.
 --
 -- Everything it needs is on the row: it works in a process that lacks the handlers. A lease
 -- renewed meanwhile is seen under the row's lock and left alone. Each attempt gets its
@@ -57,13 +59,15 @@ company AS MATERIALIZED (
         AND jobs_active.locked_at IS NOT NULL
         AND jobs_active.locked_by = ANY (ARRAY(SELECT found.locked_by FROM found))
 ),
+-- The other jobs of a worker may have been reaped by an earlier run. A child process that it has
+-- lost looks the same: in doubt, the job is spared.
 owners AS MATERIALIZED (
     SELECT company.locked_by,
         count(*) > 1 OR EXISTS (
             SELECT FROM job_attempts
             WHERE job_attempts.worker_id = company.locked_by
                 AND job_attempts.outcome = 'lost'
-        ) AS had_several
+        ) AS had_company
     FROM company
     GROUP BY company.locked_by
 ),
@@ -79,12 +83,12 @@ expired AS MATERIALIZED (
         found.job_name,
         found.queue_name,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
-        found.losses >= 2 AS was_suspect,
-        owners.had_several AND found.max_attempts > 1 AS is_given_back,
+        found.losses >= 2 AND NOT owners.had_company AS is_pill,
+        owners.had_company AND found.max_attempts > 1 AND found.losses < 2 AS is_given_back,
         CASE
             WHEN found.cancel_requested THEN 'cancelled'
-            WHEN found.losses >= 2 THEN 'dead'
-            WHEN owners.had_several AND found.max_attempts > 1 THEN 'failed'
+            WHEN found.losses >= 2 AND NOT owners.had_company THEN 'dead'
+            WHEN owners.had_company AND found.max_attempts > 1 AND found.losses < 2 THEN 'failed'
             WHEN found.attempt >= found.max_attempts THEN 'dead'
             ELSE 'failed'
         END::job_status AS status,
@@ -194,7 +198,7 @@ finished AS (
         jobs_active.cancel_reason,
         expired.status,
         expired.finished_at,
-        expired.was_suspect,
+        expired.is_pill,
         expired.fingerprint
 ),
 buried AS (
@@ -251,12 +255,12 @@ buried AS (
         finished.batch_id,
         CASE
             WHEN finished.cancel_reason IS NOT NULL THEN NULL
-            WHEN finished.was_suspect AND finished.status = 'dead' THEN 'django_pgjobs.exceptions.PoisonPill'
+            WHEN finished.is_pill AND finished.status = 'dead' THEN 'django_pgjobs.exceptions.PoisonPill'
             ELSE 'django_pgjobs.exceptions.LeaseLost'
         END,
         CASE
             WHEN finished.cancel_reason IS NOT NULL THEN finished.cancel_reason
-            WHEN finished.was_suspect AND finished.status = 'dead'
+            WHEN finished.is_pill AND finished.status = 'dead'
             THEN 'A poison pill: it was in flight in three lost processes, the last time alone. The last was '
                 || finished.locked_by || '.'
             ELSE 'The lease of the last attempt expired: worker ' || finished.locked_by || ' did not renew it.'

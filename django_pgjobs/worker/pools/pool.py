@@ -158,7 +158,7 @@ class Routing:
     def pool_of(self, job_name: str, *, losses: int = 0) -> str:
         """Return the name of the pool that runs a job; threads for an unknown job.
 
-        A suspect runs in a process of its own, whatever it declares: if it kills that one too, it
+        A suspect runs alone in a child process, whatever it declares: if it kills that one too, it
         harms no other job.
 
         Args:

@@ -76,6 +76,8 @@ class ProcessRunner:
         self._attempt: Attempt | None = None
         self._is_unwanted = False
         self._is_stopped = False
+        # The last job was a suspect and has succeeded: the next suspect may have its process.
+        self._last_was_innocent = False
 
     @property
     def is_busy(self) -> bool:
@@ -114,8 +116,11 @@ class ProcessRunner:
 
     def run(self, attempt: Attempt) -> AttemptOutcome | None:
         """Run an attempt; return its outcome, or None if no process could be started for it."""
-        if attempt.is_suspect and self._process is not None and self._process.jobs_run:
+        # Suspects come in hundreds, and nearly all are innocent: they need not start one each.
+        is_used = self._process is not None and self._process.jobs_run > 0
+        if attempt.is_suspect and is_used and not self._last_was_innocent:
             self.close()
+        self._last_was_innocent = False
         process = self.prepare()
         if process is None:
             return None
@@ -125,7 +130,9 @@ class ProcessRunner:
             # Checked only now that interrupt() finds the attempt: one of the two is in time.
             if attempt.context.is_cancelled or attempt.context.is_stopping:
                 return released(attempt)
-            return self._run_in(process, attempt)
+            outcome = self._run_in(process, attempt)
+            self._last_was_innocent = attempt.is_suspect and not isinstance(outcome, Ending)
+            return outcome
         finally:
             with self._lock:
                 self._attempt = None
@@ -173,7 +180,7 @@ class ProcessRunner:
         if definition is not None:
             # The progress timeout runs here, where the lease is renewed.
             attempt.context.begin(None, definition.progress_timeout)
-        began = monotonic()
+        began, is_first = monotonic(), not process.jobs_run
         try:
             return process.run(
                 attempt.job, lambda message: _note_progress(attempt, message)
@@ -183,7 +190,7 @@ class ProcessRunner:
                 self._process = None
             if end.killed is Killed.STOPPED or not end.has_begun:
                 return released(attempt)
-            return self._report(definition, attempt, end, monotonic() - began)
+            return self._report(definition, attempt, end, monotonic() - began, is_first=is_first)
         finally:
             if alarm is not None:
                 self._watch.drop(alarm)
@@ -194,6 +201,8 @@ class ProcessRunner:
         attempt: Attempt,
         end: ProcessEnded,
         duration: float,
+        *,
+        is_first: bool,
     ) -> Ending:
         error: JobTimeout | ProcessDied
         if end.killed is Killed.TIMEOUT and definition is not None:
@@ -202,7 +211,7 @@ class ProcessRunner:
         else:
             error = ProcessDied(str(end), exit_code=end.exit_code)
             if end.killed is None:
-                ending = lost(definition, attempt, error, end.last_words)
+                ending = lost(definition, attempt, error, end.last_words, is_first=is_first)
             else:
                 ending = unwanted(attempt, error)
         if definition is not None:
@@ -226,7 +235,7 @@ class ProcessRunner:
             logger.warning("process replaced, a handler has found no memory: pid=%s", process.pid)
             return True
         # Or it was killed after the handler had ended.
-        return attempt.is_suspect or process.killed is not None
+        return (attempt.is_suspect and not self._last_was_innocent) or process.killed is not None
 
     def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
         return self._after(seconds, lambda: self._kill_if_running(attempt, reason))

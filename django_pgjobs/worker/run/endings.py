@@ -223,7 +223,12 @@ def unwanted(attempt: Attempt, error: ProcessDied) -> Ending:
 
 
 def lost(
-    definition: JobDefinition | None, attempt: Attempt, error: ProcessDied, stack: str
+    definition: JobDefinition | None,
+    attempt: Attempt,
+    error: ProcessDied,
+    stack: str,
+    *,
+    is_first: bool = True,
 ) -> Ending:
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
@@ -234,6 +239,7 @@ def lost(
         attempt: that ran in it.
         error: how it died.
         stack: that it wrote while it crashed; may be empty.
+        is_first: no job has run there before, which might have left the cause behind.
     """
     job_id, fence_token = attempt.key
     ending = (
@@ -246,7 +252,7 @@ def lost(
         outcome=Outcome.LOST,
         traceback=storable(stack, MAX_TRACEBACK) if stack else None,
     )
-    if not attempt.is_suspect:
+    if not (attempt.is_suspect and is_first):
         return ending
     pill = PoisonPill(
         f"A poison pill: it has killed a third process, in which it ran alone. {error}"
