@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import threading
+from collections import Counter
 from random import Random
 
 import pytest
@@ -183,19 +184,40 @@ def test_four_claimers_never_exceed_random_caps(connect, seed):
     assert setup.execute("SELECT count(*) FROM jobs_completed").fetchone()[0] > 100
 
 
-def test_with_room_under_a_cap_its_queues_take_turns_before_empty_ones(connection, monkeypatch):
-    monkeypatch.setattr(queue_order, "EMPTY_FOR", 3_600)
+def served_under_a_cap(connection, claims, *, others: int = 0) -> Counter[str]:
+    """Run 24 jobs of a tenant with one place as a worker would; count them by queue."""
     configure(connection, 1, cap=1)
-    fill(connection, 1, 20, queue="a")
-    fill(connection, 1, 20, queue="b")
-    claims, served = claimer(empty=1, a=1, b=1), []
-
-    for _ in range(10):
-        (job,) = claims.claim(connection, 10)
-        assert claims.claim(connection, 10) == []
-        finish(connection, [job])
+    for queue in {"a", "b", "c"} & set(claims.order.names):
+        fill(connection, 1, 24, queue=queue)
+    fill(connection, 2, others, queue="busy")
+    served = Counter()
+    while served.total() < 24:
+        jobs = [job for _ in range(3) for job in claims.claim(connection, 2)]
+        finish(connection, jobs)
         claims.note_room_under_caps()
-        assert claims.order.candidates()[-1] == "empty"
-        served.append(job.queue_name)
+        served.update(job.queue_name for job in jobs if job.tenant_id == 1)
+    return served
 
-    assert served.count("a") == served.count("b")
+
+@pytest.fixture
+def _long_memory(monkeypatch):
+    monkeypatch.setattr(queue_order, "EMPTY_FOR", 3_600)
+
+
+@pytest.mark.usefixtures("_long_memory")
+class TestQueuesThatShareACap:
+    @pytest.mark.parametrize("shares", [{"a": 8, "b": 8, "c": 8}, {"a": 8, "b": 16}])
+    def test_they_are_served_by_their_weights(self, connection, shares):
+        assert served_under_a_cap(connection, claimer(**shares)) == shares
+
+    def test_none_starves_beside_a_busy_queue_of_others(self, connection):
+        served = served_under_a_cap(connection, claimer(a=1, b=1, c=1, busy=1), others=500)
+
+        assert served == {"a": 8, "b": 8, "c": 8}
+
+    def test_they_come_before_empty_ones_when_a_place_is_free(self, connection):
+        claims = claimer(empty=1, a=1)
+
+        served_under_a_cap(connection, claims)
+
+        assert claims.order.candidates() == ["a", "empty"]

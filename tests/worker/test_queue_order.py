@@ -53,6 +53,17 @@ def test_a_preferred_queue_is_tried_first_once():
     assert [order.candidates()[0] for _ in range(2)] == ["c", "a"]
 
 
+def test_a_queue_that_is_always_preferred_starves_no_other():
+    order = QueueOrder({"busy": 100, "grouped": 1})
+    served = Counter()
+
+    for _ in range(10):
+        order.prefer("grouped")
+        served += serve(order, turns=1)
+
+    assert served == {"busy": 5, "grouped": 5}
+
+
 @pytest.fixture
 def clock(monkeypatch):
     """Return a clock that a test moves: a list of one time in seconds."""
@@ -78,15 +89,8 @@ def test_a_queue_that_was_empty_has_saved_up_no_turns(clock):
 
     clock[0] += EMPTY_FOR
 
+    assert serve(order, turns=1) == {"a": 1}
     assert serve(order, turns=100) == {"a": 50, "b": 50}
-
-
-def test_a_queue_without_room_is_as_near_as_before(clock):
-    order = QueueOrder({"a": 1, "b": 1})
-
-    order.pass_over("a")
-
-    assert order.candidates() == ["a", "b"]
 
 
 @pytest.mark.parametrize("queue", ["", "unknown"])

@@ -37,7 +37,9 @@ class QueueOrder:
         self._is_strict = is_strict
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
+        self._virtual_time = 0.0
         self._preferred: str | None = None
+        self._has_just_preferred = False
 
     def __contains__(self, queue: str) -> bool:
         return queue in self._weights
@@ -62,6 +64,10 @@ class QueueOrder:
         if self._is_strict:
             return sorted(self._weights, key=lambda queue: now < self._empty_until[queue])
         preferred, self._preferred = self._preferred, None
+        # Not twice in a row: a group whose jobs follow each other would starve all other queues.
+        if self._has_just_preferred:
+            preferred = None
+        self._has_just_preferred = preferred is not None
         return sorted(
             self._weights,
             key=lambda queue: (
@@ -77,33 +83,26 @@ class QueueOrder:
 
     def charge(self, queue: str, jobs: int) -> None:
         """Note that ``jobs`` were taken from ``queue``."""
-        if self._empty_until[queue]:
-            self._empty_until[queue] = 0.0
-            self.pass_over(queue)
-        self._positions[queue] += jobs / self._weights[queue]
+        self._empty_until[queue] = 0.0
+        # Start-time fair queueing. A queue that lags goes first once, which keeps queues that
+        # share a tenant's cap from starving. Then it goes on from now: it has saved up no turns.
+        self._virtual_time = max(self._virtual_time, self._positions[queue])
+        self._positions[queue] = self._virtual_time + jobs / self._weights[queue]
 
     def note_empty(self, queue: str) -> None:
         """Note that ``queue`` had nothing."""
         self._empty_until[queue] = monotonic() + EMPTY_FOR
-        self.pass_over(queue)
 
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again: it does not come last any more."""
-        self._empty_until[queue] = min(self._empty_until[queue], monotonic())
-
-    def pass_over(self, queue: str) -> None:
-        """Note that ``queue`` was not served: it may not save up its turns."""
-        ahead = [position for name, position in self._positions.items() if name != queue]
-        if ahead:
-            self._positions[queue] = max(self._positions[queue], min(ahead))
+        self._empty_until[queue] = 0.0
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve further queues, with the default weight."""
-        start = min(self._positions.values(), default=0.0)
         for queue in queues:
             if queue not in self._weights:
                 self._weights[queue] = DEFAULT_WEIGHT
-                self._positions[queue] = start
+                self._positions[queue] = self._virtual_time
                 self._empty_until[queue] = 0.0
 
 

@@ -143,7 +143,6 @@ class TenantWalker:
         for queue in self.order.candidates():
             most = limit if room is None else min(limit, room(queue))
             if most <= 0:
-                self.order.pass_over(queue)
                 continue
             jobs = self._claim_from(connection, queue, most)
             if jobs:
