@@ -239,6 +239,7 @@ def test_failures_from_before_an_act_do_not_undo_it(connection, tally, monkeypat
         earlier.setattr(tally_module, "monotonic", lambda: monotonic() - 30)
         tally.note(failures)
     act(None, "bank")
+    tally.note(failures[:1])
 
     tally.exchange(connection)
     assert Breaker.objects.get(pk="bank").state == state

@@ -3,7 +3,7 @@
 -- subjects   text[]    a breaker or a job with a retry budget
 -- successes  int[]     of the same length, as all that follow
 -- failures   int[]     of a breaker; retries to come, of a job
--- ages       interval[]  since the last of those failures
+-- ages       interval[]  since the first of those failures
 -- periods    interval[]
 -- worker_id  text
 --
@@ -14,7 +14,7 @@ WITH given AS MATERIALIZED (
     SELECT named.subject,
         named.successes,
         -- Workers report once a second. What failed before the probes began, or before somebody closed the
-        -- breaker, must not open it again.
+        -- breaker, must not open it again. The rest of that second is dropped with it.
         CASE WHEN breakers.changed_at > statement_timestamp() - named.age THEN 0 ELSE named.failures END AS failures,
         named.period
     FROM unnest(

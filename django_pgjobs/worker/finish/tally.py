@@ -53,7 +53,7 @@ _KEYS_AT_MOST: Final = 1_000
 class _Count:
     successes: int = 0
     failures: int = 0
-    #: Of the last failure, on the monotonic clock.
+    #: Of the first failure, on the monotonic clock.
     failed_at: float = 0.0
     #: The declared breaker, of a key.
     declared: Breaker | None = None
@@ -149,7 +149,7 @@ class Tally:
         count = self._counts[subject]
         if has_failed:
             count.failures += 1
-            count.failed_at = monotonic()
+            count.failed_at = count.failed_at or monotonic()
         else:
             count.successes += 1
         return count
@@ -215,7 +215,7 @@ class Tally:
                 here = self._counts[subject]
                 here.successes += count.successes
                 here.failures += count.failures
-                here.failed_at = max(here.failed_at, count.failed_at)
+                here.failed_at = count.failed_at or here.failed_at
                 here.declared = count.declared
 
 
