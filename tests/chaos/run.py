@@ -7,6 +7,7 @@ import shutil
 import subprocess
 from collections import deque
 from collections.abc import Collection, Sequence
+from functools import partial
 from pathlib import Path
 from threading import Event
 from time import monotonic
@@ -39,6 +40,9 @@ END_SCHEDULES = "UPDATE cron_schedules SET enabled = false"
 
 #: Of each worker, as in tests.chaos.settings.
 CONCURRENCY = 8
+
+#: In longer runs of kills workers are forked: to start one every second takes a whole processor.
+FORKS_BEYOND = 120
 
 #: Attempts enough for whom the killer finds again and again.
 PACED = """
@@ -160,6 +164,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
     with site(folder, workers=4, maintenance=1, has_network=False) as made:
         # A new connection would cost many times as much as the job that needs it.
         made.environment["PGJOBS_CHAOS_CONN_MAX_AGE"] = "600"
+        made.forks = kills > FORKS_BEYOND
         with made.connect() as connection:
             connection.execute(GATED_TABLES)
             if gated:
@@ -182,7 +187,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
         for number in range(1, kills + 1):
             while (wait := began + number - monotonic()) > 0:
                 clock.wait(min(wait, 0.1))
-            victim = _victim(made, number)
+            victim = wait_until(partial(_victim, made, number), "a worker may be killed")
             victim.running.kill()
             made.start(victim)
             if not (left := _unfinished(made)):
@@ -205,15 +210,25 @@ def _check_out(revision: str, folder: Path) -> Path:
     return folder
 
 
-def _victim(made: Site, turn: int) -> Place:
-    """Return the next worker that has jobs: those of a limit may all be with one of them."""
+def _victim(made: Site, turn: int) -> Place | None:
+    """Return the next worker that has jobs: those of a limit may all be with one of them.
+
+    Workers with suspects come last: they take longer than a second to start a process for them.
+    None that has nothing but one suspect, which would rightly be taken for a poison pill.
+    """
     with made.connect() as connection:
-        owners = connection.execute(
-            "SELECT split_part(locked_by, ':', 2) FROM jobs_active WHERE locked_at IS NOT NULL"
+        rows = connection.execute(
+            "SELECT split_part(locked_by, ':', 2)::int, count(*), bool_or(losses >= 2) "
+            "FROM jobs_active WHERE locked_at IS NOT NULL GROUP BY 1"
         ).fetchall()
+    jobs = {pid: count for pid, count, _ in rows}
+    with_suspects = {pid for pid, _, has_suspects in rows if has_suspects}
     workers = deque(made.named("worker"))
     workers.rotate(-turn)
-    return next((one for one in workers if (str(one.running.pid),) in owners), workers[0])
+    if others := [one for one in workers if one.running.pid not in with_suspects]:
+        return next((one for one in others if one.running.pid in jobs), others[0])
+    crowded = [one for one in workers if jobs[one.running.pid] > CONCURRENCY // 2]
+    return min(crowded, key=lambda one: one.running.age, default=None)
 
 
 def _unfinished(made: Site) -> int:

@@ -15,6 +15,7 @@ from typing import Any, Final
 
 import psycopg
 
+from tests.chaos.forks import Forked
 from tests.chaos.proxy import Proxy
 from tests.fix_workers import PATIENCE, ROOT, Process
 from tests.ledger import VARIABLE
@@ -79,6 +80,7 @@ class Site:
         folder: logs and ledger.
         environment: of every process.
         places: of all processes.
+        forks: its processes are forked instead of executed.
         ended: every process that has been replaced.
     """
 
@@ -86,6 +88,7 @@ class Site:
     folder: Path
     environment: dict[str, str]
     places: list[Place] = field(default_factory=list)
+    forks: bool = False
     ended: list[Process] = field(default_factory=list)
     _starting: threading.RLock = field(default_factory=threading.RLock)
 
@@ -122,6 +125,8 @@ class Site:
 
     def _start(self, place: Place, name: str) -> Process:
         log = self.folder / f"{name}.log"
+        if self.forks:
+            return Process(Forked(place.command[2:], self.environment, log), log)
         port = place.proxy.port if place.proxy else self.server.port
         url = self.server.url().replace(f":{self.server.port}/", f":{port}/")
         with log.open("wb") as stream:
