@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from math import inf
 from pathlib import Path
+from threading import Timer
 from types import FrameType
 from typing import Final
 from urllib.error import URLError
@@ -112,6 +113,16 @@ def stop_on_terminate() -> None:
             last = time.monotonic()
             raise KeyboardInterrupt
 
+    def interrupt_again(lost: sys.UnraisableHookArgs) -> None:
+        nonlocal last
+        if lost.exc_type is not KeyboardInterrupt:
+            sys.__unraisablehook__(lost)
+            return
+        # It was raised in a finalizer, whose exceptions Python ignores; as it would one from here.
+        last = -inf
+        Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()
+
+    sys.unraisablehook = interrupt_again
     signal.signal(signal.SIGTERM, interrupt)
     # A shell that starts a command in the background has it ignore SIGINT.
     signal.signal(signal.SIGINT, interrupt)

@@ -41,6 +41,7 @@ def processes_of(pid):
     return children.read_text().split() if children.exists() else []
 
 
+@pytest.mark.thorough
 def test_the_demo_ends_well(environment):
     with (CHECKOUT / "example_project" / "data" / "orders.csv").open(encoding="utf-8") as file:
         orders = len({line["order"] for line in csv.DictReader(file)})
@@ -58,6 +59,7 @@ def test_the_demo_ends_well(environment):
     assert "FAIL" not in done.stdout
 
 
+@pytest.mark.thorough
 def test_an_interrupted_demo_leaves_nothing_behind(environment):
     demo = subprocess.Popen(
         COMMAND, cwd=CHECKOUT, env=environment, stdout=subprocess.PIPE, text=True
@@ -76,3 +78,22 @@ def test_an_interrupted_demo_leaves_nothing_behind(environment):
     assert len(made) == 1
     assert databases_of(demo.pid) == []
     assert [pid for pid in started if Path(f"/proc/{pid}").exists()] == []
+
+
+IN_A_FINALIZER = """
+import signal, threading, weakref
+from example_project.processes import stop_on_terminate
+
+stop_on_terminate()
+try:
+    weakref.finalize(set(), signal.raise_signal, signal.SIGINT)
+    threading.Event().wait(30)
+except KeyboardInterrupt:
+    print("interrupted")
+"""
+
+
+def test_an_interrupt_that_falls_into_a_finalizer_is_not_lost():
+    command = [sys.executable, "-c", IN_A_FINALIZER]
+
+    assert subprocess.check_output(command, cwd=CHECKOUT, text=True) == "interrupted\n"
