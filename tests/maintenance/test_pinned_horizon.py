@@ -53,10 +53,13 @@ def keeper() -> EpochKeeper:
 def pages(name: str, values: dict[str, object]) -> int:
     """Return how many pages a statement reads, and undo what it does."""
     # As a worker's connection plans it.
-    with connect_worker("default", "test") as worker, worker.transaction(force_rollback=True):
+    with connect_worker("default", "test") as worker:
         cursor = psycopg.ClientCursor(worker)
-        cursor.execute(f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement(name)}", values)
-        plan = cursor.fetchone()[0][0]["Plan"]
+        # The first time, a session also reads hundreds of pages of the catalog.
+        for _ in range(2):
+            with worker.transaction(force_rollback=True):
+                explain = f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement(name)}"
+                plan = cursor.execute(explain, values).fetchone()[0][0]["Plan"]
     return plan["Shared Hit Blocks"] + plan["Shared Read Blocks"]
 
 

@@ -118,7 +118,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "grace": timedelta(minutes=5),
         "interval": timedelta(seconds=10),
         "within": timedelta(days=1),
-        "fingerprint": "ab12",
+        "fingerprint": None if file.path.stem == "find_unsuccessful_jobs" else "ab12",
         "epoch": 1,
         "from_epoch": 1,
         "after_id": 100,
@@ -136,10 +136,10 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
     return {name: values.get(name) for name in file.placeholders}
 
 
-def custom_plan(connection: psycopg.Connection, file: StatementFile) -> dict:
+def custom_plan(connection: psycopg.Connection, file: StatementFile, **given: object) -> dict:
     """Return the plan for one set of values."""
     cursor = psycopg.ClientCursor(connection)
-    values = arguments(connection, file)
+    values = arguments(connection, file) | given
     cursor.execute(f"EXPLAIN (FORMAT JSON) {statement(file.name)}", values)
     return cursor.fetchone()[0][0]["Plan"]
 

@@ -15,6 +15,7 @@ import pytest
 
 from django_pgjobs.observability.plans import judge_statements, nodes
 from django_pgjobs.sql import statement
+from django_pgjobs.store.explain import routine_statements
 from django_pgjobs.store.sessions import connect as connect_worker
 from tests.fix_database import database
 
@@ -34,13 +35,13 @@ pytestmark = pytest.mark.slow
 
 PLANS = {"custom": custom_plan, "generic": generic_plan}
 
-# What is only observed may cost more, and so may the move of a tenant. A bounded count stands in
-# the way of an enqueue.
+# What is only observed may cost more. A bounded count stands in the way of an enqueue.
 PROTOCOL = [
     file
     for file in FILES
     if re.search(r"\b(FROM|UPDATE|INTO|JOIN) jobs_(active|completed)\b", file.body)
-    and (file.path.parent.name not in {"observe", "move"} or file.path.stem == "count_pending")
+    and file.name in routine_statements()
+    and (file.path.parent.name != "observe" or file.path.stem == "count_pending")
 ]
 
 #: Functions of the schema that several statements share.
@@ -81,6 +82,13 @@ def test_a_statement_reads_what_it_needs_by_its_index(transactional_db, planning
     assert set(file.indexes) <= used_indexes(planning, plan)
     # Such a function is planned with the statement. Else each call would cost a plan.
     assert {node.get("Function Name") for node in nodes(plan)}.isdisjoint(PARTS)
+
+
+def test_the_dead_of_one_error_are_found_without_reading_the_others(transactional_db, planning):
+    plan = custom_plan(planning, BY_NAME["administer/find_unsuccessful_jobs"], fingerprint="ab12")
+
+    of_history = {name for name in used_indexes(planning, plan) if "jobs_completed" in name}
+    assert of_history == {"jobs_completed_fingerprint"}
 
 
 @pytest.mark.parametrize("file", PROTOCOL, ids=lambda file: file.name)

@@ -15,7 +15,8 @@
 -- Returns one row: `ids` (ascending; of the matching jobs), `tenants` (theirs), `exceptions` (of how many an
 -- unfinished job holds the idempotency key), `last_id` (the last one examined, or null) and `examined`
 -- (number of rows; fewer than limit: there are no more).
--- Index   jobs_completed_unsuccessful or jobs_completed_fingerprint, in every partition; jobs_active_idempotency
+-- Index   jobs_completed_unsuccessful, in every partition (for one error jobs_completed_fingerprint);
+--         jobs_active_idempotency
 
 -- A branch for each status, of which one runs: a plan for any status would prefer the primary key
 -- to the index, and read every job that succeeded.
