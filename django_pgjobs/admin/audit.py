@@ -58,12 +58,14 @@ class LogForm(forms.Form):
     )
     before = forms.IntegerField(required=False, min_value=0, max_value=BIGINT.stop - 1)
 
-    def condition(self) -> Q:
+    def condition(self, *, shows_origins: bool) -> Q:
         """Return the condition of what was chosen."""
         given = self.cleaned_data
         condition = Q()
         if given["q"]:
-            condition &= Q(subject__icontains=given["q"]) | Q(reason__icontains=given["q"])
+            condition &= _mentioning(given["q"]) | (
+                Q(origin__icontains=given["q"]) if shows_origins else Q()
+            )
         if given["who"]:
             condition &= Q(actor=given["who"])
         if given["what"]:
@@ -73,6 +75,15 @@ class LogForm(forms.Form):
         if given["before"] is not None:
             condition &= Q(pk__lt=given["before"])
         return condition
+
+
+def _mentioning(text: str) -> Q:
+    """Return the condition of acts with a text in them, or on the job that has it as its id."""
+    condition = Q(subject__icontains=text) | Q(reason__icontains=text)
+    if not text.isdecimal():
+        return condition
+    has_job = Q(details__contains={"ids": [int(text)]})
+    return condition | has_job | Q(pk__in=AuditEntry.objects.filter(has_job).values("part_of"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,9 +143,12 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             raise PermissionDenied
         form = LogForm(request.GET)
         entries = self.get_queryset(request).filter(part_of=None).order_by("-pk")
-        wanted = entries.filter(form.condition()) if form.is_valid() else entries.none()
+        shows_origins = _may_see_origins(request)
+        wanted = entries.none()
+        if form.is_valid():
+            wanted = entries.filter(form.condition(shows_origins=shows_origins))
         if "csv" in request.GET:
-            return export_log(wanted)
+            return export_log(wanted, shows_origins=shows_origins)
         bundle = Bundle()
         newest = bundle.rows(entries.only("actor", "act")[:_NAMES_OF])
         page = bundle.rows(wanted[: _PAGE + 1])
@@ -147,6 +161,7 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             title=_("Who did what"),
             parents=(),
             form=form,
+            shows_origins=shows_origins,
             actors=sorted({actor for actor, _act in names}),
             acts=sorted(
                 ((act, in_words(act)) for act in {act for _actor, act in names}), key=itemgetter(1)
@@ -179,11 +194,12 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             "pgjobs/entry.html",
             title=capfirst(sentence_of(entry)),
             entry=entry,
+            shows_origins=_may_see_origins(request),
             progress=progress,
             may_stop=act
             and act.ended_at is None
             and may(request.user, bulk.KINDS[act.act].permission),
-            details={key: value for key, value in entry.details.items() if key != "ids"},
+            details=_details_of(entry),
             ids=ids[:_IDS_SHOWN],
             has_more_ids=len(ids) > _IDS_SHOWN,
         )
@@ -206,6 +222,20 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         if not is_stopped:
             self.message_user(request, _("It had ended already."), messages.WARNING)
         return HttpResponseRedirect(address_of(request, "auditentry", "change", entry.pk))
+
+
+def _may_see_origins(request: HttpRequest) -> bool:
+    """Return whether the user is limited to no tenants: a customer need not know our hosts."""
+    return tenants_of(request.user) is None
+
+
+def _details_of(entry: Any) -> dict[str, Any]:
+    """Return the details of an entry without its ids, and those of a group one by one."""
+    flat: dict[str, Any] = {}
+    for name, value in entry.details.items():
+        if name != "ids":
+            flat |= value if isinstance(value, dict) else {name: value}
+    return flat
 
 
 def _older(request: HttpRequest, found: list[Any]) -> str:

@@ -12,6 +12,7 @@ from django.utils.http import urlencode
 from django.utils.translation import gettext as _
 
 from ..observability.durations import duration
+from ..states import JobStatus
 from ..store.lists import BatchRow, StepRow
 
 #: Pixels of a step in the graph, and from one to the next.
@@ -71,12 +72,21 @@ class BatchLine:
     @property
     def then(self) -> str:
         """The jobs that run when it has ended, each with its condition."""
+        return "; ".join(text for _id, _status, text in self.callbacks)
+
+    @property
+    def callbacks(self) -> list[tuple[int, JobStatus, str]]:
+        """The same jobs: id, status, and name with condition."""
         conditions = {
             "success": _("%(job)s, if none fails"),
             "failure": _("%(job)s, if one fails"),
         }
-        pairs = zip(self.row.then_names, self.row.then_wants, strict=True)
-        return ", ".join(conditions.get(wants, "%(job)s") % {"job": name} for name, wants in pairs)
+        row = self.row
+        jobs = zip(row.then_ids, row.then_statuses, row.then_names, row.then_wants, strict=True)
+        return [
+            (job_id, JobStatus(status), conditions.get(wants, "%(job)s") % {"job": name})
+            for job_id, status, name, wants in jobs
+        ]
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django import forms
@@ -33,7 +33,7 @@ from ..administration.operations import wanted_ids
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import AuditEntry, JobAttempt
-from ..observability.durations import duration
+from ..observability.durations import duration, local_time
 from ..shards import ask_each
 from ..states import JobStatus
 from .addresses import address_of
@@ -87,7 +87,7 @@ class TimeForm(ReasonForm):
     def options(self) -> dict[str, Any]:
         """Return the options of the act."""
         at = self.cleaned_data["at"]
-        return {"at": at.isoformat()} if at else {}
+        return {"at": local_time(at).isoformat()} if at else {}
 
 
 class PaceForm(ReasonForm):
@@ -150,7 +150,7 @@ class Confirmation:
             raise PermissionDenied
         query = request.GET.copy()
         # What comes after this question is not meant.
-        query.setdefault("until", timezone.localtime().strftime("%Y-%m-%d %H:%M:%S.%f"))
+        query.setdefault("until", local_time().strftime("%Y-%m-%d %H:%M:%S.%f"))
         try:
             # No job has come later yet; and without a time, an index alone may count them.
             wanted = self._read(query if request.method == "POST" else request.GET)
@@ -180,8 +180,10 @@ class Confirmation:
         if not form.is_valid():
             name, errors = next(iter(form.errors.items()))
             raise OperationError(f"{name}: {errors[0]}")
-        given = {
-            name: value for name, value in form.cleaned_data.items() if value not in ("", None)
+        given: dict[str, Any] = {
+            name: local_time(value) if isinstance(value, datetime) else value
+            for name, value in form.cleaned_data.items()
+            if value not in ("", None)
         }
         if self.filter is UnfinishedFilter:
             given.pop("fingerprint", None)

@@ -11,6 +11,8 @@ from typing import Any, Final
 from django.db.models import QuerySet
 from django.http import StreamingHttpResponse
 
+from ..models import BulkAct
+
 #: Rows of a file at most.
 EXPORTED_AT_MOST: Final = 100_000
 
@@ -32,7 +34,17 @@ _OF_JOBS: Final = (
     "error_class",
 )
 _PRIVATE: Final = ("error_message", "payload")
-_OF_LOG: Final = ("id", "acted_at", "actor", "origin", "act", "subject", "jobs", "reason")
+_OF_LOG: Final = (
+    "id",
+    "acted_at",
+    "actor",
+    "origin",
+    "act",
+    "subject",
+    "jobs",
+    "reason",
+    "details",
+)
 
 #: A spreadsheet takes a text that begins so for a formula, and runs it.
 _FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
@@ -57,16 +69,22 @@ def export_jobs(
     return _download("jobs", pages(), (*_OF_JOBS, *(_PRIVATE if shows_payloads else ())))
 
 
-def export_log(entries: QuerySet[Any]) -> StreamingHttpResponse:
+def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:
     """Return a CSV file of entries of the audit log, the newest first."""
 
     def pages() -> Iterator[list[Any]]:
         rest = newest = entries.only(*_OF_LOG).order_by("-pk")
         while page := list(rest[:1_000]):
+            # The entry of a bulk act has what was asked for.
+            acts = BulkAct.objects.using(entries.db).filter(pk__in=[entry.pk for entry in page])
+            done = dict(acts.values_list("pk", "done"))
+            for entry in page:
+                entry.jobs = done.get(entry.pk, entry.jobs)
             yield page
             rest = newest.filter(pk__lt=page[-1].pk)
 
-    return _download("log", pages(), _OF_LOG)
+    columns = tuple(name for name in _OF_LOG if shows_origins or name != "origin")
+    return _download("log", pages(), columns)
 
 
 def _download(

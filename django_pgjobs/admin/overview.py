@@ -18,11 +18,11 @@ from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.health import DEAD_WITHIN, Symptoms, read_symptoms
 from ..observability.problems import Problem
-from ..store.minutes import QueueHistory, read_history
+from ..store.bundles import Bundle
 from .errors import read_errors
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules
-from .queue_rows import rows_of
+from .queue_rows import QueueFigures, read_figures, rows_of
 from .remedies import Remedy, is_visible, remedy_of
 from .shards import ask_those_up, shard_of_page, silence_of, with_shard
 from .timeouts import in_time, shared
@@ -85,13 +85,13 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
     found = _only_problems(request)
     health = found["health"]
-    history = in_time(_read_history) or [] if sees["queues"] else []
+    figures = _read_figures() if sees["queues"] else QueueFigures()
     return found | {
         "request": request,
         "title": _title_of(len(found["problems"]), is_late=found["is_late"]),
-        "calm": _praise(history) if health and sees["queues"] else "",
+        "calm": _praise(figures) if health and sees["queues"] else "",
         "sees": sees,
-        "queues": rows_of(health.queues, history, request) if health else None,
+        "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
         "errors": read_errors(
             request, within=_HOUR, dead_for=DEAD_WITHIN, bars=60, limit=_ERRORS_AT_MOST
@@ -110,8 +110,8 @@ def _read_health() -> Symptoms:
         return read_symptoms(wrapper.connection, settings)
 
 
-def _read_history() -> list[QueueHistory]:
-    return read_history(connections[get_settings().database])
+def _read_figures() -> QueueFigures:
+    return in_time(lambda: read_figures(Bundle())) or QueueFigures()
 
 
 def _title_of(problems: int, *, is_late: bool) -> str:
@@ -122,8 +122,8 @@ def _title_of(problems: int, *, is_late: bool) -> str:
     return ngettext("%(count)d problem", "%(count)d problems", problems) % {"count": problems}
 
 
-def _praise(history: list[QueueHistory]) -> str:
-    completed = sum(sum(hour.completed) for hour in history)
+def _praise(figures: QueueFigures) -> str:
+    completed = sum(sum(hour.completed) for hour in figures.hours.values())
     text = ngettext(
         "%(count)s job was completed in the last hour.",
         "%(count)s jobs were completed in the last hour.",

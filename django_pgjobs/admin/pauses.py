@@ -11,7 +11,6 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils import timezone
 from django.utils.formats import time_format
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
@@ -21,6 +20,7 @@ from ..administration.actors import may
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import QueueConfig
+from ..observability.durations import local_time
 from ..observability.problems import COUNT_AT_MOST, counted
 from ..shards import on_shard
 from ..store.minutes import read_history
@@ -96,8 +96,8 @@ def show_pause(page: Any, request: HttpRequest) -> HttpResponse:
         title=_("Pause queue %(queue)s?") % {"queue": name} if name else _("Pause a queue"),
         form=form,
         until=form.data.get("until", "hour"),
-        hour=time_format(timezone.localtime(ends["hour"]), "H:i"),
-        morning=time_format(timezone.localtime(ends["morning"]), "H:i"),
+        hour=time_format(ends["hour"], "H:i"),
+        morning=time_format(ends["morning"], "H:i"),
         queues=known_queues(QueueConfig.objects.values_list("pk", flat=True)),
     )
 
@@ -141,7 +141,7 @@ def _require(request: HttpRequest) -> None:
 
 
 def _ends() -> dict[str, datetime]:
-    now = timezone.localtime()
+    now = local_time()
     morning = now.replace(hour=_MORNING, minute=0, second=0, microsecond=0)
     return {
         "hour": now + timedelta(hours=1),

@@ -23,12 +23,12 @@ from ..definitions.definition import queue_problems
 from ..models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ..observability.health import add_queue_states
 from ..store.bundles import Bundle
-from ..store.minutes import QueueHistory, read_history
+from ..store.minutes import QueueHistory
 from ..store.observe import QueueState
 from ..store.pending import PendingJobs, read_pending
 from .addresses import address_of
 from .charts import Sparkline, sparkline
-from .queue_rows import QueueRow, failures_of, row_of
+from .queue_rows import QueueRow, failures_of, read_figures, row_of
 from .timeouts import in_time
 from .usual_times import add_usual_times
 
@@ -147,9 +147,8 @@ def _read_row(name: str, request: HttpRequest) -> QueueRow:
     bundle = Bundle()
     silent_after = 3 * get_settings().heartbeat_interval
     states = add_queue_states(bundle, silent_after=silent_after, queue=name)
-    history = bundle.add(read_history)
-    hours = {hour.queue_name: hour for hour in history()}
-    return row_of(next(iter(states()), QueueState(name)), hours.get(name), request)
+    figures = read_figures(bundle)
+    return row_of(next(iter(states()), QueueState(name)), figures, request)
 
 
 def _chart_of(hour: QueueHistory) -> Sparkline | None:

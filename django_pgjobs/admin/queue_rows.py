@@ -3,17 +3,47 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
+from typing import Final
 
 from django.http import HttpRequest
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
-from ..store.minutes import QueueHistory
-from ..store.observe import QueueState
+from ..states import JobStatus
+from ..store.bundles import Bundle
+from ..store.minutes import QueueHistory, read_history
+from ..store.observe import QueueState, count_unfinished
 from .addresses import address_of
 from .charts import Sparkline, sparkline
+from .jobs.counts import Count
+
+#: No index has the queues of blocked jobs: each that is counted is read.
+_BLOCKED_AT_MOST: Final = 1_000
+
+
+@dataclass(frozen=True, slots=True)
+class QueueFigures:
+    """The last hour of queues and the number of their blocked jobs, by name."""
+
+    hours: dict[str, QueueHistory] = field(default_factory=dict)
+    blocked: dict[str, int] = field(default_factory=dict)
+
+    @property
+    def is_cut(self) -> bool:
+        """True if there may be more blocked jobs."""
+        return sum(self.blocked.values()) >= _BLOCKED_AT_MOST
+
+
+def read_figures(bundle: Bundle) -> QueueFigures:
+    """Read the figures of all queues, together with what a bundle has already."""
+    history = bundle.add(read_history)
+    counts = bundle.add(count_unfinished, limit=_BLOCKED_AT_MOST)
+    return QueueFigures(
+        {hour.queue_name: hour for hour in history()},
+        {one.queue_name: one.jobs for one in counts() if one.status == JobStatus.BLOCKED},
+    )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -31,6 +61,7 @@ class QueueRow:
         retried: of those that have failed and run again.
         corpses: of the dead ones.
         switch: address of the page that pauses or resumes it.
+        blocked: jobs that wait at a gate, and so are not pending.
     """
 
     state: QueueState
@@ -43,6 +74,7 @@ class QueueRow:
     retried: str
     corpses: str
     switch: str
+    blocked: Count
 
     @property
     def is_late(self) -> bool:
@@ -71,23 +103,24 @@ class QueueRow:
 
 
 def rows_of(
-    states: Iterable[QueueState], history: Iterable[QueueHistory], request: HttpRequest
+    states: Iterable[QueueState], figures: QueueFigures, request: HttpRequest
 ) -> list[QueueRow]:
     """Return a row for each queue, by name."""
     found = {state.queue_name: state for state in states}
-    hours = {hour.queue_name: hour for hour in history}
     return [
-        row_of(found.get(name, QueueState(name)), hours.get(name), request)
-        for name in sorted(found.keys() | hours.keys())
+        row_of(found.get(name, QueueState(name)), figures, request)
+        for name in sorted(found.keys() | figures.hours.keys() | figures.blocked.keys())
     ]
 
 
-def row_of(state: QueueState, hour: QueueHistory | None, request: HttpRequest) -> QueueRow:
+def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> QueueRow:
     """Return the row of one queue."""
     name = state.queue_name
+    hour = figures.hours.get(name)
     return QueueRow(
         state=state,
         hour=hour,
+        blocked=Count(figures.blocked.get(name, 0), is_cut=figures.is_cut),
         chart=sparkline(hour.completed, failures_of(hour)) if hour else None,
         summary=_summary_of(name, hour) if hour else "",
         address=address_of(request, "queueconfig", "change", name),

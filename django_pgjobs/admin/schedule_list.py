@@ -19,6 +19,7 @@ from django.utils.translation import gettext as _
 from ..definitions.previews import preview
 from ..exceptions import InvalidSchedule
 from ..models import AuditEntry, CronSchedule
+from ..observability.durations import local_time
 from ..states import JobStatus
 from ..store.bundles import Bundle
 from ..store.lists import RunRow, list_runs
@@ -141,8 +142,8 @@ def _further(schedule: Any) -> str:
         slots = preview(schedule.cron_expression, schedule.timezone, count=_FURTHER, after=due_at)
     except InvalidSchedule:
         return ""
-    times = [timezone.localtime(slot.at) for slot in slots]
-    near = timezone.localtime(due_at) + timedelta(hours=12)
+    times = [local_time(slot.at) for slot in slots]
+    near = local_time(due_at) + timedelta(hours=12)
     return ", ".join(date_format(time, "H:i" if time < near else "D j M") for time in times)
 
 

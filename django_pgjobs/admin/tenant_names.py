@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Iterable
+from contextlib import ExitStack
+
+from django.db import connections, transaction
 
 from ..conf import find_function, get_settings
 
@@ -16,7 +19,12 @@ def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
     if path is None or not ids:
         return {}
     try:
-        found = dict(find_function("TENANT_NAMES", path)(ids))
+        with ExitStack() as savepoints:
+            # With ATOMIC_REQUESTS an error would abort the transaction of the page.
+            for connection in connections.all(initialized_only=True):
+                if connection.in_atomic_block:
+                    savepoints.enter_context(transaction.atomic(using=connection.alias))
+            found = dict(find_function("TENANT_NAMES", path)(ids))
         return {tenant: str(name) for tenant, name in found.items() if name}
     except Exception:
         # These pages are needed most when something of the project's is broken.

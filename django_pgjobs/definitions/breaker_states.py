@@ -20,11 +20,11 @@ def due_change(breaker: BreakerState) -> BreakerChange | None:
     """
     match breaker.state:
         case "closed" if exceeds_failure_ratio(breaker, breaker.successes, breaker.failures):
-            seen = breaker.successes + breaker.failures
+            seen, seconds = breaker.successes + breaker.failures, breaker.period.total_seconds()
             return _change(
                 breaker,
                 "open",
-                f"{breaker.failures} of {seen} attempts failed in {breaker.period}.",
+                f"{breaker.failures} of {seen} attempts failed in {seconds:g} s.",
             )
         case "open" if breaker.is_due:
             return _change(breaker, "half_open", "It lets probes through.")

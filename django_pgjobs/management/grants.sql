@@ -15,7 +15,7 @@ GRANT SELECT ON SEQUENCE jobs_epoch TO :"producer";
 GRANT USAGE ON SEQUENCE jobs_id, jobs_place TO :"producer";
 
 -- worker: runs jobs, which may enqueue others.
-GRANT SELECT, INSERT, UPDATE (job_names, state, reason, changed_at, changed_by, retry_at, failure_ratio, minimum, period, cooldown, probes), DELETE ON breakers TO :"worker";
+GRANT SELECT, INSERT, UPDATE (job_names, state, reason, changed_at, changed_by, opened_at, retry_at, failure_ratio, minimum, period, cooldown, probes), DELETE ON breakers TO :"worker";
 GRANT SELECT ON claim_floors TO :"worker";
 GRANT SELECT ON django_migrations TO :"worker";
 GRANT SELECT, INSERT, UPDATE (jobs) ON enqueue_counts TO :"worker";
@@ -29,7 +29,7 @@ GRANT SELECT, INSERT, UPDATE (job_id, taken_at, expires_at) ON job_keys TO :"wor
 GRANT SELECT, INSERT, UPDATE (place), DELETE ON job_places TO :"worker";
 GRANT SELECT, INSERT, UPDATE (gate), DELETE ON job_seats TO :"worker";
 GRANT INSERT ON job_statistics TO :"worker";
-GRANT SELECT, INSERT, UPDATE (queues, running, heartbeat_at, channel, idle_queues, idle_since, memory_bytes), DELETE ON job_workers TO :"worker";
+GRANT SELECT, INSERT, UPDATE (queues, running, slots, heartbeat_at, channel, idle_queues, idle_since, memory_bytes), DELETE ON job_workers TO :"worker";
 GRANT SELECT, INSERT, UPDATE (epoch, fence_token, created_at, scheduled_at, expires_at, started_at, locked_at, lease_expires, status, attempt, claims, priority, payload_version, losses, cancel_requested, cancel_reason, is_probe, locked_by, group_key, batch_id, held_by, held_cost, payload, meta, progress), DELETE ON jobs_active TO :"worker";
 GRANT SELECT, INSERT ON jobs_completed TO :"worker";
 GRANT SELECT ON kept_epochs TO :"worker";
@@ -81,7 +81,7 @@ GRANT USAGE ON SEQUENCE jobs_place TO :"admin";
 
 -- reader: dashboards, without the arguments, results and errors of jobs.
 GRANT SELECT (id, acted_at, actor, act, jobs, tenants, part_of) ON admin_audit_log TO :"reader";
-GRANT SELECT (keyed_by, job_names, state, changed_at, changed_by, retry_at, failure_ratio, minimum, period, cooldown, probes) ON breakers TO :"reader";
+GRANT SELECT (keyed_by, job_names, state, changed_at, changed_by, opened_at, retry_at, failure_ratio, minimum, period, cooldown, probes) ON breakers TO :"reader";
 GRANT SELECT (id, act, asked_at, asked_by, wanted, options, tenants, rate, trial, tolerance, total, until_id, after_id, done, skipped, watched, stepped_at, ended_at, stopped) ON bulk_acts TO :"reader";
 GRANT SELECT ON claim_floors TO :"reader";
 GRANT SELECT ON cron_runs TO :"reader";

@@ -26,6 +26,12 @@ ROLES: Final = {
 #: Roles that see only the tenant that the transaction names, where row level security is on.
 _OF_A_TENANT: Final = ("producer", "reader")
 
+#: A server may have taken their execution from PUBLIC. They run with the rights of the caller.
+_FUNCTIONS: Final = (
+    "check_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, tenants_with_jobs, "
+    "time_ago"
+)
+
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
 
 #: Which rows of a table those roles see.
@@ -65,6 +71,7 @@ def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: 
     lines += [
         f"GRANT USAGE ON SCHEMA {quote(owner.schema)} TO {name};" for name in quoted.values()
     ]
+    lines += [f"GRANT EXECUTE ON FUNCTION {_FUNCTIONS} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
     if "maintenance" in quoted:
         lines += _membership(owner, quoted["maintenance"])

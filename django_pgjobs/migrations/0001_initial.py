@@ -265,6 +265,7 @@ STATE_OPERATIONS = [
                 ),
             ),
             ("reason", models.TextField(blank=True, default="", verbose_name="reason")),
+            ("opened_at", models.DateTimeField(null=True, verbose_name="opened at")),
             ("changed_at", models.DateTimeField(db_default=Now(), verbose_name="changed at")),
             ("changed_by", models.TextField(blank=True, default="", verbose_name="changed by")),
             (
@@ -499,6 +500,7 @@ STATE_OPERATIONS = [
             ("idle_since", models.DateTimeField(null=True, verbose_name="idle since")),
             ("release", models.TextField(blank=True, default="", verbose_name="release")),
             ("memory_bytes", models.BigIntegerField(default=0, verbose_name="memory")),
+            ("slots", models.JSONField(default=dict, verbose_name="slots by queue")),
             ("is_draining", models.BooleanField(default=False, verbose_name="draining")),
         ],
         options={

@@ -25,6 +25,7 @@ class Breaker(models.Model):
     job_names = TextListField(_("jobs"))
     state = models.TextField(_("state"), choices=State.choices, default=State.CLOSED)
     reason = models.TextField(_("reason"), default="", blank=True)
+    opened_at = models.DateTimeField(_("opened at"), null=True)
     changed_at = models.DateTimeField(_("changed at"), db_default=Now())
     changed_by = models.TextField(_("changed by"), default="", blank=True)
     retry_at = models.DateTimeField(

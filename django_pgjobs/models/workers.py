@@ -18,6 +18,7 @@ class JobWorker(models.Model):
     queues = TextListField(_("queues"))
     concurrency = models.IntegerField(_("concurrency"))
     running = models.IntegerField(_("running"), default=0)
+    slots = models.JSONField(_("slots by queue"), default=dict)
     started_at = models.DateTimeField(_("started at"))
     heartbeat_at = models.DateTimeField(_("heartbeat at"))
     channel = models.TextField(_("channel"), null=True)
@@ -37,3 +38,8 @@ class JobWorker(models.Model):
 
     def __str__(self) -> str:
         return self.worker_id
+
+    def free_for(self, queue: str) -> int:
+        """Return how many more jobs of a queue could begin, as of the last heartbeat."""
+        in_all_pools = max(0, self.concurrency - self.running)
+        return int(self.slots.get(queue, {}).get("free", in_all_pools))

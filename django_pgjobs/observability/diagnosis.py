@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.utils.translation import gettext as _
@@ -13,6 +13,8 @@ from django.utils.translation import gettext_lazy
 from ..models import ActiveJob, CompletedJob, JobBatch
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
+from ..store.gate_names import BREAKER
+from .durations import local_time
 from .holds import find_hold, span
 from .obstacles import (
     Site,
@@ -145,7 +147,11 @@ def _check(site: Site, job: Any) -> tuple[list[Condition], int | None]:
     if job.status in WAITING:
         time += _explain_waiting(site, job)
     held, next_id = _find_what_holds(site, job)
-    since = _("Since %(time)s.") % {"time": f"{job.scheduled_at:%Y-%m-%d %H:%M:%S}"}
+    is_pending = job.status == JobStatus.PENDING
+    breakers = list(find_breakers(site, job)) if is_pending else None
+    if (job.held_by or "").startswith(BREAKER):
+        held, breakers = [], held
+    since = _("Since %(time)s.") % {"time": _local(job.scheduled_at)}
     conditions = [
         _condition(_("Its time has come"), time, since),
         _condition(_("It waits for nothing else"), held),
@@ -158,13 +164,16 @@ def _check(site: Site, job: Any) -> tuple[list[Condition], int | None]:
     ]
     if locked := list(find_lock(site, job)):
         conditions.insert(0, _condition(_("Nobody has locked its row"), locked))
-    is_pending = job.status == JobStatus.PENDING
     conditions += [
-        _condition(_("Its breaker is closed"), find_breakers(site, job) if is_pending else None),
+        _condition(_("Its breaker is closed"), breakers),
         _condition(_("Its tenant is below its cap"), find_cap(site, job) if is_pending else None),
     ]
     is_next = is_pending and all(one.is_met for one in conditions)
     return [*conditions, _check_turn(site, job, is_asked=is_next)], next_id
+
+
+def _local(instant: datetime) -> str:
+    return f"{local_time(instant):%Y-%m-%d %H:%M:%S %Z}"
 
 
 def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Condition:
@@ -179,7 +188,7 @@ def _check_turn(site: Site, job: Any, *, is_asked: bool) -> Condition:
     if not is_asked:
         return Condition(need, None, [])
     ahead = list(find_ahead(site, job))
-    has_room = any(one.running < one.concurrency for one in site.workers_of(job.queue_name))
+    has_room = any(one.free_for(job.queue_name) for one in site.workers_of(job.queue_name))
     return Condition(need, has_room and not ahead, [*ahead, explain_room(site, job, has_room)])
 
 
@@ -197,7 +206,7 @@ def _explain_end(site: Site, job: Any) -> str:
     error = ": ".join(filter(None, (job.error_class, message))) or _("No reason is on record")
     values = {
         "job": job.pk,
-        "time": f"{job.completed_at:%Y-%m-%d %H:%M:%S %Z}".strip(),
+        "time": _local(job.completed_at),
         "error": error.rstrip("."),
     }
     if job.status == JobStatus.COMPLETED:

@@ -1,17 +1,23 @@
-"""Durations in words, as short as an operator needs them."""
+"""Times for people: durations in a few words, and instants in the reader's time zone."""
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 from math import ceil
 from typing import Final
 
+from django.utils import timezone
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-#: Shorter durations have seconds beside the minutes.
+#: Shorter durations have seconds beside the minutes, or minutes beside the hours.
 _EXACT_BELOW: Final = 5
+
+
+def local_time(instant: datetime | None = None) -> datetime:
+    """Return an instant, or now, in the current time zone. Also one without USE_TZ."""
+    return (instant or timezone.now()).astimezone(timezone.get_current_timezone())
 
 
 def duration(time: timedelta) -> str:
@@ -30,9 +36,11 @@ def duration(time: timedelta) -> str:
 
 
 def _of_minutes(minutes: int) -> str:
-    hours = minutes // 60
+    hours, rest = divmod(minutes, 60)
     if not hours:
         return _("%(minutes)d min") % {"minutes": minutes}
+    if hours < _EXACT_BELOW and rest:
+        return _("%(hours)d h %(minutes)d min") % {"hours": hours, "minutes": rest}
     if hours < 48:  # noqa: PLR2004 - two days
         return _("%(hours)d h") % {"hours": hours}
     days = hours // 24

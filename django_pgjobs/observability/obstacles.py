@@ -99,7 +99,7 @@ def look_around(job: Any, *, shows_errors: bool) -> Site:
 def describe_workers(site: Site, job: Any) -> str:
     """Return how many workers serve the queue of a job, and their free slots."""
     workers = site.workers_of(job.queue_name)
-    free = sum(max(0, worker.concurrency - worker.running) for worker in workers)
+    free = sum(worker.free_for(job.queue_name) for worker in workers)
     text = ngettext(
         "%(workers)s with %(free)d free slot.", "%(workers)s with %(free)d free slots.", free
     )

@@ -15,7 +15,7 @@ from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from .durations import duration
+from .durations import duration, local_time
 from .findings import grouped
 
 #: Jobs of a queue, an error or a breaker are counted no further.
@@ -90,7 +90,7 @@ def _extent(tenants: int, age: timedelta | None) -> str:
     """Return for how many tenants a problem is one, and since when."""
     if age is None:
         return ""
-    since = timezone.localtime(timezone.now() - age)
+    since = local_time(timezone.now() - age)
     values = {
         "tenants": grouped(tenants),
         "time": date_format(since, "H:i" if age < _TODAY else "j M H:i"),

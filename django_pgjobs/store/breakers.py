@@ -32,7 +32,7 @@ class BreakerState:
         is_due: the time for probes has come.
         successes: since its state changed; of a closed one, no longer ago than its period.
         failures: likewise.
-        changed_for: since its state changed.
+        changed_for: since it was opened or closed; probes do not count.
         retry_in: until it lets probes through; None for never, or not again by itself.
     """
 

@@ -139,7 +139,9 @@ def _count(connection: Executor, rows: QuerySet[Any], conditions: Sequence[Q]) -
         f"is_{number}": ExpressionWrapper(condition, BooleanField())
         for number, condition in enumerate(conditions)
     }
-    sql, params = rows.values(**marks).query.get_compiler(using=rows.db).as_sql()
+    # With DISTINCT, equal marks would be one row. Without, the key would need a look at each row.
+    key = ["pk"] if rows.query.distinct else []
+    sql, params = rows.values(*key, **marks).query.get_compiler(using=rows.db).as_sql()
     sums = ", ".join(f"count(*) FILTER (WHERE {mark})" for mark in marks)
     with connection.cursor() as cursor:
         cursor.execute(f"SELECT count(*), {sums} FROM ({sql}) AS marked", params)  # noqa: S608 # nosec B608

@@ -73,6 +73,8 @@ class TenantRow:
         is_paused: that queue is.
         target: how long a job of that queue may be pending.
         pending: a bounded count.
+        blocked: a bounded count too.
+        has_more_blocked: not all blocked jobs were looked at.
         dead: jobs that have died lately.
         max_concurrent_jobs: its cap, or None.
         has_settings: it has a row of its own in ``tenant_config``.
@@ -91,6 +93,8 @@ class TenantRow:
     target: timedelta
     pending: int
     running: int
+    blocked: int
+    has_more_blocked: bool
     dead: int
     max_concurrent_jobs: int | None
     quota_weight: int
@@ -163,7 +167,9 @@ class BatchRow:
         job_names: of its first members.
         last_at: when the last of its members ended; None while there is none.
         paused: the queue that holds it up, or None.
-        then_names: of the jobs that wait for it.
+        then_ids: of the jobs that wait for it.
+        then_statuses: of these.
+        then_names: of these.
         then_wants: how it has to end for each of them: ``success``, ``failure`` or ``end``.
     """
 
@@ -177,6 +183,8 @@ class BatchRow:
     job_names: Sequence[str]
     last_at: datetime | None
     paused: str | None
+    then_ids: Sequence[JobId]
+    then_statuses: Sequence[str]
     then_names: Sequence[str]
     then_wants: Sequence[str]
 

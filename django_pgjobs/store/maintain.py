@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import json
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 
@@ -91,6 +92,7 @@ def record_worker(
     queues: Sequence[str],
     concurrency: int,
     running: int,
+    slots: Mapping[str, Mapping[str, int]] | None = None,
     channel: str | None = None,
     release: str = "",
     memory_bytes: int = 0,
@@ -107,6 +109,7 @@ def record_worker(
         "queues": list(queues),
         "concurrency": concurrency,
         "running": running,
+        "slots": json.dumps(slots or {}),
         "channel": channel,
         "release": release,
         "memory_bytes": memory_bytes,

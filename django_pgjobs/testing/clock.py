@@ -14,7 +14,16 @@ from typing import Any, Final
 from django.db import connections, models
 
 from ..conf import get_settings
-from ..models import ActiveJob, Breaker, CompletedJob, CronSchedule, JobAttempt, QueueConfig, Quota
+from ..models import (
+    ActiveJob,
+    Breaker,
+    CompletedJob,
+    CronSchedule,
+    JobAttempt,
+    JobBatch,
+    QueueConfig,
+    Quota,
+)
 from ..producer.jobs import JobRequest
 from ..shards import ask_each
 from ..store.quotas import count_pending_jobs
@@ -48,7 +57,7 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
 
 
 def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
-    for model in (ActiveJob, CompletedJob, JobAttempt, Breaker, QueueConfig):
+    for model in (ActiveJob, CompletedJob, JobAttempt, JobBatch, Breaker, QueueConfig):
         make_older(model.objects.all(), passed)
     with connections[get_settings().database].cursor() as cursor:
         # They have no model.

@@ -87,7 +87,7 @@ class Load:
         self.in_hand += jobs
 
     def remove(self, jobs: int) -> None:
-        """Count jobs that have ended or were set aside."""
+        """Count jobs that have ended, also where their outcome waits for a row lock."""
         self.in_hand -= jobs
         self.moved_at = monotonic()
 
@@ -157,6 +157,12 @@ class Capacity:
         if self.is_draining:
             return 0
         return min((load.free for load in self._loads_of(queue)), default=0)
+
+    def slots(self, queue: str) -> dict[str, int]:
+        """Return the slots of a queue: those that are taken in its pools, and those it can use."""
+        free = self.free(queue)
+        taken = sum(load.size - load.free for load in self._loads_of(queue))
+        return {"all": taken + free, "free": free}
 
     def _loads_of(self, queue: str) -> Iterator[Load]:
         # A queue that no declaration names may hold jobs for any pool.

@@ -174,6 +174,7 @@ class Feed:
             check_interval=min(settings.poll_interval, settings.heartbeat_interval),
             queues=lambda: self.order.names,
             concurrency=self._worker.concurrency,
+            slots=self._worker.capacity.slots,
             channel=self._channel if settings.listen else None,
             measurements=self._measurements,
             release=settings.current_release,

@@ -93,7 +93,7 @@ def test_the_tenant_that_waits_longest_comes_first_with_the_reason(operator):
         (5, 0, 0, 1, ""),
     ]
     assert [line.is_late for line in lines] == [True, False, False]
-    assert (lines[1].row.share, round(lines[1].row.due_share, 2)) == (1.0, 0.33)
+    assert (lines[1].row.share, round(lines[1].row.due_share, 2)) == (1.0, 0.5)
     assert [tenant.pk for tenant, _name in page.context["others"]] == [77]
     assert "43 min email is paused" in words_of(page)
 
@@ -296,6 +296,8 @@ def test_a_list_needs_the_right_to_see_its_rows(client_of):
 
 def names_of(ids):
     """Return the names of tenants: the setting names this function."""
+    if 9 in ids:
+        list(TenantConfig.objects.raw("SELECT 1 / 0"))
     return {tenant: {7: "Vinyl & Co", 8: "Teeladen"}[tenant] for tenant in ids}
 
 
@@ -318,3 +320,4 @@ def test_a_page_stands_when_the_names_of_tenants_fail(admin_client, settings, ca
 
     assert (line.row.tenant_id, line.name) == (9, "")
     assert "PGJOBS['TENANT_NAMES'] has failed" in caplog.text
+    assert not TenantConfig.objects.exists()

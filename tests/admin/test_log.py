@@ -7,8 +7,11 @@ import socket
 
 import pytest
 
+from django_pgjobs.administration import bulk
+from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.operations import pause
 from django_pgjobs.models import AuditEntry
+from tests import factories
 
 from .conftest import url
 
@@ -49,3 +52,16 @@ def test_the_file_has_all_that_match_and_no_formula(admin_client):
 
 def test_the_file_needs_the_right_to_see_the_log(client_of):
     assert client_of("view_activejob").get(url("auditentry"), {"csv": 1}).status_code == 403
+
+
+def test_a_bulk_act_is_found_by_a_job_and_its_file_says_what_was_done(admin_client):
+    job = factories.pending_job()
+    act = bulk.ask(None, "cancel", UnfinishedFilter(), reason="Wrong file.", total=12)
+    bulk.work_on(act.pk)
+    pause(None, "email")
+
+    rows = rows_of(
+        admin_client.get(url("auditentry"), {"q": job.pk, "what": "cancel jobs", "csv": 1})
+    )
+
+    assert [(row["id"], row["jobs"]) for row in rows] == [(str(act.pk), "1")]

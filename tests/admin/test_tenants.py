@@ -11,6 +11,7 @@ from django.test import Client
 from django.urls import reverse
 
 from django_pgjobs.administration import bulk, operations, schedules
+from django_pgjobs.administration.audit import acting_from, record
 from django_pgjobs.administration.deputies import Deputy
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.rescheduling import reschedule
@@ -200,3 +201,15 @@ def test_the_file_of_the_log_has_no_act_of_others(client):
     text = client.get("/admin/django_pgjobs/auditentry/", {"csv": 1}).getvalue().decode()
 
     assert ("ours" in text, "theirs" in text) == (True, False)
+
+
+def test_the_log_does_not_tell_where_acts_came_from(client):
+    log = "/admin/django_pgjobs/auditentry/"
+    with acting_from("10.0.3.7"):
+        entry = record(None, "change tenant", tenants=[OWN])
+
+    for page in (log, f"{log}?csv=1", f"{log}{entry.pk}/change/"):
+        response = client.get(page)
+        assert response.status_code == 200
+        assert b"10.0.3.7" not in response.getvalue()
+    assert client.get(log, {"q": "10.0.3"}).context["rows"] == []

@@ -59,4 +59,4 @@ def test_what_was_seen_decides(values, state):
 def test_the_reason_tells_what_was_seen():
     change = due_change(breaker_state(failures=3, successes=1))
 
-    assert change.reason == "3 of 4 attempts failed in 0:01:00."
+    assert change.reason == "3 of 4 attempts failed in 60 s."

@@ -92,7 +92,7 @@ def test_what_all_workers_see_opens_it(connection, breaker):
     assert (known.successes, known.failures) == (0, 4)
     assert report.notes == {"bank": "open"}
     opened = Breaker.objects.get()
-    assert (opened.state, opened.reason) == ("open", "4 of 4 attempts failed in 0:01:00.")
+    assert (opened.state, opened.reason) == ("open", "4 of 4 attempts failed in 60 s.")
     assert opened.retry_at == opened.changed_at + breaker.cooldown
 
 

@@ -20,7 +20,9 @@ from django_pgjobs.observability.durations import duration
         (59, "59 s"),
         (192, "3 min 12 s"),
         (2_581, "43 min"),
-        (7_260, "2 h"),
+        (7_200, "2 h"),
+        (7_260, "2 h 1 min"),
+        (18_060, "5 h"),
         (780_000, "9 days"),
     ],
 )

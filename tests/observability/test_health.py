@@ -14,7 +14,6 @@ from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.errors import NEEDS_NEWER_CODE
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability import server_checks
-from django_pgjobs.observability.durations import duration
 from django_pgjobs.observability.health import read_health
 from django_pgjobs.observability.problems import Subject
 from django_pgjobs.states import JobStatus
@@ -230,22 +229,6 @@ def test_a_worker_that_is_silent_with_jobs_in_hand(running):
     assert problem.startswith(
         "Worker 7711 on media-2 is silent and has 2 jobs. For 2 tenants, since then. They run"
     )
-
-
-@pytest.mark.parametrize(
-    ("seconds", "text"),
-    [
-        (0, "0 s"),
-        (0.42, "0.4 s"),
-        (59, "59 s"),
-        (192, "3 min 12 s"),
-        (2_581, "43 min"),
-        (7_260, "2 h"),
-        (780_000, "9 days"),
-    ],
-)
-def test_a_duration_is_as_exact_as_it_matters(seconds, text):
-    assert duration(timedelta(seconds=seconds)) == text
 
 
 def test_a_breaker_that_is_not_closed_and_what_it_holds(running):

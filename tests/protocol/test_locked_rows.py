@@ -178,6 +178,7 @@ class TestHeartbeat:
             check_interval=MINUTE,
             queues=lambda: ["default"],
             concurrency=10,
+            slots=lambda queue: {},
             channel=None,
             release="b41f9c2",
             measurements=Measurements(),

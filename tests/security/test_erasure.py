@@ -62,9 +62,9 @@ NAMES = re.findall(
     r"\S+",
     "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
-    "limits.name locked_by maintenance_leader.name muted_by options outcome overlap owner "
-    "paused_by problem queue_name queues release state stopped tenants timezone wanted wants "
-    "job_batches.outsiders watched worker_id",
+    "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
+    "owner paused_by problem queue_name queues release state stopped tenants timezone "
+    "wanted wants job_batches.outsiders job_workers.slots watched worker_id",
 )
 
 

@@ -74,6 +74,9 @@ class Site:
         for role in ("owner", *ROLES):
             self._execute("CREATE ROLE {} LOGIN PASSWORD {}", self.role(role), PASSWORD)
         self._execute("CREATE DATABASE {} OWNER {}", self.name, self.role("owner"))
+        with self.connect("owner") as owner:
+            # As hardened servers have it.
+            owner.execute("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
 
     def drop(self):
         """Drop them."""
@@ -237,6 +240,7 @@ def test_row_level_security_keeps_tenants_apart(granted):
 
 
 @pytest.mark.process
+@pytest.mark.thorough
 def test_a_process_that_may_not_see_all_rows_does_not_start(granted):
     limit_to_tenants(granted, "producer", "maintenance")
 

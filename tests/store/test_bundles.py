@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 from django.db import connections
-from django.db.models import F
+from django.db.models import F, Q
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.bundles import Bundle
@@ -71,3 +71,12 @@ def test_a_prepared_statement_does_not_keep_the_time_of_its_plan(connect, mode):
 
     assert dead(timedelta(0)) == []
     assert dead(timedelta(hours=1)) != []
+
+
+@pytest.mark.parametrize("how", ["all", "distinct"])
+def test_rows_are_counted_once_for_several_conditions(how):
+    factories.pending_jobs(2)
+    factories.scheduled_job()
+    rows = getattr(ActiveJob.objects, how)()[:9]
+
+    assert Bundle().counts(rows, [Q(status="pending"), Q(status="failed")])() == [3, 2, 0]

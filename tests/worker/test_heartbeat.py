@@ -44,6 +44,7 @@ def heartbeat(tables, in_hand, unwanted):
         check_interval=timedelta(seconds=1),
         queues=lambda: ["default"],
         concurrency=10,
+        slots=lambda queue: {},
         channel=None,
         release="b41f9c2",
         measurements=Measurements(),

@@ -23,6 +23,7 @@ from ...administration.priorities import prioritize
 from ...administration.rescheduling import RESCHEDULE_JOB, reschedule
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
+from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..addresses import address_of
 from ..base import may_see_payloads
@@ -183,6 +184,8 @@ def _redrive(user: Any, job: Any, given: dict[str, Any]) -> Answer:
     done = operations.redrive(user, [job.pk])
     if done.conflicting:
         raise OperationError(_("An unfinished job holds its idempotency key."))
+    if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
+        raise OperationError(_("It was cancelled again: redrive the jobs that it waits for."))
     return Answer(_("The job has been redriven.") if done.redriven else "", job.pk)
 
 

@@ -227,6 +227,8 @@ def _events_of(job: Any, attempts: Sequence[Any], *, shows_payloads: bool) -> It
             attempt.claim if attempt.error_class else None,
             attempt.log if shows_payloads else None,
         )
+    if job.generation > generation:
+        yield Event(job.locked_at or job.scheduled_at, _("Redriven"))
     yield from _last_events(job, shows_payloads=shows_payloads)
 
 

@@ -120,7 +120,9 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
         tabs=tabs,
         state=status and status.label,
         said=(BY_STATUS[status] if status else ALL[0]).said,
-        acts=list(bulk_of(request, status, wanted, count)) if status and wanted else [],
+        acts=list(bulk_of(request, status, wanted, count))
+        if status and wanted and count != "0"
+        else [],
         **_context_of(request, shown, status, facts),
     )
     return response

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
+from datetime import UTC
 from typing import Any
 
 from django.db import transaction
@@ -71,6 +72,6 @@ def _find(act: Any) -> FoundJobs:
     tenants = None if act.tenants is None else frozenset(act.tenants)
     if isinstance(wanted, UnsuccessfulFilter):
         # A job that has died since then may have been redriven before.
-        until = min(act.asked_at, wanted.until or act.asked_at)
-        wanted = replace(wanted, until=until)
+        asked_at = act.asked_at.astimezone(UTC)
+        wanted = replace(wanted, until=min(asked_at, wanted.until or asked_at))
     return wanted.find(connection(), after_id=act.after_id, until_id=act.until_id, tenants=tenants)

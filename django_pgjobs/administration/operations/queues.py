@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Any, Final
 
 from django.db import transaction
@@ -80,7 +80,7 @@ def resume(actor: Any, queue_name: str, *, reason: str = "") -> bool:
 def _check_end(until: datetime | None) -> None:
     if until is not None and not timezone.is_aware(until):
         raise OperationError(f"until must be an aware datetime, not {until!r}.")
-    if until is not None and until <= timezone.now():
+    if until is not None and until <= datetime.now(UTC):
         raise OperationError(f"The pause would be over at once: {until} has passed.")
 
 

@@ -7,10 +7,9 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
-from django.utils import timezone
-
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob
+from ...observability.durations import local_time
 from ...states import FINAL, JobStatus
 from ..answers import add_json_option, as_json, write_table
 from ..arguments import positive
@@ -52,7 +51,7 @@ class Command(ShardCommand):
                 (
                     job.pk,
                     job.status,
-                    f"{timezone.localtime(since(job)):%Y-%m-%d %H:%M:%S}",
+                    f"{local_time(since(job)):%Y-%m-%d %H:%M:%S}",
                     job.queue_name,
                     job.tenant_id or None,
                     job.job_name,

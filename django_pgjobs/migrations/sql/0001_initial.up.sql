@@ -290,8 +290,9 @@ CREATE INDEX jobs_completed_job ON jobs_completed (job_name, id);
 CREATE INDEX jobs_completed_queue ON jobs_completed (queue_name, id);
 CREATE INDEX jobs_completed_tenant ON jobs_completed (tenant_id, id) WHERE tenant_id <> 0;
 CREATE INDEX jobs_completed_unsuccessful ON jobs_completed (status, id) WHERE status > 'completed';
--- With the status, so that a large batch is counted in the index alone.
-CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status) WHERE batch_id IS NOT NULL;
+-- With status and time, so that a large batch is counted in the index alone.
+CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status, completed_at)
+    WHERE batch_id IS NOT NULL;
 -- Likewise the jobs that are dead of one error.
 CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status)
     WHERE fingerprint IS NOT NULL;
@@ -668,6 +669,8 @@ CREATE TABLE breakers (
     reason         text        NOT NULL DEFAULT '',
     changed_at     timestamptz NOT NULL DEFAULT clock_timestamp(),
     changed_by     text        NOT NULL DEFAULT '',
+    -- Since when it has not been closed, however many probes have failed.
+    opened_at      timestamptz,
     -- When the next probes are let through; null: not before somebody closes it.
     retry_at       timestamptz,
     failure_ratio  float8      NOT NULL,
@@ -1054,6 +1057,8 @@ CREATE UNLOGGED TABLE job_workers (
     queues        text[]      NOT NULL,
     concurrency   integer     NOT NULL,
     running       integer     NOT NULL DEFAULT 0,
+    -- {"email": {"all": 10, "free": 3}}: jobs of a queue cannot use the pools that run none of them.
+    slots         jsonb       NOT NULL DEFAULT '{}',
     started_at    timestamptz NOT NULL,
     heartbeat_at  timestamptz NOT NULL,
     -- The worker listens on this channel; null when it only polls.

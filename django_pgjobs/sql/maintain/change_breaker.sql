@@ -15,6 +15,9 @@ SET state = %(state)s::text,
     reason = %(reason)s::text,
     changed_at = coalesce(%(now)s::timestamptz, statement_timestamp()),
     changed_by = %(changed_by)s::text,
+    opened_at = CASE WHEN %(state)s::text <> 'closed'
+        THEN coalesce(breakers.opened_at, %(now)s::timestamptz, statement_timestamp())
+    END,
     retry_at = CASE WHEN %(state)s::text <> 'closed'
         THEN coalesce(%(now)s::timestamptz, statement_timestamp()) + %(pause)s::interval
     END

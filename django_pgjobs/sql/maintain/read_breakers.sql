@@ -7,7 +7,7 @@
 --
 -- Returns for each breaker `name`, `keyed_by`, `state`, `reason`, `job_names`, `is_due` (the time
 -- for probes has come), `failure_ratio`, `minimum`, `period`, `cooldown`, `probes`, `successes`, `failures`, `changed_for` (since
--- its last change) and `retry_in` (until the next probes; null for none).
+-- it was opened or closed) and `retry_in` (until the next probes; null for none).
 SELECT breakers.name,
     breakers.keyed_by,
     breakers.state,
@@ -21,7 +21,7 @@ SELECT breakers.name,
     breakers.probes,
     counted.successes,
     counted.failures,
-    coalesce(%(now)s::timestamptz, clock_timestamp()) - breakers.changed_at AS changed_for,
+    coalesce(%(now)s::timestamptz, clock_timestamp()) - coalesce(breakers.opened_at, breakers.changed_at) AS changed_for,
     breakers.retry_at - coalesce(%(now)s::timestamptz, clock_timestamp()) AS retry_in
 FROM breakers
 CROSS JOIN LATERAL (

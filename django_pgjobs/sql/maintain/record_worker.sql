@@ -6,6 +6,7 @@
 -- queues        text[]
 -- concurrency   int
 -- running       int      attempts it has in hand
+-- slots         jsonb    of each queue, `all` and `free`
 -- channel       text     on which it listens, or null
 -- release       text     of its code, or empty
 -- memory_bytes  bigint   resident, of its own process
@@ -20,6 +21,7 @@ INSERT INTO job_workers AS worker (
     queues,
     concurrency,
     running,
+    slots,
     channel,
     release,
     memory_bytes,
@@ -34,6 +36,7 @@ VALUES (
     %(queues)s::text[],
     %(concurrency)s::integer,
     %(running)s::integer,
+    %(slots)s::jsonb,
     %(channel)s::text,
     %(release)s::text,
     %(memory_bytes)s::bigint,
@@ -44,6 +47,7 @@ VALUES (
 ON CONFLICT (worker_id) DO UPDATE
 SET queues = %(queues)s::text[],
     running = %(running)s::integer,
+    slots = %(slots)s::jsonb,
     channel = %(channel)s::text,
     memory_bytes = %(memory_bytes)s::bigint,
     heartbeat_at = clock_timestamp()

@@ -5,8 +5,8 @@
 -- since    timestamptz  before the first member can have ended
 --
 -- Returns `id`, `name`, `created_at`, `unfinished`, `completed`, `dead`, `cancelled`, `job_names` (of the first
--- members), `last_at` (when the last member by id ended; null while there is none), `paused` (a queue that holds it up, or null) and
--- `then_names` and `then_wants` (the jobs that wait for the batch, and how it has to end for each) of each.
+-- members), `last_at` (when the last member ended; null while there is none), `paused` (a queue that holds it up, or null) and
+-- `then_ids`, `then_statuses`, `then_names` and `then_wants` (the jobs that wait for the batch, and how it has to end for each) of each.
 -- Index   jobs_active_batch, jobs_completed_batch, job_dependencies_parent
 SELECT batch.id,
     batch.name,
@@ -36,14 +36,7 @@ SELECT batch.id,
         ) AS member
         ORDER BY member.job_name
     ) AS job_names,
-    (
-        SELECT jobs_completed.completed_at
-        FROM jobs_completed
-        WHERE jobs_completed.batch_id = batch.id
-            AND jobs_completed.completed_at > %(since)s::timestamptz
-        ORDER BY jobs_completed.batch_id DESC, jobs_completed.id DESC
-        LIMIT 1
-    ) AS last_at,
+    finished.last_at,
     (
         SELECT queue_config.queue_name
         FROM (
@@ -56,6 +49,8 @@ SELECT batch.id,
         JOIN queue_config ON queue_config.queue_name = first.queue_name
         WHERE queue_config.paused
     ) AS paused,
+    after.ids AS then_ids,
+    after.statuses AS then_statuses,
     after.names AS then_names,
     after.wants AS then_wants
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
@@ -72,9 +67,10 @@ CROSS JOIN LATERAL (
 CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE member.status = 'completed')::integer AS completed,
         count(*) FILTER (WHERE member.status = 'dead')::integer AS dead,
-        count(*) FILTER (WHERE member.status = 'cancelled')::integer AS cancelled
+        count(*) FILTER (WHERE member.status = 'cancelled')::integer AS cancelled,
+        max(member.completed_at) AS last_at
     FROM (
-        SELECT jobs_completed.status
+        SELECT jobs_completed.status, jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.batch_id = batch.id
             AND jobs_completed.completed_at > %(since)s::timestamptz
@@ -83,6 +79,8 @@ CROSS JOIN LATERAL (
 ) AS finished
 CROSS JOIN LATERAL (
     SELECT coalesce(array_agg(job.job_name ORDER BY job.id), '{}') AS names,
+        coalesce(array_agg(job.id ORDER BY job.id), '{}') AS ids,
+        coalesce(array_agg(job.status::text ORDER BY job.id), '{}') AS statuses,
         coalesce(array_agg(dependent.wants ORDER BY job.id), '{}') AS wants
     FROM (
         SELECT job_dependencies.job_id, job_dependencies.wants
@@ -92,11 +90,11 @@ CROSS JOIN LATERAL (
         LIMIT 10
     ) AS dependent
     CROSS JOIN LATERAL (
-        SELECT jobs_active.id, jobs_active.job_name
+        SELECT jobs_active.id, jobs_active.job_name, jobs_active.status
         FROM jobs_active
         WHERE jobs_active.id = dependent.job_id
         UNION ALL
-        SELECT jobs_completed.id, jobs_completed.job_name
+        SELECT jobs_completed.id, jobs_completed.job_name, jobs_completed.status
         FROM jobs_completed
         WHERE jobs_completed.id = dependent.job_id
             AND jobs_completed.completed_at > %(since)s::timestamptz

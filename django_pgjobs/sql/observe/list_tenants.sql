@@ -3,7 +3,7 @@
 -- walked          int       how many pairs of a queue and a tenant to look at, the oldest epoch first
 -- counted         int       pending jobs of each tenant are counted no further
 -- within          interval  jobs that have ended in this time until now
--- most            int       dead jobs to look at, the newest
+-- most            int       dead jobs to look at, the newest; and as many blocked ones
 -- sampled         int       finished jobs of each tenant to look at, the newest
 -- default_weight  int       of a tenant without settings
 -- target          interval  of queues that have none
@@ -11,11 +11,12 @@
 -- tenants         bigint[]  only these; null for all
 --
 -- Returns `tenant_id`, `oldest_at` (since when the first of its pending jobs is due; null where none is), its
--- `queue_name`, `is_paused` and `target` (of that queue), `pending`, `running`, `dead`, `max_concurrent_jobs` (null for no cap),
--- `quota_weight`, `has_settings`, `share` (of all running jobs) and `due_share` (by weight, of these tenants)
+-- `queue_name`, `is_paused` and `target` (of that queue), `pending`, `running`, `blocked` and whether it `has_more_blocked`
+-- perhaps, `dead`, `max_concurrent_jobs` (null for no cap),
+-- `quota_weight`, `has_settings`, `share` (of all running jobs) and `due_share` (by weight, of those with work)
 -- of each; `tenants`, how many there are; and of its last jobs `per_minute` and the medians `usual_wait` and
 -- `usual_run` (null for tenant 0, which no index has).
--- Index   jobs_active_claim, jobs_active_running, jobs_completed_unsuccessful, jobs_completed_tenant
+-- Index   jobs_active_claim, jobs_active_running, jobs_active_lines, jobs_completed_unsuccessful, jobs_completed_tenant
 
 -- Loose index scan: from the first job of one tenant to that of the next, whatever the queue.
 WITH RECURSIVE live AS (
@@ -94,6 +95,18 @@ owned AS (
         AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
     GROUP BY jobs_active.tenant_id
 ),
+lined AS (
+    SELECT first.tenant_id,
+        count(*)::integer AS blocked
+    FROM (
+        SELECT jobs_active.tenant_id
+        FROM jobs_active
+        WHERE jobs_active.held_by IS NOT NULL
+        ORDER BY jobs_active.held_by, jobs_active.tenant_id
+        LIMIT %(most)s::integer
+    ) AS first
+    GROUP BY first.tenant_id
+),
 deaths AS (
     SELECT dead.tenant_id,
         count(*)::integer AS dead
@@ -111,15 +124,19 @@ tenant AS (
     SELECT known.tenant_id,
         min(known.scheduled_at) AS first_at,
         sum(known.running)::integer AS running,
+        sum(known.blocked)::integer AS blocked,
         sum(known.dead)::integer AS dead
     FROM (
-        SELECT places.tenant_id, places.scheduled_at, 0 AS running, 0 AS dead
+        SELECT places.tenant_id, places.scheduled_at, 0 AS running, 0 AS blocked, 0 AS dead
         FROM places
         UNION ALL
-        SELECT owned.tenant_id, NULL, owned.running, 0
+        SELECT owned.tenant_id, NULL, owned.running, 0, 0
         FROM owned
         UNION ALL
-        SELECT deaths.tenant_id, NULL, 0, deaths.dead
+        SELECT lined.tenant_id, NULL, 0, lined.blocked, 0
+        FROM lined
+        UNION ALL
+        SELECT deaths.tenant_id, NULL, 0, 0, deaths.dead
         FROM deaths
     ) AS known
     WHERE %(tenants)s::bigint[] IS NULL
@@ -129,18 +146,20 @@ tenant AS (
 chosen AS (
     SELECT tenant.tenant_id,
         tenant.running,
+        tenant.blocked,
         tenant.dead,
         tenant_config.max_concurrent_jobs,
         coalesce(tenant_config.quota_weight, %(default_weight)s::integer) AS quota_weight,
         tenant_config.tenant_id IS NOT NULL AS has_settings,
         tenant.running / greatest(1, sum(tenant.running) OVER ())::float8 AS share,
-        weight.boosted / sum(weight.boosted) OVER () AS due_share,
+        coalesce(weight.boosted / nullif(sum(weight.boosted) OVER (), 0), 0) AS due_share,
         count(*) OVER () AS tenants
     FROM tenant
     LEFT JOIN tenant_config ON tenant_config.tenant_id = tenant.tenant_id
     CROSS JOIN LATERAL (
         SELECT coalesce(tenant_config.quota_weight, %(default_weight)s::integer)
-            * power(2.0::float8, coalesce(tenant_config.priority_boost, 0)) AS boosted
+            * power(2.0::float8, coalesce(tenant_config.priority_boost, 0))
+            * (tenant.first_at IS NOT NULL OR tenant.running > 0)::integer AS boosted
     ) AS weight
     ORDER BY tenant.first_at,
         tenant.tenant_id
@@ -153,6 +172,8 @@ SELECT chosen.tenant_id,
     coalesce(queue_config.target, %(target)s::interval) AS target,
     bounded.pending,
     chosen.running,
+    chosen.blocked,
+    (SELECT coalesce(sum(lined.blocked), 0) FROM lined) >= %(most)s::integer AS has_more_blocked,
     chosen.dead,
     chosen.max_concurrent_jobs,
     chosen.quota_weight,

@@ -105,7 +105,7 @@ owned AS (
 served AS (
     SELECT queue.queue_name,
         count(*) AS workers,
-        sum(job_workers.concurrency) AS slots
+        sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency)) AS slots
     FROM job_workers
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queue (queue_name)
     WHERE job_workers.heartbeat_at > clock_timestamp() - %(silent_after)s::interval

@@ -53,6 +53,7 @@ class Heartbeat(ServiceThread):
         check_interval: between two checks.
         queues: returns the queues that the worker serves, for the list of workers.
         concurrency: jobs it runs at a time, for the list of workers.
+        slots: returns those that a queue can use, likewise.
         channel: on which it listens, or None.
         release: of the code, for the list of workers.
         measurements: written with each beat.
@@ -76,6 +77,7 @@ class Heartbeat(ServiceThread):
         check_interval: timedelta,
         queues: Callable[[], Sequence[str]],
         concurrency: int,
+        slots: Callable[[str], dict[str, int]],
         channel: str | None,
         release: str,
         measurements: Measurements,
@@ -99,6 +101,7 @@ class Heartbeat(ServiceThread):
         self._check_interval = check_interval.total_seconds()
         self._queues = queues
         self._concurrency = concurrency
+        self._slots = slots
         self._channel = channel
         self._release = release
         self._measurements = measurements
@@ -151,6 +154,7 @@ class Heartbeat(ServiceThread):
                 queues=self._queues(),
                 concurrency=self._concurrency,
                 running=len(attempts),
+                slots={queue: self._slots(queue) for queue in self._queues()},
                 channel=self._channel,
                 release=self._release,
                 memory_bytes=resident_bytes(),

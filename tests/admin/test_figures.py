@@ -1,0 +1,146 @@
+"""Figures and sentences of the pages agree with what has happened to the jobs."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from django.core.management import call_command
+from django.db import connections
+
+from django_pgjobs import enqueue_batch
+from django_pgjobs.administration.operations import cancel, redrive
+from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
+from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.store.breakers import BreakerChange, change_breaker, read_breakers
+from django_pgjobs.store.maintain import record_worker
+from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.worker.capacity import Capacity
+from tests import factories
+from tests.app.jobs import noop
+from tests.night import ADMIN, Night
+
+from .conftest import url
+
+pytestmark = pytest.mark.django_db
+
+
+def blocked_job(**fields):
+    job = factories.pending_job(**fields)
+    ActiveJob.objects.filter(pk=job.pk).update(status="blocked", held_by="breaker erp")
+    return job
+
+
+def test_a_pool_that_a_queue_cannot_use_is_no_room_for_it(connection, admin_client):
+    capacity = Capacity({"threads": 10, "async": 100}, [("default", "threads"), ("a", "async")])
+    capacity.loads["threads"].add(14)
+    slots = {queue: capacity.slots(queue) for queue in ("a", "default")}
+    known = {"worker_id": "w", "hostname": "h", "pid": 1, "concurrency": 110, "running": 14}
+    record_worker(connection, queues=[*slots], slots=slots, **known)
+
+    assert "is busy" in diagnose(factories.pending_job().pk).reasons[-1]
+    assert "have room" in diagnose(factories.pending_job(queue_name="a").pk).reasons[-1]
+    assert [row.state.slots for row in admin_client.get(ADMIN).context["queues"]] == [100, 10]
+
+
+def test_queues_and_tenants_with_only_blocked_jobs_are_shown(admin_client):
+    blocked_job(queue_name="hooks", tenant_id=1042)
+
+    for page in (ADMIN, url("queueconfig", "change", "hooks")):
+        assert 'status=blocked&amp;queue=hooks">1 blocked' in admin_client.get(page).text
+    assert 'tenant=1042">1 blocked' in admin_client.get(url("tenantconfig")).text
+
+
+def test_nothing_is_due_to_a_tenant_without_work(admin_client):
+    factories.pending_job(tenant_id=1)
+    factories.dead_job(tenant_id=2)
+
+    lines = admin_client.get(url("tenantconfig")).context["tenants"]
+
+    assert [line.row.due_share for line in lines] == [1, 0]
+
+
+def test_conditions_name_the_breaker_and_the_local_time(settings):
+    settings.TIME_ZONE = "Europe/Berlin"
+    job = blocked_job(scheduled_at=datetime(2026, 1, 5, 11, tzinfo=UTC))
+
+    conditions = {one.need: one for one in diagnose(job.pk).conditions}
+
+    assert conditions["Its time has come"].reasons == ["Since 2026-01-05 12:00:00 CET."]
+    assert conditions["Its breaker is closed"].is_met is False
+    assert conditions["It waits for nothing else"].is_met is True
+
+
+def test_the_last_redrive_is_in_the_story_of_a_job(admin_client):
+    job = factories.dead_job()
+    redrive(None, [job.pk])
+
+    events = admin_client.get(url("activejob", "change", job.pk)).context["events"]
+
+    assert events[-1].text == "Redriven"
+
+
+def test_failed_probes_do_not_make_an_outage_younger(connection):
+    Night().fill(connection)
+    began = factories.server_now()
+    ages = []
+
+    for minutes, state in enumerate(["open", "half_open", "open", "closed", "open"]):
+        now = began + timedelta(minutes=minutes)
+        states = ["closed", "open", "half_open"]
+        change = BreakerChange(name="bank", from_states=states, state=state, reason="")
+        change_breaker(connection, change, now=now)
+        ages.append(read_breakers(connection, now=now)[0].changed_for / timedelta(minutes=1))
+
+    assert ages == [0, 1, 2, 0, 0]
+
+
+def test_a_batch_ends_with_its_last_job_whatever_its_id(admin_client):
+    batch = JobBatch.objects.get(pk=enqueue_batch([]).id)
+    for minutes in (9, 1):
+        ended = batch.created_at + timedelta(minutes=minutes)
+        factories.completed_job(batch_id=batch.pk, completed_at=ended)
+    advance("3d")
+
+    line = admin_client.get(url("jobbatch", "change", batch.pk)).context["line"]
+
+    assert line.took == timedelta(minutes=9)
+
+
+@pytest.mark.usefixtures("tables")
+def test_a_summary_that_cannot_run_is_said_to_be_cancelled(admin_client):
+    batch = enqueue_batch([noop.prepare()], on_success=noop.prepare())
+    cancel(None, [ActiveJob.objects.get(batch_id=batch.id).pk])
+    run_jobs()
+    summary = CompletedJob.objects.latest("pk")
+
+    page = admin_client.get(url("jobbatch", "change", batch.id))
+    again = admin_client.post(f"{url('completedjob')}{summary.pk}/redrive/", follow=True)
+
+    assert "if none fails</a> (cancelled)" in page.text
+    assert "It was cancelled again" in again.text
+
+
+def test_pages_and_acts_work_without_time_zones(connection, admin_client, settings, request):
+    settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
+    connections.close_all()
+    request.addfinalizer(connections.close_all)
+    night = Night()
+    night.fill(connection)
+    pages = night.pages()
+    answers = {
+        "reason": "x",
+        "pace": "all",
+        "queue": "images",
+        "until": "hour",
+        "at": "2040-01-01",
+    }
+
+    for name, address in pages.items():
+        assert admin_client.get(address).status_code == 200, name
+    for act in ("reschedule", "cancel", "redrive", "purge", "pause"):
+        assert admin_client.post(pages[f"confirm {act}"], answers).status_code == 302, act
+    for command in ("pgjobs_list", "pgjobs_stats"):
+        call_command(command)
+
+    assert not ActiveJob.objects.filter(status="pending", queue_name="email")
