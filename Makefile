@@ -7,6 +7,9 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready
 READY_FOR_DOCS := $(VENV)/.ready-for-docs
 PIP := $(PYTHON) -m pip --disable-pip-version-check --python $(BIN)/python --quiet
+# Some environments forbid bytecode: hundreds of processes would compile the package anew. The
+# development mode is without its checks of memory, which are slow and find faults of C only.
+PYTEST := PYTHONDONTWRITEBYTECODE= PYTHONDEVMODE=1 PYTHONMALLOC=pymalloc $(BIN)/python -m pytest
 
 # Options of pytest, as in: make pytest PYTEST_OPTIONS="-x -k claim"
 PYTEST_OPTIONS ?= -n logical --dist worksteal
@@ -47,12 +50,11 @@ types: $(READY) ## check types
 migrations: $(READY) ## check that models and migrations agree
 	$(BIN)/python tools/postgres.py run -- $(BIN)/python -m django makemigrations --check --dry-run
 
-# Some environments forbid bytecode. Hundreds of processes would compile the package anew.
 pytest: $(READY) ## run the tests only
-	PYTHONDONTWRITEBYTECODE= PYTHONDEVMODE=1 $(BIN)/python -m pytest $(PYTEST_OPTIONS)
+	$(PYTEST) $(PYTEST_OPTIONS)
 
 thorough: $(READY) ## run the further cases that `make test` leaves out
-	PYTHONDONTWRITEBYTECODE= PYTHONDEVMODE=1 $(BIN)/python -m pytest -m thorough $(PYTEST_OPTIONS)
+	$(PYTEST) -m thorough $(PYTEST_OPTIONS)
 
 explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=1
 	PGJOBS_SCHEDULES=$(SCHEDULES) PGJOBS_SEED=$(SEED) \

@@ -50,6 +50,7 @@ def test_hundreds_of_handlers_run_at_the_same_time(processes, tmp_path):
     processes.check_invariants([job.id for job in jobs])
 
 
+@pytest.mark.thorough
 def test_sync_and_async_jobs_share_a_queue(processes, tmp_path):
     gate = tmp_path / "gate"
     kinds = (gated, gated_async, gated_async_in_thread)
@@ -163,6 +164,7 @@ def test_a_handler_that_blocks_the_loop_costs_no_lease(processes, tmp_path):
     processes.check_invariants([blocking, waiting, *others])
 
 
+@pytest.mark.thorough
 def test_a_loop_that_is_blocked_for_good_ends_its_worker(processes, tmp_path):
     gate = tmp_path / "gate"
     blocking = blocking_async.using(max_attempts=1).enqueue(gate=str(gate)).id

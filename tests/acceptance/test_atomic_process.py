@@ -84,6 +84,7 @@ def test_a_worker_that_is_killed_at_any_step(steps, own_processes):
     own_processes.check_invariants(list(steps.jobs.values()))
 
 
+@pytest.mark.thorough
 def test_a_server_that_crashes_at_any_step(steps, own_processes, own_server, reconnect):
     own_server.restart("immediate")
     reconnect()
@@ -100,6 +101,7 @@ def test_a_server_that_crashes_at_any_step(steps, own_processes, own_server, rec
     assert steps.worker.popen.poll() is None
 
 
+@pytest.mark.thorough
 def test_a_server_and_a_worker_that_die_together(steps, own_processes, own_server, reconnect):
     steps.worker.kill()
     own_server.restart("immediate")

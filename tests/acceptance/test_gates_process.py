@@ -117,6 +117,7 @@ def test_killed_workers_run_nothing_before_its_parents(processes):
     processes.check_invariants(ids)
 
 
+@pytest.mark.thorough
 def test_killed_workers_run_callbacks_after_the_whole_batch(processes):
     random, members, callbacks, fates = Random(4), defaultdict(list), {}, {}
 

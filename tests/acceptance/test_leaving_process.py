@@ -29,6 +29,7 @@ pytestmark = pytest.mark.process
     [(fork_and_return, 0), (fork_and_exit, 7), (fork_and_return_async, 0)],
     ids=["it returns", "it exits", "it returns in an event loop"],
 )
+@pytest.mark.thorough
 def test_a_copy_that_a_handler_makes_of_the_worker_ends_with_it(processes, definition, exit_code):
     job_id = definition.enqueue().id
     processes.worker()
@@ -60,6 +61,7 @@ def in_terminal():
 
 
 @pytest.mark.parametrize("command", ["pgjobs_worker", "pgjobs_maintain"])
+@pytest.mark.thorough
 def test_a_process_whose_terminal_is_closed_stops_in_good_order(in_terminal, processes, command):
     process = processes.worker() if command == "pgjobs_worker" else processes.maintenance()
 
@@ -69,6 +71,7 @@ def test_a_process_whose_terminal_is_closed_stops_in_good_order(in_terminal, pro
     assert "stopped: " in process.output()
 
 
+@pytest.mark.thorough
 def test_under_nohup_it_goes_on(processes):
     worker = processes.start("pgjobs_worker", under=["nohup"])
     processes.wait_for_status(quick.enqueue().id, "completed")

@@ -11,6 +11,7 @@ from tests.acceptance.jobs import HOUR, gated, put_off, quick
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.thorough
 def test_the_slot_of_a_killed_worker_comes_back(processes, tmp_path):
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=1)
     gate = tmp_path / "gate"

@@ -68,6 +68,7 @@ def test_a_worker_whose_interpreter_is_blocked_fails_the_probe(processes, alive,
     wait_until(lambda: probe(alive), "it lives again")
 
 
+@pytest.mark.thorough
 def test_maintenance_that_hangs_fails_the_probe(processes, alive, gate):
     """One of its threads only: the process lives, and could go on for ever."""
     quick.using(delay=timedelta(milliseconds=1)).enqueue()

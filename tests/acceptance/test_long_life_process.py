@@ -24,6 +24,7 @@ def resident_bytes(pid: int) -> int:
     return int(Path(f"/proc/{pid}/statm").read_text().split()[1]) * 4096
 
 
+@pytest.mark.thorough
 def test_a_handler_that_only_computes_costs_nobody_his_lease(processes, tmp_path):
     """In a thread of the worker, next to its heartbeat and to other handlers."""
     gate = tmp_path / "gate"

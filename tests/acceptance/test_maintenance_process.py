@@ -115,6 +115,7 @@ def test_a_second_signal_does_not_wait_for_the_step_under_way(slow_step, process
     processes.connection.execute(END)
 
 
+@pytest.mark.thorough
 def test_a_worker_with_the_name_of_a_dead_one_does_not_keep_its_jobs(processes, tmp_path):
     """As in containers: the same host name and process id after each restart."""
     processes.environment["PGJOBS_TEST_IDENTITY"] = "host 1"

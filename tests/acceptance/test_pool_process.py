@@ -74,6 +74,7 @@ def test_a_job_that_asks_for_it_runs_in_a_process_of_its_own(processes, tmp_path
     processes.check_invariants([apart.id, together.id])
 
 
+@pytest.mark.thorough
 def test_all_handlers_of_a_worker_may_run_in_processes(processes):
     worker = processes.worker("--pool", "processes", "--process-concurrency", "2")
     jobs = [quick.enqueue(number=number).id for number in range(50)]
@@ -115,6 +116,7 @@ def test_a_crash_costs_only_its_own_attempt(processes, tmp_path, way, message):
     processes.check_invariants([neighbour.id, crashing.id])
 
 
+@pytest.mark.thorough
 def test_a_crash_in_c_leaves_the_place_in_the_code_on_record(processes):
     processes.worker(*QUEUE)
 
@@ -137,6 +139,7 @@ def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_p
     gate.touch()
 
 
+@pytest.mark.thorough
 def test_a_handler_that_keeps_the_interpreter_keeps_its_lease(processes, tmp_path):
     gate = tmp_path / "gate"
     durations = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3}
@@ -217,6 +220,7 @@ def test_a_handler_hears_that_its_job_was_cancelled(processes):
     assert "was killed" not in worker.output()
 
 
+@pytest.mark.thorough
 def test_a_handler_whose_lease_is_lost_is_killed_and_no_other(processes, tmp_path):
     gate = tmp_path / "gate"
     worker = processes.worker(*QUEUE, durations={"TIMEOUT_GRACE": 0.5})
@@ -297,6 +301,7 @@ def test_a_worker_that_is_killed_leaves_no_process_behind(processes, tmp_path, h
     processes.check_invariants([job.id])
 
 
+@pytest.mark.thorough
 def test_an_atomic_job_has_its_effect_once_whenever_its_process_dies(processes, tmp_path):
     processes.connection.execute("CREATE TABLE effects (job_id bigint NOT NULL)")
     try:
@@ -347,6 +352,7 @@ def test_a_process_is_replaced_when_it_has_done_its_part(processes, limit, size,
     processes.check_invariants(jobs)
 
 
+@pytest.mark.thorough
 def test_processes_that_cannot_start_give_their_jobs_to_others(processes, tmp_path):
     processes.environment["PGJOBS_TEST_BROKEN_PROCESSES"] = "1"
     worker = processes.worker(*QUEUE)

@@ -12,7 +12,14 @@ pytestmark = pytest.mark.process
 DURATIONS = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.2}
 
 
-@pytest.mark.parametrize("handler", [stall_in_thread, stall_in_loop, stall_in_process])
+@pytest.mark.parametrize(
+    "handler",
+    [
+        stall_in_thread,
+        pytest.param(stall_in_loop, marks=pytest.mark.thorough),
+        pytest.param(stall_in_process, marks=pytest.mark.thorough),
+    ],
+)
 def test_a_handler_that_stands_still_loses_its_lease_and_no_other_does(
     processes, tmp_path, handler
 ):

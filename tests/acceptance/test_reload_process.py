@@ -142,6 +142,7 @@ def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_ne
     processes.check_invariants([old, new])
 
 
+@pytest.mark.thorough
 def test_a_job_that_outlives_the_shutdown_timeout_is_handed_back(
     processes, project, reloading, tmp_path
 ):

@@ -57,6 +57,7 @@ def test_they_start_when_the_network_is_back(through, proxy):
     wait_until(lambda: "worker started" in process.output(), "the worker starts")
 
 
+@pytest.mark.thorough
 def test_the_health_answer_tells_of_what_is_cut_off_and_of_its_return(through, proxy, connection):
     """Within a lease, here 3 s: for as long a worker may say nothing."""
 
@@ -88,6 +89,7 @@ def test_the_health_answer_tells_of_what_is_cut_off_and_of_its_return(through, p
     through.wait_for_status(job.id, "completed")
 
 
+@pytest.mark.thorough
 def test_a_worker_can_be_stopped_when_the_network_falls_silent(through, proxy):
     proxy.lighten()
     # No statement is given up before the test is.

@@ -63,6 +63,7 @@ def worker(server, tmp_path):
         process.wait(PATIENCE)
 
 
+@pytest.mark.thorough
 def test_it_starts_when_the_server_comes_up(server, worker):
     process, log = worker
 
@@ -81,6 +82,7 @@ def test_it_can_be_stopped_while_it_waits(worker):
     assert process.wait(PATIENCE) == 0
 
 
+@pytest.mark.thorough
 def test_an_outage_costs_little_and_ends_without_a_restart(server, worker):
     """All of its loops fail many times, and say so a few times."""
     process, log = worker

@@ -82,6 +82,7 @@ def test_when_the_supervisor_is_killed_its_workers_drain(processes, supervisor, 
     processes.check_invariants([job.id])
 
 
+@pytest.mark.thorough
 def test_a_second_signal_ends_all_at_once_and_the_job_comes_back(processes, supervisor, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -99,6 +100,7 @@ def test_a_second_signal_ends_all_at_once_and_the_job_comes_back(processes, supe
     processes.check_invariants([job.id])
 
 
+@pytest.mark.thorough
 def test_two_signals_at_once_are_one_request(processes, supervisor, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))

@@ -70,6 +70,7 @@ def test_a_worker_whose_heartbeat_hangs_ends_for_another_to_go_on(processes, tmp
     assert "hang_in_a_receiver" in output
 
 
+@pytest.mark.thorough
 def test_a_worker_whose_claimer_hangs_ends_for_another_to_go_on(processes, tmp_path):
     processes.environment["PGJOBS_TEST_HANG"] = str(tmp_path / "never")
     job_id = break_thread.enqueue(name="pgjobs-claimer", error="Hang").id
@@ -84,6 +85,7 @@ def test_a_worker_whose_claimer_hangs_ends_for_another_to_go_on(processes, tmp_p
     processes.wait_for_status(job_id, "completed")
 
 
+@pytest.mark.thorough
 def test_a_worker_whose_event_loop_is_broken_ends_for_another_to_go_on(processes):
     broken = break_loop.enqueue().id
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 1})

@@ -31,6 +31,7 @@ from tests.fix_workers import PATIENCE, wait_until
 pytestmark = pytest.mark.process
 
 
+@pytest.mark.thorough
 def test_ten_thousand_jobs_run_once_each_in_two_workers(processes):
     workers = [processes.worker(), processes.worker()]
 
@@ -132,7 +133,7 @@ def test_a_running_job_hears_of_its_cancellation_before_the_next_heartbeat(proce
     "handler",
     [
         gated,
-        gated_async,
+        pytest.param(gated_async, marks=pytest.mark.thorough),
         pytest.param(gated_in_transaction, marks=pytest.mark.thorough),
         pytest.param(gated_async_in_thread, marks=pytest.mark.thorough),
     ],
@@ -213,6 +214,7 @@ def test_a_job_still_running_at_the_deadline_is_given_back_uncounted(processes, 
     processes.check_invariants([job.id])
 
 
+@pytest.mark.thorough
 def test_a_second_signal_ends_the_worker_at_once_and_its_job_comes_back(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
@@ -263,6 +265,7 @@ def test_a_worker_under_timeout_drains(processes, tmp_path):
             os.kill(pid, signal.SIGKILL)
 
 
+@pytest.mark.thorough
 def test_a_job_that_kills_its_worker_is_dead_after_its_attempts(processes):
     job = kill_own_process.enqueue()
     processes.maintenance()

@@ -29,7 +29,13 @@ def test_workers_without_a_fence_are_noticed(tmp_path):
     assert "I13" in broken
 
 
-@pytest.mark.parametrize(("jobs", "gated"), [(5_000, False), (900, True)], ids=["plain", "gated"])
+@pytest.mark.parametrize(
+    ("jobs", "gated"),
+    [
+        pytest.param(5_000, False, id="plain", marks=pytest.mark.thorough),
+        pytest.param(900, True, id="gated"),
+    ],
+)
 def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     verdict = run_kills(tmp_path, jobs=jobs, kills=5, gated=gated)
 

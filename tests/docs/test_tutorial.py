@@ -75,6 +75,7 @@ def reader(tmp_path):
         yield reader
 
 
+@pytest.mark.thorough
 def test_the_tutorial_does_what_it_says(reader):
     for block in blocks_of(TUTORIAL):
         reader.follow(block)

@@ -54,6 +54,7 @@ def read_until(lines, pattern):
     raise AssertionError(f"There is no line like {pattern!r}.")
 
 
+@pytest.mark.thorough
 def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
     (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
     (password,) = read_until(shop.stdout, r"user admin, password (\S+)")

@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.maintenance import reindexer as module
 from django_pgjobs.maintenance.reindexer import Reindexer
 from django_pgjobs.store.sessions import Session
-from tests import factories
+from tests.worker.claims import fill
 
 
 @pytest.fixture
@@ -45,7 +45,7 @@ def impatient(monkeypatch):
 @pytest.fixture
 def bloated(connection):
     """Leave indexes of 5,000 jobs behind, of which there are 10."""
-    factories.pending_jobs(5_000)
+    fill(connection, 0, 5_000)
     connection.execute("DELETE FROM jobs_active WHERE id % 500 <> 0")
     connection.execute("VACUUM jobs_active")
 
@@ -60,7 +60,7 @@ def test_bloated_indexes_are_built_again_one_at_a_time(reindexer, connection, bl
 
 
 def test_an_index_with_long_keys_is_not_built_again_and_again(reindexer, connection):
-    factories.pending_jobs(5_000)
+    fill(connection, 0, 5_000)
     connection.execute("VACUUM ANALYZE jobs_active")
     reindexer.entry_bytes = 1
 
@@ -71,7 +71,7 @@ def test_an_index_with_long_keys_is_not_built_again_and_again(reindexer, connect
 
 
 def test_full_indexes_are_left_alone(reindexer, connection):
-    factories.pending_jobs(5_000)
+    fill(connection, 0, 5_000)
     connection.execute("VACUUM ANALYZE jobs_active")
 
     assert mended(reindexer, connection) == ()

@@ -535,6 +535,7 @@ def test_a_failure_half_way_leaves_nothing_and_a_usable_transaction(tables, size
 
 @pytest.mark.slow
 @pytest.mark.parametrize("is_keyed", [False, True], ids=["COPY", "INSERT"])
+@pytest.mark.thorough
 def test_100000_jobs_are_enqueued_at_once(tables, is_keyed):
     jobs = prepared(range(100_000))
     if is_keyed:

@@ -27,6 +27,7 @@ UNFINISHED = "SELECT EXISTS (SELECT FROM jobs_active WHERE job_name = 'tests.loo
 
 @pytest.mark.process
 @pytest.mark.timeout(300)
+@pytest.mark.thorough
 def test_in_its_whole_life_no_job_shows_its_arguments_outside_of_the_tables(tmp_path):
     environment = {
         "DJANGO_SETTINGS_MODULE": "tests.acceptance.settings",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+from functools import cache
 
 import psycopg
 import pytest
@@ -37,15 +38,18 @@ MOST_COMMENT_LINES = 4
 each_file = pytest.mark.parametrize("file", FILES, ids=lambda file: file.name)
 
 
+@cache
 def store_functions():
     """Return each function of the store, with the statements that it executes."""
+    found = []
     for path in sorted((PACKAGE / "store").glob("*.py")):
         for function in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(function, ast.FunctionDef):
                 constants = [node for node in ast.walk(function) if isinstance(node, ast.Constant)]
                 names = {str(node.value) for node in constants} & set(BY_NAME)
                 if names:
-                    yield function, names
+                    found.append((function, names))
+    return found
 
 
 @each_file
