@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from statistics import median
-from time import sleep
+from time import perf_counter, sleep
 from typing import Any, Final
 
 import psycopg
@@ -14,6 +16,7 @@ from django_pgjobs.store.sessions import connect
 
 from .context import Context
 from .database import our_database
+from .turns import ratio_of, take_turns
 from .worker import finished_rate, worker
 
 _JOBS_A_PLACE: Final = 30
@@ -39,15 +42,26 @@ def run(context: Context) -> None:
             while connection.execute("SELECT FROM job_workers").rowcount < workers:
                 sleep(0.1)
             for cap in (1, 5):
-                seconds = median(_seconds(connection, cap) for _ in range(context.pick(5, 1)))
-                ratio = _JOBS_A_PLACE * _SECONDS_A_JOB / seconds
-                row = {"cap": cap, "workers": workers, "seconds": seconds, "ratio": ratio}
-                context.report.add("caps", row)
+                ways = {
+                    "seconds": partial(_seconds, connection, cap),
+                    "bare threads": partial(_seconds_of_threads, cap),
+                }
+                times = take_turns(ways, context.pick(15, 2))
+                row = {"cap": cap, "workers": workers} | {n: median(times[n]) for n in ways}
+                context.report.add("caps", row | ratio_of(times["bare threads"], times["seconds"]))
     context.report.print_table(
         "caps",
-        "caps: 30 jobs of 20 ms for each place (ratio: to places that are never empty)",
-        ["cap", "workers", "seconds", "ratio"],
+        "caps: 30 jobs of 20 ms for each place (ratio: to as many threads without a queue)",
+        ["cap", "workers", "seconds", "bare threads", "ratio", "margin"],
     )
+
+
+def _seconds_of_threads(places: int) -> float:
+    """Return the time that the same jobs take in places that are never empty."""
+    began = perf_counter()
+    with ThreadPoolExecutor(places) as threads:
+        list(threads.map(sleep, [_SECONDS_A_JOB] * places * _JOBS_A_PLACE))
+    return perf_counter() - began
 
 
 def _seconds(connection: psycopg.Connection[Any], cap: int) -> float:
