@@ -8,7 +8,7 @@ from datetime import timedelta
 from typing import Any, Final
 
 from ..exceptions import InvalidHandler
-from .keys import names_of, shared_key
+from .keys import names_of, plain, shared_key
 
 #: Outcomes are kept for so long.
 LONGEST_PERIOD: Final = timedelta(hours=1)
@@ -54,6 +54,7 @@ class Breaker:
     probes: int = 1
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "by", names_of(self.by))
         for problem in _problems(self):
             raise InvalidHandler(f"Breaker: {problem}")

@@ -15,7 +15,7 @@ from ..suggestions import suggest
 from .attempt_logs import log_problems
 from .breakers import Breaker, RetryBudget, breaker_of, budget_of, guard_problems
 from .chunk_options import chunk_problems, signature_of_jobs
-from .keys import encoded_arguments, encoded_defaults, named_key, names_of
+from .keys import encoded_arguments, encoded_defaults, named_key, names_of, plain
 from .limits import Limit, limit_problems, limits_of
 from .pools import ASYNC, POOLS
 from .protection import encrypt_option, encrypt_problems
@@ -95,6 +95,8 @@ class JobDefinition:
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "name", plain(self.name))
+        object.__setattr__(self, "queue", plain(self.queue))
         check_function(self.name, self.function)
         signature, context_parameter = _signature_of(self)
         check_signature(self.name, signature)

@@ -24,6 +24,11 @@ _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separator
 _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
 
 
+def plain(value: Any) -> Any:
+    """Return a text as a bare ``str``: ``str()`` and f-strings show an enum by its name."""
+    return str.__str__(value) if isinstance(value, str) else value
+
+
 def names_of(value: Any) -> Any:
     """Return the name of an argument, or several, as a tuple."""
     if isinstance(value, str):

@@ -12,7 +12,7 @@ from typing import Any, Final
 from ..exceptions import InvalidHandler
 from ..store.gate_names import LIMIT
 from ..store.gates import DeclaredLimit
-from .keys import decoded, names_of, shared_key
+from .keys import decoded, names_of, plain, shared_key
 
 _MOST: Final = 2**31 - 1
 _LONGEST_NAME: Final = 255
@@ -61,6 +61,7 @@ class Limit:
     cost: int | str = 1
 
     def __post_init__(self) -> None:
+        object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "by", names_of(self.by))
         for problem in _problems(self):
             raise InvalidHandler(f"Limit: {problem}")

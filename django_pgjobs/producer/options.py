@@ -13,6 +13,7 @@ from django.utils import timezone
 
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, overriding_problems
+from ..definitions.keys import plain
 from ..exceptions import InvalidOption
 from ..store.dependencies import Dependency
 from ..suggestions import suggest
@@ -130,6 +131,7 @@ class EnqueueOptions:
         for name in changes:
             if name not in known:
                 raise InvalidOption(f"using() has no option {name!r}. {suggest(name, known)}")
+        changes = {name: plain(value) for name, value in changes.items()}
         if "tags" in changes:
             changes["tags"] = _tuple_of_tags(changes["tags"])
         if isinstance(changes.get("batch"), Batch):
@@ -161,9 +163,12 @@ def as_stored(instant: datetime) -> datetime:
 
 
 def aware(value: datetime) -> datetime:
-    """Return ``value`` as an instant; a naive one is in the default time zone."""
+    """Return ``value`` in UTC; a naive one is in the default time zone.
+
+    Within a zone Python adds and compares by the wall clock, which is wrong when that is changed.
+    """
     if timezone.is_aware(value):
-        return value
+        return value.astimezone(UTC)
     if settings.USE_TZ:
         warnings.warn(
             f"A job was enqueued with the naive datetime {value!r} while time zone support is "
@@ -172,7 +177,7 @@ def aware(value: datetime) -> datetime:
             # Of who called enqueue, through prepare, new_job and this.
             stacklevel=5,
         )
-    return timezone.make_aware(value, timezone.get_default_timezone())
+    return timezone.make_aware(value, timezone.get_default_timezone()).astimezone(UTC)
 
 
 def _tuple_of_tags(tags: Any) -> tuple[str, ...]:

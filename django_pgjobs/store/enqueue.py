@@ -314,7 +314,9 @@ def _middle_of_line(job: NewJob, reserved: ReservedIds, priority_worth: int) -> 
         job.group_key,
         job.meta,
     )
-    return "\t".join(r"\N" if value is None else _escaped(str(value)) for value in columns)
+    # Not str() of a text: of an enum that is its name.
+    texts = (value if isinstance(value, str | None) else str(value) for value in columns)
+    return "\t".join(r"\N" if text is None else _escaped(text) for text in texts)
 
 
 def _escaped(text: str) -> str:
