@@ -39,3 +39,10 @@ def overview_address(request: HttpRequest) -> str:
 def _reverse(request: HttpRequest, name: str, *args: Any) -> str:
     match = request.resolver_match
     return reverse(f"admin:{name}", args=args, current_app=match.namespace if match else None)
+
+
+def id_in(text: str) -> int | None:
+    """Return the id that a part of an address is; None if it is no bigint."""
+    # Python refuses to convert thousands of digits.
+    is_number = text.isdecimal() and len(text) <= len(str(2**63))
+    return int(text) if is_number and int(text) < 2**63 else None

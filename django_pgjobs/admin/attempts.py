@@ -12,6 +12,7 @@ from django.utils.html import format_html
 from django.utils.safestring import SafeString
 from django.utils.translation import gettext_lazy as _
 
+from ..administration.tenants import tenants_of
 from ..models import ActiveJob, CompletedJob, JobAttempt
 from .base import ReadOnlyAdmin
 from .changelists import AttemptChangeList
@@ -75,9 +76,9 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         """Link to jobs only for those who may see one of their pages."""
         pages = [self.admin_site._registry.get(model) for model in (ActiveJob, CompletedJob)]
         visible = [page for page in pages if page and page.has_view_permission(request)]
-        if not visible:
-            return ("job_id", *self.list_display[1:])
-        return (_job_link(self.admin_site.name, visible[0].model), *self.list_display[1:])
+        is_limited = tenants_of(request.user) is not None
+        rest = [name for name in self.list_display[1:] if name != "worker_id" or not is_limited]
+        return (_job_link(self.admin_site.name, visible[0].model) if visible else "job_id", *rest)
 
     started = moment("started_at", _("started at"))
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import MAXYEAR, MINYEAR, datetime, timedelta
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
@@ -35,6 +36,9 @@ VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 
 #: The range of the type bigint.
 BIGINT: Final = range(-(2**63), 2**63)
+
+#: Of a time zone, in PostgreSQL.
+_OFFSET_BELOW: Final = timedelta(hours=16)
 
 
 def may_see_payloads(request: HttpRequest) -> bool:
@@ -301,7 +305,10 @@ def _tenants_of(row: Any) -> list[int] | None:
 
 
 def is_storable(value: Any) -> bool:
-    """Return whether PostgreSQL takes a value: it refuses NUL, and a number that is no bigint."""
+    """Return whether PostgreSQL takes a value, and Python can have it in any time zone."""
+    if isinstance(value, datetime):
+        offset = abs(value.utcoffset() or timedelta(0))
+        return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW
     return value in BIGINT if isinstance(value, int) else "\x00" not in str(value)
 
 

@@ -17,6 +17,7 @@ from ..conf import get_settings
 from ..models import ActiveJob, JobBatch
 from ..store.bundles import Bundle
 from ..store.lists import find_open_batches, list_batches, list_steps
+from .addresses import id_in
 from .base import BIGINT, ReadOnlyAdmin
 from .batch_progress import BatchLine, StepLine, draw_steps
 from .lists import ListPage
@@ -42,8 +43,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the unfinished batches, or the finished ones before a given one."""
         are_finished = "finished" in request.GET
-        before = request.GET.get("before", "")
-        last = int(before) if before.isdecimal() and int(before) in BIGINT else BIGINT.stop - 1
+        last = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
         found = in_time(lambda: _read_finished(last) if are_finished else _read_open())
         shown = _FINISHED_SHOWN if are_finished else _UNFINISHED_SHOWN
         return {

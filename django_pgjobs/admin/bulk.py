@@ -36,8 +36,8 @@ from ..models import AuditEntry, JobAttempt
 from ..observability.durations import duration, local_time
 from ..shards import ask_each
 from ..states import JobStatus
-from .addresses import address_of
-from .base import BIGINT, may_see_payloads
+from .addresses import address_of, id_in
+from .base import BIGINT, is_storable, may_see_payloads
 from .jobs.columns import preview
 from .shards import ask_those_up, silence_of, with_shard
 
@@ -51,6 +51,11 @@ _TRIAL: Final = 5
 _TOLERATED: Final = 10
 
 
+def _check_time(value: datetime) -> None:
+    if not is_storable(value):
+        raise forms.ValidationError(forms.DateTimeField.default_error_messages["invalid"])
+
+
 class FilterForm(forms.Form):
     """The values of a filter in an address."""
 
@@ -60,8 +65,8 @@ class FilterForm(forms.Form):
     batch = forms.IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = forms.CharField(required=False, max_length=9)
     fingerprint = forms.CharField(required=False, max_length=255)
-    since = forms.DateTimeField(required=False)
-    until = forms.DateTimeField(required=False)
+    since = forms.DateTimeField(required=False, validators=[_check_time])
+    until = forms.DateTimeField(required=False, validators=[_check_time])
 
 
 class ReasonForm(forms.Form):
@@ -80,6 +85,7 @@ class TimeForm(ReasonForm):
     at = forms.DateTimeField(
         label=gettext_lazy("Earliest start"),
         required=False,
+        validators=[_check_time],
         widget=forms.DateTimeInput(attrs={"type": "datetime-local"}),
         help_text=gettext_lazy("Leave it empty for at once."),
     )
@@ -174,7 +180,7 @@ class Confirmation:
         if "id" in query:
             # A list without a ticked box sends an empty one.
             texts = filter(None, query.getlist("id"))
-            numbers = [int(text) if text.isdecimal() else text for text in texts]
+            numbers = [id_in(text) or text for text in texts]
             return ChosenJobs(tuple(wanted_ids(numbers)))  # type: ignore[arg-type]
         form = FilterForm(query)
         if not form.is_valid():

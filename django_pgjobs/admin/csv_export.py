@@ -58,15 +58,17 @@ class _Echo:
 
 
 def export_jobs(
-    pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool
+    pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool, shows_workers: bool
 ) -> StreamingHttpResponse:
     """Return a CSV file of jobs.
 
     Args:
         pages: returns the jobs, some at a time.
         shows_payloads: with arguments and messages of errors.
+        shows_workers: with their ids.
     """
-    return _download("jobs", pages(), (*_OF_JOBS, *(_PRIVATE if shows_payloads else ())))
+    columns = (name for name in _OF_JOBS if shows_workers or name != "locked_by")
+    return _download("jobs", pages(), (*columns, *(_PRIVATE if shows_payloads else ())))
 
 
 def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:

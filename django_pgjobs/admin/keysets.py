@@ -175,7 +175,7 @@ def read_position(text: str, tables: Iterable[tuple[str, type[models.Model], Key
             for name, model, keyset in tables
             if name in given
         } or None
-    except (ValueError, TypeError, RecursionError, ValidationError):
+    except (ValueError, TypeError, OverflowError, RecursionError, ValidationError):
         return None
 
 

@@ -20,7 +20,7 @@ from django.utils.translation import gettext as _
 from ..conf import get_settings, get_shards
 from ..exceptions import ShardUnavailable
 from ..shards import ask_each, shard_of
-from .addresses import overview_address
+from .addresses import id_in, overview_address
 
 PARAMETER: Final = "shard"
 
@@ -120,10 +120,9 @@ def silence_of(alias: str) -> str:
 
 def _shard_of_job(page: Any, request: HttpRequest, kwargs: dict[str, Any]) -> str | None:
     """Return the shard of the job that is opened, or searched by its id."""
-    text = str(kwargs.get("object_id") or request.GET.get("q", "")).strip()
-    is_id = text.isdecimal() and len(text) < len(str(2**63))
-    if is_id and page.opts.model_name in _FOUND_BY_ID and page.has_view_permission(request):
-        return shard_of(int(text))
+    job_id = id_in(str(kwargs.get("object_id") or request.GET.get("q", "")).strip())
+    if job_id and page.opts.model_name in _FOUND_BY_ID and page.has_view_permission(request):
+        return shard_of(job_id)
     return None
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from functools import partial
 from typing import Any, Final
 
 from django.utils.translation import gettext as _
@@ -90,9 +91,12 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
         return diagnose_row(job, shows_errors=shows_errors)
 
 
-def diagnose_row(job: Any, *, shows_errors: bool) -> Diagnosis:
-    """As ``diagnose``, of a job that has just been read."""
-    site = look_around(job, shows_errors=shows_errors)
+def diagnose_row(
+    job: Any, *, shows_errors: bool, tenants: frozenset[int] | None = None
+) -> Diagnosis:
+    """As ``diagnose``, of a job that has just been read, for a reader limited to ``tenants``."""
+    look = partial(look_around, shows_errors=shows_errors, is_limited=tenants is not None)
+    site = look(job)
     conditions, next_id = _check(site, job)
     reasons = [*_explain(site, job, conditions)]
     seen = {job.pk}
@@ -102,7 +106,9 @@ def diagnose_row(job: Any, *, shows_errors: bool) -> Diagnosis:
         if other is None:
             reasons.append(_absence_of(next_id))
             break
-        site = look_around(other, shows_errors=shows_errors)
+        if tenants is not None and other.tenant_id not in tenants:
+            break
+        site = look(other)
         checked, next_id = _check(site, other)
         reasons += _explain(site, other, checked)
     # What holds up several of them is said once.
@@ -196,7 +202,7 @@ def _find_what_holds(site: Site, job: Any) -> tuple[list[str], int | None]:
     if not job.held_by:
         return [], None
     hold = find_hold(site.connection, job, site.now)
-    reasons = [hold.reason, *find_ahead(site, job)]
+    reasons = [hold.in_words(is_short=site.is_limited), *find_ahead(site, job)]
     reasons += [str(_NO_MAINTENANCE)] if hold.is_over and site.vitals.leader_id is None else []
     return reasons, hold.job_id
 
@@ -222,7 +228,7 @@ def _explain_end(site: Site, job: Any) -> str:
 
 def _explain_running(site: Site, job: Any) -> Iterator[str]:
     late_by = site.now - job.lease_expires
-    values = {"job": job.pk, "worker": job.locked_by}
+    values = {"job": job.pk, "worker": site.name_of(job.locked_by)}
     if late_by > timedelta(0):
         text = _(
             "Job %(job)d was running in worker %(worker)s, which has died or cannot reach the "
@@ -263,7 +269,7 @@ def _cause_of_delay(site: Site, job: Any) -> str:
         "attempt": job.attempt,
         "most": job.max_attempts,
         "error": last.error_class or last.outcome,
-        "worker": last.worker_id,
+        "worker": site.name_of(last.worker_id),
         "reason": ((last.error_message or "") if site.shows_errors else "").rstrip("."),
     }
     if last.outcome == Outcome.SNOOZED:

@@ -25,14 +25,20 @@ class Hold:
     """The reason why a job is blocked.
 
     Attributes:
-        reason: a sentence, with what to do.
+        reason: a sentence.
+        details: of what all tenants share, with what to do.
         job_id: of the job that has to end first.
         is_over: nothing holds the job any more; it is unblocked within seconds.
     """
 
     reason: str
+    details: str = ""
     job_id: int | None = None
     is_over: bool = False
+
+    def in_words(self, *, is_short: bool) -> str:
+        """Return the reason, and unless it is to be short, the details."""
+        return self.reason if is_short else f"{self.reason} {self.details}".rstrip()
 
 
 def find_hold(connection: Executor, job: Any, now: datetime) -> Hold:
@@ -41,22 +47,22 @@ def find_hold(connection: Executor, job: Any, now: datetime) -> Hold:
     return _FINDERS[kind](connection, job, name, now)
 
 
-def explain_breaker(job: Any, breaker: Any, now: datetime) -> str:
-    """Return the sentence about a breaker that is not closed."""
+def explain_breaker(job: Any, breaker: Any, now: datetime) -> Hold:
+    """Return the hold by a breaker that is not closed."""
     text = _("Job %(job)d waits for the breaker '%(breaker)s', which is %(state)s.")
     then = _("It stays so until somebody closes it in the admin, under Limits.")
     values = {"job": job.pk, "breaker": breaker.name, "state": breaker.get_state_display()}
     if breaker.retry_at is not None:
         then = _("The next probes run in %(time)s. Close it sooner in the admin, under Limits.")
         values["time"] = span(max(breaker.retry_at - now, timedelta(0)))
-    return " ".join(filter(None, (text % values, breaker.reason, then % values)))
+    return Hold(text % values, f"{breaker.reason} {then % values}".lstrip())
 
 
 def _find_breaker(connection: Executor, job: Any, name: str, now: datetime) -> Hold:
     breaker = Breaker.objects.filter(pk=name).exclude(state=Breaker.State.CLOSED).first()
     if breaker is None:
         return _over(job, _("the breaker '%(name)s'") % {"name": name})
-    return Hold(explain_breaker(job, breaker, now))
+    return explain_breaker(job, breaker, now)
 
 
 def _find_limit(connection: Executor, job: Any, gate: str, now: datetime) -> Hold:
@@ -66,7 +72,7 @@ def _find_limit(connection: Executor, job: Any, gate: str, now: datetime) -> Hol
     if shortage is None:
         return _over(job, _("the limit '%(name)s'") % {"name": gate})
     text = _("Job %(job)d waits for the limit '%(limit)s'.") % {"job": job.pk, "limit": gate}
-    return Hold(f"{text} {shortage}")
+    return Hold(text, shortage)
 
 
 def _shortage(job: Any, limit: Any, room: LimitRoom) -> str | None:

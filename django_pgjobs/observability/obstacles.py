@@ -47,6 +47,7 @@ class Site:
         ahead: how many jobs come before it; a bounded count.
         last_attempt: that did not succeed, or None.
         shows_errors: with the messages of errors, which may hold private data.
+        is_limited: the reader has some tenants only: no host or operator is named.
     """
 
     connection: Any
@@ -60,13 +61,18 @@ class Site:
     ahead: int
     last_attempt: Any
     shows_errors: bool
+    is_limited: bool
+
+    def name_of(self, worker_id: str) -> str:
+        """Return what the reader is told of the id of a worker, which has its host."""
+        return "…" if self.is_limited else worker_id
 
     def workers_of(self, queue: str) -> list[Any]:
         """Return the workers that serve a queue."""
         return [worker for worker in self.workers if queue in worker.queues]
 
 
-def look_around(job: Any, *, shows_errors: bool) -> Site:
+def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
     """Read all that can keep a job from being claimed."""
     settings = get_settings()
     bundle = Bundle()
@@ -93,6 +99,7 @@ def look_around(job: Any, *, shows_errors: bool) -> Site:
         ahead=ahead(),
         last_attempt=last(),
         shows_errors=shows_errors,
+        is_limited=is_limited,
     )
 
 
@@ -121,7 +128,10 @@ def attempts_of(jobs: Sequence[Any]) -> QuerySet[Any]:
 def find_lock(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if another session has locked the row of a job."""
     locker = site.locker
-    if locker is not None:
+    if locker is not None and site.is_limited:
+        text = _("The row of job %(job)d is locked, so that workers pass it over.")
+        yield text % {"job": job.pk}
+    elif locker is not None:
         text = _(
             "The row of job %(job)d is locked, so that workers pass it over: by server process "
             "%(pid)d, application '%(application)s', whose transaction has been open for "
@@ -151,7 +161,7 @@ def find_pause(site: Site, job: Any) -> Iterator[str]:
     if queue is not None:
         text = (
             _("The queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
-            if queue.paused_by
+            if queue.paused_by and not site.is_limited
             else _("The queue '%(queue)s' was paused %(time)s ago.")
         )
         values = {
@@ -181,14 +191,15 @@ def find_unknown(site: Site, job: Any) -> Iterator[str]:
     if last is not None and (last.error_class or "").endswith(f".{UnknownJob.__name__}"):
         text = _("Worker %(worker)s could not run job %(job)d.")
         then = _("Deploy the code that declares it, and restart the workers.")
-        yield f"{text % {'worker': last.worker_id, 'job': job.pk}} {last.error_message} {then}"
+        values = {"worker": site.name_of(last.worker_id), "job": job.pk}
+        yield f"{text % values} {last.error_message} {then}"
 
 
 def find_breakers(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence for each breaker that would hold a job back."""
     for breaker in site.breakers:
         if job.job_name in breaker.job_names:
-            yield explain_breaker(job, breaker, site.now)
+            yield explain_breaker(job, breaker, site.now).in_words(is_short=site.is_limited)
 
 
 def find_cap(site: Site, job: Any) -> Iterator[str]:

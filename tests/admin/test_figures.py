@@ -144,3 +144,18 @@ def test_pages_and_acts_work_without_time_zones(connection, admin_client, settin
         call_command(command)
 
     assert not ActiveJob.objects.filter(status="pending", queue_name="email")
+
+
+@pytest.mark.parametrize(
+    ("page", "query"),
+    [
+        ("jobbatch/", {"finished": 1, "before": "9" * 4_400}),
+        ("activejob/cancel/", {"id": "9" * 4_400}),
+        ("activejob/cancel/", {"since": "0001-01-01T00:00:00+23:00"}),
+        ("completedjob/redrive/", {"until": "9999-12-31T23:59:59-05:00"}),
+        ("activejob/", {"after": '{"activejob":[Infinity]}'}),
+        ("activejob/", {"status": "failed", "after": '{"activejob":["2030-01-01T00:00+23",1]}'}),
+    ],
+)
+def test_an_address_with_an_absurd_value_has_a_page(admin_client, page, query):
+    assert admin_client.get(ADMIN + page, query).status_code == 200

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from datetime import timedelta
 
 import pytest
 from django.contrib import admin
@@ -17,8 +18,10 @@ from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulF
 from django_pgjobs.administration.rescheduling import reschedule
 from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, TenantConfig
+from django_pgjobs.observability.diagnosis import diagnose_row
 from tests import factories
 
+from .conftest import url
 from .test_rights import ADMINS, worker
 
 pytestmark = pytest.mark.django_db
@@ -213,3 +216,64 @@ def test_the_log_does_not_tell_where_acts_came_from(client):
         assert response.status_code == 200
         assert b"10.0.3.7" not in response.getvalue()
     assert client.get(log, {"q": "10.0.3"}).context["rows"] == []
+
+
+def test_no_page_names_a_host(client):
+    tenant = {"tenant_id": OWN}
+    running = factories.running_job(worker="secret-host", **tenant)
+    released = factories.waiting_job("retryable", due_in=timedelta(hours=1), claims=1, **tenant)
+    factories.JobAttemptFactory(
+        job_id=released.pk, outcome="released", worker_id="secret-host", **tenant
+    )
+    pages = [url("activejob", "change", job.pk) for job in (running, released)]
+    pages += [url("jobattempt"), *(url("activejob") + q for q in ("?status=running", "?csv=1"))]
+    everybody = Client()
+    everybody.force_login(User.objects.create_superuser("all"))
+
+    for page in pages:
+        seen = [b"secret-host" in one.get(page).getvalue() for one in (everybody, client)]
+        assert seen == [True, False], page
+
+
+def test_run_times_of_others_are_not_what_is_usual(client, admin_client):
+    now = factories.server_now()
+    job = factories.running_job(tenant_id=OWN)
+    ActiveJob.objects.update(locked_at=now - timedelta(hours=9))
+    factories.completed_job(
+        tenant_id=OTHER, locked_at=now - timedelta(minutes=47), completed_at=now
+    )
+
+    for page in (url("activejob", "change", job.pk), url("activejob") + "?status=running"):
+        seen = ["47 min" in " ".join(one.get(page).text.split()) for one in (admin_client, client)]
+        assert seen == [True, False], page
+
+
+@pytest.mark.parametrize("held_by", [None, "breaker erp"])
+def test_the_page_of_a_job_has_nothing_that_operators_wrote(client, admin_client, held_by):
+    job = factories.pending_job(tenant_id=OWN)
+    ActiveJob.objects.update(status="blocked" if held_by else "pending", held_by=held_by)
+    factories.BreakerFactory(name="erp", state="open", job_names=[job.job_name], reason="Acme.")
+    factories.PausedQueueFactory(queue_name=job.queue_name, paused_by="susan")
+
+    pages = [one.get(url("activejob", "change", job.pk)).text for one in (admin_client, client)]
+
+    assert [("Acme" in page, "susan" in page) for page in pages] == [(True, True), (False, False)]
+    assert "waits for the breaker" in pages[1]
+
+
+def test_a_diagnosis_stops_at_the_jobs_of_others(connection, connect):
+    parent = factories.running_job(tenant_id=OTHER)
+    job = factories.pending_job(tenant_id=OWN)
+    ActiveJob.objects.filter(pk=job.pk).update(status="blocked", held_by=f"job {parent.pk}")
+    job.refresh_from_db()
+
+    with connect(autocommit=False) as locker:
+        locker.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [job.pk])
+        told = [
+            " ".join(diagnose_row(job, shows_errors=True, tenants=tenants).reasons)
+            for tenants in (None, frozenset({OWN}))
+        ]
+
+    for words in (f"Job {parent.pk} is running", "by server process"):
+        assert [words in text for text in told] == [True, False]
+    assert "is locked" in told[1]

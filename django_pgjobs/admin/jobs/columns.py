@@ -143,7 +143,8 @@ def _progress(job: Any, facts: Facts) -> SafeString:
 
 def _worker(job: Any, facts: Facts) -> SafeString:
     silent = _("silent") if job.locked_by in facts.silent else ""
-    return format_html("{}<small>{}</small>", job.locked_by or NONE, silent)
+    name = NONE if facts.is_limited else job.locked_by or NONE
+    return format_html("{}<small>{}</small>", name, silent)
 
 
 def _obstacle(job: Any, facts: Facts) -> str:

@@ -14,6 +14,7 @@ from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
 from ...administration.actors import may
+from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.code import code_of
 from ...definitions.encryption import stored_arguments
@@ -30,7 +31,7 @@ from ...states import FINAL, JobStatus
 from ...store.bundles import Bundle
 from ...store.dependencies import Relative, list_relatives
 from ...store.observe import UsualTime, find_query
-from ..addresses import address_of
+from ..addresses import address_of, id_in
 from ..base import may_see_payloads
 from ..bulk import REDRIVE
 from ..remedies import remedy_for_job
@@ -117,8 +118,7 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
     """
     if not visible_jobs(page.admin_site, request):
         raise PermissionDenied
-    job_id = int(object_id) if object_id.isdecimal() and len(object_id) < 20 else 0  # noqa: PLR2004
-    job = find_visible_job(page.admin_site, request, job_id)
+    job = find_visible_job(page.admin_site, request, id_in(object_id) or 0)
     if job is None:
         gone: HttpResponse = page._get_obj_does_not_exist_redirect(request, page.opts, object_id)
         return gone
@@ -131,9 +131,11 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
     for attempt in attempts:
         attempt.text = error_text(attempt, shows_payloads=shows)
     is_waiting = job.status not in {*FINAL, JobStatus.RUNNING}
-    diagnosis = diagnose_row(job, shows_errors=shows) if is_waiting else None
+    tenants = tenants_of(request.user)
+    diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
-    usual = _read_usual(job)
+    # It is that of all tenants.
+    usual = _read_usual(job) if tenants is None else None
     status = JobStatus(job.status)
     response: HttpResponse = page.render(
         request,
@@ -152,6 +154,7 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
         query=find_query(_connection(), job.pk) if shows and status == JobStatus.RUNNING else None,
         events=list(_events_of(job, attempts, shows_payloads=shows)),
+        shows_workers=tenants is None,
         has_older=len(newest()) > ATTEMPTS_SHOWN,
         cursor=saved() and saved().cursor,
         relatives=_read_relatives(page, request, job, links()),

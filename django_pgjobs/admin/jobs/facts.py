@@ -37,6 +37,7 @@ class Facts:
     Attributes:
         now: when they were read.
         shows_payloads: to this user.
+        is_limited: to some tenants: the user sees no workers, and not what is usual for all.
         attempts: the last one that did not succeed, by the id of the job.
         usual: how long jobs take, by name.
         obstacles: why pending jobs are not claimed, by id.
@@ -46,6 +47,7 @@ class Facts:
 
     now: datetime
     shows_payloads: bool
+    is_limited: bool = False
     attempts: Mapping[int, Any] = field(default_factory=dict)
     usual: Mapping[str, UsualTime] = field(default_factory=dict)
     obstacles: Mapping[int, str] = field(default_factory=dict)
@@ -59,7 +61,7 @@ class Facts:
         return f"{frames[-1].path}:{frames[-1].line}" if frames else ""
 
 
-def read_facts(jobs: Sequence[Any], *, shows_payloads: bool) -> Facts:
+def read_facts(jobs: Sequence[Any], *, shows_payloads: bool, is_limited: bool) -> Facts:
     """Return what there is to know about the jobs of a page."""
     failed = [job for job in jobs if job.status in _AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
@@ -69,12 +71,13 @@ def read_facts(jobs: Sequence[Any], *, shows_payloads: bool) -> Facts:
     queues = bundle.rows(QueueConfig.objects.only("paused"))
     caps = bundle.add(list_caps, {job.tenant_id for job in pending})
     attempts = bundle.rows(_last_attempts(failed, shows_payloads=shows_payloads))
-    usual = add_usual_times(bundle, running)
+    usual = add_usual_times(bundle, set() if is_limited else running)
     now = timezone.now()
     alive = [one for one in workers() if now - one.heartbeat_at < get_settings().lease_duration]
     return Facts(
         now=now,
         shows_payloads=shows_payloads,
+        is_limited=is_limited,
         attempts={attempt.job_id: attempt for attempt in attempts()},
         usual=usual(),
         obstacles=_find_obstacles(pending, alive, queues(), caps()),

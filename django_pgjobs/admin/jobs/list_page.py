@@ -15,6 +15,7 @@ from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
+from ...administration.tenants import tenants_of
 from ...states import FINAL, JobStatus
 from ..addresses import address_of
 from ..base import may_see_payloads
@@ -89,7 +90,8 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     jobs = visible_jobs(page.admin_site, request)
     if not jobs:
         raise PermissionDenied
-    form = JobFilterForm(request.GET, shows_payloads=may_see_payloads(request))
+    shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
+    form = JobFilterForm(request.GET, shows_payloads=shows)
     problem = _problem_of(form)
     status = (
         None if problem else JobStatus(given) if (given := form.cleaned_data["status"]) else None
@@ -97,7 +99,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     wanted = None if problem else form.wanted
     if wanted and "csv" in request.GET:
         pages = partial(_pages, jobs, status, wanted)
-        return export_jobs(pages, shows_payloads=may_see_payloads(request))
+        return export_jobs(pages, shows_payloads=shows, shows_workers=not is_limited)
     found, position = None, request.GET.get("after")
     if wanted:
         found = in_time(lambda: read_page(jobs, status, wanted, position=position, size=PAGE))
@@ -108,7 +110,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     tabs = list(_tabs(request, jobs, counts, status))
     count = next((tab.count for tab in tabs if tab.is_current), None)
     shown = found or Page([], None, is_cut=False)
-    facts = in_time(lambda: read_facts(shown.jobs, shows_payloads=may_see_payloads(request)))
+    facts = in_time(lambda: read_facts(shown.jobs, shows_payloads=shows, is_limited=is_limited))
     form.offer_queues(facts.queues if facts else ())
     response: HttpResponse = page.render(
         request,
