@@ -102,6 +102,7 @@ class Maintainer:
                 interval=settings.reaper_interval,
                 backoff_base=settings.backoff_base,
                 backoff_cap=settings.backoff_cap,
+                has_shards=bool(settings.shards),
             ),
             # Before the stager, which wakes workers for what is pending there.
             PauseKeeper(),

@@ -36,12 +36,14 @@ class Reaper:
         interval: between two runs.
         backoff_base: see sql/maintain/reap_leases.sql.
         backoff_cap: see there.
+        has_shards: see there.
     """
 
     lease: timedelta
     interval: timedelta
     backoff_base: timedelta
     backoff_cap: timedelta
+    has_shards: bool = False
     name: str = "reaper"
     _last: tuple[datetime, float] | None = field(default=None, init=False)
 
@@ -63,6 +65,7 @@ class Reaper:
             limit=batch_size,
             backoff_base=self.backoff_base,
             backoff_cap=self.backoff_cap,
+            has_shards=self.has_shards,
         )
         for attempt in reaped:
             signals.attempt_lost.send_robust(type(self), attempt=attempt)

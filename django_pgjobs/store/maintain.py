@@ -37,6 +37,7 @@ def reap_leases(
     limit: int,
     backoff_base: timedelta,
     backoff_cap: timedelta,
+    has_shards: bool = False,
     now: datetime | None = None,
 ) -> list[ReapedAttempt]:
     """End attempts whose lease has expired. See sql/maintain/reap_leases.sql."""
@@ -44,6 +45,7 @@ def reap_leases(
         "limit": limit,
         "backoff_base": backoff_base,
         "backoff_cap": backoff_cap,
+        "has_shards": has_shards,
         "now": now,
     }
     return fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)

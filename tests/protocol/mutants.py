@@ -292,6 +292,11 @@ def suspects_in_company_are_not_buried(connection):
     assert [job.status for job in calls.reap(connection)] == ["failed", "failed"]
 
 
+def a_suspect_alone_on_its_shard_is_not_buried(connection):
+    factories.running_job(losses=2, max_attempts=9, lease_expired_by=calls.LEASE)
+    assert [job.status for job in calls.reap(connection, has_shards=True)] == ["failed"]
+
+
 def a_release_clears_no_suspect(connection):
     job = factories.running_job(losses=2)
     calls.end(connection, job, Outcome.RELEASED)
@@ -772,6 +777,11 @@ MUTANTS = [
         "bury every suspect of a lost worker",
         {"maintain/reap_leases": [("AND NOT owners.had_company THEN", "THEN")]},
         oracle=suspects_in_company_are_not_buried,
+    ),
+    Mutant(
+        "take one shard for all that a worker had",
+        {"maintain/reap_leases": [("%(has_shards)s::boolean OR ", "")]},
+        oracle=a_suspect_alone_on_its_shard_is_not_buried,
     ),
     Mutant(
         "clear a suspect that has not run",

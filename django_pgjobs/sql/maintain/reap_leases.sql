@@ -3,6 +3,7 @@
 -- limit         int          at least 1
 -- backoff_base  interval     see end_attempts
 -- backoff_cap   interval     see end_attempts
+-- has_shards    boolean      workers may have had jobs of other databases, which this one cannot see
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 --     cancel was requested    -> cancelled  (history)
@@ -63,7 +64,7 @@ company AS MATERIALIZED (
 -- lost looks the same: in doubt, the job is spared.
 owners AS MATERIALIZED (
     SELECT company.locked_by,
-        count(*) > 1 OR EXISTS (
+        %(has_shards)s::boolean OR count(*) > 1 OR EXISTS (
             SELECT FROM job_attempts
             WHERE job_attempts.worker_id = company.locked_by
                 AND job_attempts.outcome = 'lost'
