@@ -22,6 +22,7 @@ from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils import timezone
 from django.utils.formats import number_format
+from django.utils.html import format_html
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
@@ -217,9 +218,16 @@ class Confirmation:
         )
         log = page.admin_site._registry.get(AuditEntry)
         if log is not None and log.has_view_permission(request):
-            alias = max(counts, key=counts.__getitem__)
-            entry = address_of(request, "auditentry", "change", acts[alias])
-            return HttpResponseRedirect(with_shard(entry, alias))
+            pages = {
+                alias: with_shard(address_of(request, "auditentry", "change", act), alias)
+                for alias, act in acts.items()
+            }
+            largest = pages.pop(max(counts, key=counts.__getitem__))
+            for alias, address in pages.items():
+                text = _("The part on the shard %(shard)s has a page of its own.")
+                link = format_html('<a href="{}">{}</a>', address, text % {"shard": alias})
+                messages.info(request, link)
+            return HttpResponseRedirect(largest)
         text = _("%(title)s: it is being done.") % {"title": self.button(sum(counts.values()))}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(address_of(request, page.opts.model_name))

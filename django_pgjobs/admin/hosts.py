@@ -28,7 +28,7 @@ class Host:
         workers: how many.
         silent: how many of them have missed three heartbeats.
         running: jobs that they have.
-        slots: jobs that they can run at a time.
+        slots: jobs that the others can run at a time.
         heard_at: the last heartbeat of the one that is silent longest.
     """
 
@@ -67,6 +67,6 @@ def _host_of(name: str, workers: list[Any], since: datetime) -> Host:
         len(workers),
         sum(worker.heartbeat_at < since for worker in workers),
         sum(worker.running for worker in workers),
-        sum(worker.concurrency for worker in workers),
+        sum(worker.concurrency for worker in workers if worker.heartbeat_at >= since),
         min(worker.heartbeat_at for worker in workers),
     )

@@ -132,7 +132,7 @@ def _read_limits() -> list[LimitLine]:
 
 
 def _line_of(row: LimitRow) -> LimitLine:
-    """Return a limit with the bound of which most is used."""
+    """Return a limit with its bounds; its bar is that of which most is used."""
     period = duration(row.period)
     bounds = [
         (row.inside, row.at_a_time, _("%(used)d of %(most)d at a time")),
@@ -146,8 +146,8 @@ def _line_of(row: LimitRow) -> LimitLine:
         for used, most, text in bounds
         if used is not None and most is not None
     ]
-    part, used = max(parts, default=(0.0, _("no bound")))
-    return LimitLine(row, part, used)
+    fullest = max((part for part, _text in parts), default=0.0)
+    return LimitLine(row, fullest, ", ".join(text for _part, text in parts) or _("no bound"))
 
 
 def _override(label: Any) -> forms.IntegerField:

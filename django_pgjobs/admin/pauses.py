@@ -27,6 +27,7 @@ from ..store.minutes import read_history
 from ..store.observe import QueueState, read_queues
 from .addresses import overview_address
 from .jobs.filters import known_queues
+from .shards import ask_those_up, silence_of
 
 #: When people are there.
 _MORNING: Final = 9
@@ -152,15 +153,16 @@ def _ends() -> dict[str, datetime]:
 def _ask(
     page: Any, request: HttpRequest, template: str, name: str, **context: Any
 ) -> HttpResponse:
-    settings = get_settings()
-    connection = connections[settings.database]
-    silent_after = settings.heartbeat_interval * 3
-    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=silent_after)
-    state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
-    come = next(
-        (hour.arrived_per_minute for hour in read_history(connection) if hour.queue_name == name),
-        None,
+    # The act is for all shards.
+    parts, silent = ask_those_up(lambda: _read_queue(name))
+    for alias in silent:
+        messages.warning(request, silence_of(alias))
+    state = QueueState(
+        name,
+        pending=sum(state.pending for state, _come in parts.values()),
+        running=sum(state.running for state, _come in parts.values()),
     )
+    come = sum(come for _state, come in parts.values())
     response: HttpResponse = page.render(
         request,
         template,
@@ -174,12 +176,23 @@ def _ask(
     return response
 
 
-def _effects_on(state: QueueState, come: float | None) -> Iterator[str]:
+def _read_queue(name: str) -> tuple[QueueState, float]:
+    """Return the state of a queue, and how many jobs come in a minute."""
+    settings = get_settings()
+    connection = connections[settings.database]
+    silent_after = settings.heartbeat_interval * 3
+    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=silent_after)
+    state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
+    hours = [hour for hour in read_history(connection) if hour.queue_name == name]
+    return state, sum(hour.arrived_per_minute or 0 for hour in hours)
+
+
+def _effects_on(state: QueueState, come: float) -> Iterator[str]:
     """Yield what a pause does to the jobs of a queue, in sentences.
 
     Args:
         state: of the queue.
-        come: jobs a minute; None if that is not known.
+        come: jobs a minute; 0 if that is not known.
     """
     if state.running:
         yield _counted(
@@ -199,10 +212,10 @@ def _effects_on(state: QueueState, come: float | None) -> Iterator[str]:
             ),
             state.pending,
         )
-    if come and come >= 1:
+    if come >= 1:
         yield _counted(_("About %(count)s come in a minute, and wait too."), round(come))
     elif not (state.running or state.pending):
-        yield _("It has no jobs now. Those that come wait.")
+        yield _("None of its jobs is pending or running. Those that come wait.")
 
 
 def _counted(sentence: str, count: int) -> str:

@@ -73,7 +73,8 @@ def _ask_run(worker: JobWorker) -> Asked:
 def _run(user: Any, worker: JobWorker, reason: str) -> str:
     jobs = len(workers.run_jobs_of(user, worker.pk, reason=reason))
     if not jobs:
-        return _("%(worker)s has no jobs, or was heard of again.") % {"worker": name_of(worker)}
+        text = _("The jobs of %(worker)s have come back already, or it was heard of again.")
+        return text % {"worker": name_of(worker)}
     text = ngettext(
         "%(count)d job runs again in a moment.", "%(count)d jobs run again in a moment.", jobs
     )
@@ -174,6 +175,7 @@ def _read_leader() -> str | None:
 
 
 def _heading(alive: int, silent: int) -> str:
+    count = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
     if not silent:
-        return ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
-    return _("%(alive)d workers alive, %(silent)d silent") % {"alive": alive, "silent": silent}
+        return count
+    return _("%(workers)s alive, %(silent)d silent") % {"workers": count, "silent": silent}

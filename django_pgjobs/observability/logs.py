@@ -1,6 +1,6 @@
-"""Log lines for signals: lost leases, late schedules, maintenance. One ``key=value`` line each.
+"""Log lines for signals: lost leases, late schedules, maintenance, misplaced settings.
 
-Payloads are never logged.
+One ``key=value`` line each. Payloads are never logged.
 """
 
 from __future__ import annotations
@@ -8,11 +8,16 @@ from __future__ import annotations
 import logging
 from typing import Any
 
+from django.db.models.signals import post_save
 from django.dispatch import receiver
 
 from .. import signals
+from ..conf import get_settings, get_shards
+from ..models import Quota, TenantConfig
+from ..shards import shard_of_tenant
 from ..store.schedules import LateSchedule
 
+logger = logging.getLogger("django_pgjobs")
 worker_logger = logging.getLogger("django_pgjobs.worker")
 maintenance_logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -40,6 +45,23 @@ def log_schedule_late(*, schedule: LateSchedule, **kwargs: Any) -> None:
 def log_maintenance(*, service: str, report: Any, **kwargs: Any) -> None:
     """Log the report of a maintenance service."""
     notes = "".join(f" {name}={value}" for name, value in (report.notes or {}).items())
+    settings = get_settings()
+    notes += f" shard={settings.database}" if settings.shards else ""
     maintenance_logger.info(
         "%s: touched=%s%s", service, len(report.touched), notes, extra={"touched": report.touched}
     )
+
+
+@receiver(post_save, sender=Quota, dispatch_uid="django_pgjobs.observability.logs")
+@receiver(post_save, sender=TenantConfig, dispatch_uid="django_pgjobs.observability.logs")
+def log_misplaced_setting(*, instance: Any, using: str, **kwargs: Any) -> None:
+    """Warn of a tenant's cap or quota on a shard that none of its jobs go to."""
+    shard, tenant = get_shards().get(using), instance.tenant_id
+    if tenant and shard and not shard.queues and (home := shard_of_tenant(tenant)) != using:
+        logger.warning(
+            "%s saved where it has no effect; use on_shard(%r): tenant=%s shard=%s",
+            type(instance).__name__,
+            home,
+            tenant,
+            using,
+        )

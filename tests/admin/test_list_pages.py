@@ -42,7 +42,7 @@ def test_a_silent_worker_comes_first_with_its_jobs_and_they_run_at_once(operator
 
     assert [worker.name for worker in page.context["workers"]] == ["z:2", "a:1"]
     words = words_of(page)
-    assert "1 workers alive, 1 silent" in words
+    assert "1 worker alive, 1 silent" in words
     assert "z:2 has been silent for 20 min and has 1 job." in words
     assert "1 × tests.noop" in words
     assert "1.0 MB b41f9c2" in words.replace("\xa0", " ")

@@ -131,7 +131,7 @@ def test_it_stops_when_one_of_the_first_dies_again(connection):
     (job, *_) = claim_jobs(connection, limit=5).jobs
     end(connection, job, error_class="E", error_message="e")
 
-    assert work_through(act).stopped == "1 of the first 5 failed again."
+    assert work_through(act).stopped == "1 of the first 5 died again."
     assert ActiveJob.objects.count() == 4
 
 

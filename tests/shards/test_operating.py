@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 from io import StringIO
 
 import pytest
 from django.core.files.storage import storages
 from django.core.management import CommandError, call_command
+from django.db import connections
 from prometheus_client import CollectorRegistry
 
 from django_pgjobs import get_job
@@ -16,11 +18,15 @@ from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.administration.operations import cancel, cancel_matching, pause
 from django_pgjobs.administration.schedules import put_schedule
 from django_pgjobs.administration.sweeping import sweep
+from django_pgjobs.conf import get_shards
+from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, ShardUnavailable
+from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import AuditEntry, CronSchedule, QueueConfig, TenantConfig
 from django_pgjobs.observability.metrics import register
 from django_pgjobs.shards import ask_each, on_shard
 from django_pgjobs.testing import run_jobs
+from tests import factories
 from tests.fix_database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
@@ -133,6 +139,27 @@ def test_health_and_metrics_tell_of_each_shard():
     assert health["shards"]["eu"]["queues"][0]["pending"] == 1
 
 
+@pytest.mark.parametrize(("alias", "is_wrong"), [("home", True), ("eu", False)])
+def test_a_cap_that_is_saved_on_the_wrong_shard_is_logged(caplog, alias, is_wrong):
+    with on_shard(alias):
+        TenantConfig.objects.update_or_create(tenant_id=ABROAD, defaults={"quota_weight": 2})
+
+    assert ("no effect; use on_shard('eu')" in caplog.text) is is_wrong
+
+
+def test_a_job_that_was_alone_on_its_shard_is_no_poison_pill():
+    with on_shard("eu"):
+        job = factories.running_job(losses=2, max_attempts=9, lease_expired_by=timedelta(hours=1))
+    maintainer = Maintainer.from_settings(get_shards()["eu"].settings, registry)
+    (reaper,) = [one for one in maintainer._services if one.name == "reaper"]
+    # Else the server would be too young for it.
+    reaper.lease = timedelta(0)
+
+    reaper.run_once(connections["eu"], batch_size=10)
+
+    assert get_job(job.pk).status == "failed"
+
+
 class TestAdmin:
     def test_the_overview_has_the_problems_of_all(self, admin_client):
         fail.using(tenant=ABROAD).enqueue()
@@ -191,6 +218,22 @@ class TestAdmin:
         page = admin_client.post(f"{ADMIN}tenantconfig/add/?shard=home", values, follow=True)
 
         assert "Tenant 7 is on the shard eu." in page.text
+
+    @pytest.mark.parametrize("act", ["pause", "resume"])
+    def test_a_pause_counts_the_jobs_of_all(self, admin_client, act):
+        pause(None, "default")
+
+        page = admin_client.get(f"{ADMIN}queueconfig/{act}/?queue=default&shard=home")
+
+        assert "2 jobs are pending" in page.text
+
+    def test_each_part_of_a_bulk_act_can_be_reached(self, admin_client):
+        address = f"{ADMIN}activejob/cancel/?status=pending&shard=home"
+
+        page = admin_client.post(address, {"reason": "Wrong file."}, follow=True)
+
+        assert page.redirect_chain[-1][0].endswith("shard=home")
+        assert '/change/?shard=eu">The part on the shard eu' in page.text
 
     def test_a_schedule_is_added_only_where_its_jobs_belong(self, admin_client):
         values = {

@@ -60,7 +60,7 @@ def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batc
     """
     is_trial = 0 < done <= pace.trial
     if is_trial and ends.dead:
-        return Batch(0, stopped=f"{ends.dead} of the first {done} failed again.")
+        return Batch(0, stopped=f"{ends.dead} of the first {done} died again.")
     ended = ends.completed + ends.failed
     if (
         pace.tolerance is not None
