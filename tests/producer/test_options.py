@@ -118,7 +118,7 @@ def test_a_delay_can_be_taken_back_for_an_instant():
 def test_an_aware_datetime_is_that_instant():
     value = NOON.replace(tzinfo=timezone(timedelta(hours=5)))
 
-    assert aware(value) is value
+    assert (aware(value), aware(value).utcoffset()) == (value, timedelta(0))
 
 
 def test_a_naive_datetime_is_warned_about_where_time_zones_are_used(settings):
