@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import math
 import os
 from collections.abc import Generator
@@ -41,3 +42,9 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         items += (share := long[number::workers])
         items += short[: size - len(share)]
         del short[: size - len(share)]
+
+
+def pytest_collection_finish() -> None:
+    """Spare the garbage collector the modules and the thousands of tests, which all stay."""
+    gc.collect()
+    gc.freeze()

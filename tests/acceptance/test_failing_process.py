@@ -99,6 +99,7 @@ def test_a_row_that_is_deleted_in_mid_run_is_told_and_the_worker_goes_on(process
     assert processes.status_of(deleted) is None
 
 
+@pytest.mark.thorough
 def test_a_breaker_spares_a_service_that_is_down_and_its_jobs(processes, tmp_path):
     bank = tmp_path / "bank"
     jobs = [row.id for row in enqueue_many(pay.prepare(bank=str(bank)) for _ in range(40))]

@@ -178,10 +178,11 @@ FAILS_A_CHECK = """
     ("code", "reason"),
     [
         (NO_SYNTAX, "SyntaxError: invalid syntax"),
-        pytest.param(FAILS_A_CHECK, "(edited.E001) This is wrong.", marks=pytest.mark.thorough),
+        (FAILS_A_CHECK, "(edited.E001) This is wrong."),
     ],
     ids=["syntax", "check"],
 )
+@pytest.mark.thorough
 def test_code_that_does_not_load_changes_nothing_until_it_is_repaired(
     processes, project, reloading, code, reason
 ):

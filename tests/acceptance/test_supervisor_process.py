@@ -48,6 +48,7 @@ def test_sigterm_drains_all_workers(processes, supervisor, tmp_path):
     processes.check_invariants(jobs)
 
 
+@pytest.mark.thorough
 def test_a_worker_that_is_killed_is_replaced_and_its_job_runs_again(
     processes, supervisor, tmp_path
 ):

@@ -24,11 +24,11 @@ pytestmark = pytest.mark.process
         ("claimer", MemoryError, quick),
         pytest.param("finisher", MemoryError, quick, marks=pytest.mark.thorough),
         pytest.param("heartbeat", MemoryError, quick, marks=pytest.mark.thorough),
-        ("listener", MemoryError, quick),
+        pytest.param("listener", MemoryError, quick, marks=pytest.mark.thorough),
         pytest.param("loop-watch", MemoryError, quick, marks=pytest.mark.thorough),
         # A service of maintenance that runs out of memory is tried again.
-        ("maintenance", SystemExit, quick),
-        ("process-1", MemoryError, quick_apart),
+        pytest.param("maintenance", SystemExit, quick, marks=pytest.mark.thorough),
+        pytest.param("process-1", MemoryError, quick_apart, marks=pytest.mark.thorough),
     ],
 )
 def test_a_worker_that_has_lost_a_thread_ends_for_another_to_go_on(processes, thread, error, work):
@@ -52,6 +52,7 @@ def test_a_worker_that_has_lost_a_thread_ends_for_another_to_go_on(processes, th
     processes.check_invariants(jobs)
 
 
+@pytest.mark.thorough
 def test_a_worker_whose_heartbeat_hangs_ends_for_another_to_go_on(processes, tmp_path):
     gate = tmp_path / "gate"
     job_id = gated.enqueue(gate=str(gate)).id

@@ -195,6 +195,7 @@ def test_sigterm_lets_running_jobs_finish_and_gives_back_the_others(processes, t
     processes.check_invariants([*running, waiting], quiet=False)
 
 
+@pytest.mark.thorough
 def test_a_job_still_running_at_the_deadline_is_given_back_uncounted(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))

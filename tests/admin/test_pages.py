@@ -292,7 +292,10 @@ def fill(text):
     yield "/admin/"
 
 
-@pytest.mark.parametrize("text", HOSTILE)
+@pytest.mark.parametrize(
+    "text",
+    [*HOSTILE[:3], *(pytest.param(text, marks=pytest.mark.thorough) for text in HOSTILE[3:])],
+)
 def test_text_of_rows_is_never_markup(operator, text):
     harmless = "x" * len(text)
     plain = outlines(operator, harmless)

@@ -212,6 +212,7 @@ def limit_to_tenants(site, *roles):
 
 
 @pytest.mark.process
+@pytest.mark.thorough
 def test_row_level_security_keeps_tenants_apart(granted):
     limit_to_tenants(granted, "producer", "worker", "maintenance", "admin")
 
