@@ -42,7 +42,7 @@ def _reverse(request: HttpRequest, name: str, *args: Any) -> str:
 
 
 def id_in(text: str) -> int | None:
-    """Return the id that a part of an address is; None if it is no bigint."""
+    """Parse an id from a URL; return None unless it is a bigint without a sign."""
     # Python refuses to convert thousands of digits.
     is_number = text.isdecimal() and len(text) <= len(str(2**63))
     return int(text) if is_number and int(text) < 2**63 else None

@@ -78,7 +78,7 @@ class LogForm(forms.Form):
 
 
 def _mentioning(text: str) -> Q:
-    """Return the condition of acts with a text in them, or on the job that has it as its id."""
+    """Return the filter of a log search: by subject and reason, and for a number by job id."""
     condition = Q(subject__icontains=text) | Q(reason__icontains=text)
     if not text.isdecimal():
         return condition
@@ -225,12 +225,12 @@ class AuditEntryAdmin(ReadOnlyAdmin):
 
 
 def _may_see_origins(request: HttpRequest) -> bool:
-    """Return whether the user is limited to no tenants: a customer need not know our hosts."""
+    """Return whether the user may see hosts and addresses: only an operator of all tenants."""
     return tenants_of(request.user) is None
 
 
 def _details_of(entry: Any) -> dict[str, Any]:
-    """Return the details of an entry without its ids, and those of a group one by one."""
+    """Flatten the details of an audit entry by one level, and leave out its job ids."""
     flat: dict[str, Any] = {}
     for name, value in entry.details.items():
         if name != "ids":

@@ -305,7 +305,7 @@ def _tenants_of(row: Any) -> list[int] | None:
 
 
 def is_storable(value: Any) -> bool:
-    """Return whether PostgreSQL takes a value, and Python can have it in any time zone."""
+    """Return whether a value is safe in a query: no NUL, no number or time out of range."""
     if isinstance(value, datetime):
         offset = abs(value.utcoffset() or timedelta(0))
         return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW

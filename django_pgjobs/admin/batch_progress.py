@@ -76,7 +76,7 @@ class BatchLine:
 
     @property
     def callbacks(self) -> list[tuple[int, JobStatus, str]]:
-        """The same jobs: id, status, and name with condition."""
+        """The callbacks of the batch: id, status, and name with condition."""
         conditions = {
             "success": _("%(job)s, if none fails"),
             "failure": _("%(job)s, if one fails"),

@@ -132,7 +132,7 @@ def _read_limits() -> list[LimitLine]:
 
 
 def _line_of(row: LimitRow) -> LimitLine:
-    """Return a limit with its bounds; its bar is that of which most is used."""
+    """Return the table row of a limit: all its bounds in words, and the fullest as a bar."""
     period = duration(row.period)
     bounds = [
         (row.inside, row.at_a_time, _("%(used)d of %(most)d at a time")),

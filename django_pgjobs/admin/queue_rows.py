@@ -25,7 +25,7 @@ _BLOCKED_AT_MOST: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class QueueFigures:
-    """The last hour of queues and the number of their blocked jobs, by name."""
+    """Statistics by queue: the history of the last hour, and the count of blocked jobs."""
 
     hours: dict[str, QueueHistory] = field(default_factory=dict)
     blocked: dict[str, int] = field(default_factory=dict)
@@ -37,7 +37,7 @@ class QueueFigures:
 
 
 def read_figures(bundle: Bundle) -> QueueFigures:
-    """Read the figures of all queues, together with what a bundle has already."""
+    """Read the figures of all queues, in one statement with the other reads of ``bundle``."""
     history = bundle.add(read_history)
     counts = bundle.add(count_unfinished, limit=_BLOCKED_AT_MOST)
     return QueueFigures(

@@ -94,7 +94,7 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
 def diagnose_row(
     job: Any, *, shows_errors: bool, tenants: frozenset[int] | None = None
 ) -> Diagnosis:
-    """As ``diagnose``, of a job that has just been read, for a reader limited to ``tenants``."""
+    """Diagnose a job that is already loaded; with ``tenants``, hide what is not theirs."""
     look = partial(look_around, shows_errors=shows_errors, is_limited=tenants is not None)
     site = look(job)
     conditions, next_id = _check(site, job)

@@ -16,7 +16,7 @@ _EXACT_BELOW: Final = 5
 
 
 def local_time(instant: datetime | None = None) -> datetime:
-    """Return an instant, or now, in the current time zone. Also one without USE_TZ."""
+    """Convert a time, or now, to the current time zone, also where USE_TZ is off."""
     return (instant or timezone.now()).astimezone(timezone.get_current_timezone())
 
 

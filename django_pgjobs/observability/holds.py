@@ -37,7 +37,7 @@ class Hold:
     is_over: bool = False
 
     def in_words(self, *, is_short: bool) -> str:
-        """Return the reason, and unless it is to be short, the details."""
+        """Return the reason with its details; with ``is_short``, the reason alone."""
         return self.reason if is_short else f"{self.reason} {self.details}".rstrip()
 
 
@@ -48,7 +48,7 @@ def find_hold(connection: Executor, job: Any, now: datetime) -> Hold:
 
 
 def explain_breaker(job: Any, breaker: Any, now: datetime) -> Hold:
-    """Return the hold by a breaker that is not closed."""
+    """Return why a job waits for an open or half-open circuit breaker."""
     text = _("Job %(job)d waits for the breaker '%(breaker)s', which is %(state)s.")
     then = _("It stays so until somebody closes it in the admin, under Limits.")
     values = {"job": job.pk, "breaker": breaker.name, "state": breaker.get_state_display()}

@@ -64,7 +64,7 @@ class Site:
     is_limited: bool
 
     def name_of(self, worker_id: str) -> str:
-        """Return what the reader is told of the id of a worker, which has its host."""
+        """Mask a worker id, which names its host, for an operator of some tenants."""
         return "…" if self.is_limited else worker_id
 
     def workers_of(self, queue: str) -> list[Any]:

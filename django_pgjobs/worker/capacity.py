@@ -87,7 +87,7 @@ class Load:
         self.in_hand += jobs
 
     def remove(self, jobs: int) -> None:
-        """Count jobs that have ended, also where their outcome waits for a row lock."""
+        """Free the places of jobs that have ended, even if their outcome waits for a lock."""
         self.in_hand -= jobs
         self.moved_at = monotonic()
 
@@ -159,7 +159,7 @@ class Capacity:
         return min((load.free for load in self._loads_of(queue)), default=0)
 
     def slots(self, queue: str) -> dict[str, int]:
-        """Return the slots of a queue: those that are taken in its pools, and those it can use."""
+        """Return how many slots a queue has in this worker: ``all`` and ``free``."""
         free = self.free(queue)
         taken = sum(load.size - load.free for load in self._loads_of(queue))
         return {"all": taken + free, "free": free}
