@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from math import ceil
 from typing import Final
 
@@ -18,6 +18,11 @@ _EXACT_BELOW: Final = 5
 def local_time(instant: datetime | None = None) -> datetime:
     """Convert a time, or now, to the current time zone, also where USE_TZ is off."""
     return (instant or timezone.now()).astimezone(timezone.get_current_timezone())
+
+
+def age_of(instant: datetime | None) -> timedelta:
+    """Return the time since an instant, with a zone or without; none since None."""
+    return timedelta(0) if instant is None else datetime.now(UTC) - instant.astimezone(UTC)
 
 
 def duration(time: timedelta) -> str:

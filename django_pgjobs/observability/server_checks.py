@@ -6,17 +6,16 @@ Pure functions of what maintenance or the doctor has written down.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from datetime import datetime, timedelta
+from datetime import timedelta
 from typing import Final
 
 from django.template.defaultfilters import filesizeformat
-from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..store.database_state import Blocker, OpenTransaction, ServerState
 from ..store.moves import MOVE
-from .durations import duration
+from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
 
 #: Transactions begun since the oldest one that vacuum has to wait for.
@@ -71,18 +70,14 @@ def _check_vacuum(state: ServerState) -> Check:
 
 
 def _is_too_old(found: OpenTransaction) -> bool:
-    is_forgotten = found.is_idle and _age(found.since) > LONGEST_IDLE
+    is_forgotten = found.is_idle and age_of(found.since) > LONGEST_IDLE
     return found.transactions > OLD_HORIZON or is_forgotten
-
-
-def _age(since: datetime | None) -> timedelta:
-    return timedelta(0) if since is None else timezone.now() - since
 
 
 def _holder(found: OpenTransaction) -> Finding:
     values = {
         "name": found.name,
-        "time": duration(_age(found.since)),
+        "time": duration(age_of(found.since)),
         "application": found.application or _("A session"),
         "owner": found.owner,
         "client": found.client or _("the server itself"),
@@ -148,7 +143,7 @@ def _check_locks(state: ServerState, *, names_all: bool) -> Check:
         tuple(
             _blocker(found)
             for found in state.blockers
-            if names_all or _age(found.since) >= LONGEST_BLOCK
+            if names_all or age_of(found.since) >= LONGEST_BLOCK
         ),
     )
 
@@ -156,7 +151,7 @@ def _check_locks(state: ServerState, *, names_all: bool) -> Check:
 def _blocker(found: Blocker) -> Finding:
     values = {
         "name": found.pid,
-        "time": duration(_age(found.since)),
+        "time": duration(age_of(found.since)),
         "table": found.table_name,
         "application": found.application or _("A session"),
         "owner": found.owner,
@@ -168,7 +163,7 @@ def _blocker(found: Blocker) -> Finding:
         if found.table_name
         else _("Sessions have waited for %(time)s for rows that another one has locked.")
     )
-    if found.table_name and _age(found.since) < LONGEST_BLOCK:
+    if found.table_name and age_of(found.since) < LONGEST_BLOCK:
         text = _("The table %(table)s is locked.")
     detail = _("%(application)s of %(owner)s on %(client)s, process %(name)s.")
     steps = (

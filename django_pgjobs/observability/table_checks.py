@@ -8,11 +8,10 @@ from __future__ import annotations
 from typing import Final
 
 from django.template.defaultfilters import filesizeformat
-from django.utils import timezone
 from django.utils.translation import gettext as _
 
 from ..store.database_state import DatabaseState
-from .durations import duration
+from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
 
 MOST_DEAD_ROWS: Final = 1_000_000
@@ -35,7 +34,7 @@ def _check_dead_rows(state: DatabaseState) -> Check:
         "dead": grouped(jobs.dead),
         "size": filesizeformat(jobs.bytes),
         "indexes": filesizeformat(jobs.index_bytes),
-        "time": duration(timezone.now() - jobs.vacuumed_at) if jobs.vacuumed_at else "",
+        "time": duration(age_of(jobs.vacuumed_at)),
     }
     vacuumed = _("Its last vacuum ended %(time)s ago.") if jobs.vacuumed_at else ""
     finding = Finding(

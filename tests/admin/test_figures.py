@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -10,9 +11,11 @@ from django.db import connections
 
 from django_pgjobs import enqueue_batch
 from django_pgjobs.administration.operations import cancel, redrive
+from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.store.breakers import BreakerChange, change_breaker, read_breakers
+from django_pgjobs.store.database_state import read_database_state
 from django_pgjobs.store.maintain import record_worker
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.capacity import Capacity
@@ -144,6 +147,28 @@ def test_pages_and_acts_work_without_time_zones(connection, admin_client, settin
         call_command(command)
 
     assert not ActiveJob.objects.filter(status="pending", queue_name="email")
+
+
+@pytest.mark.django_db(transaction=True)
+def test_findings_are_told_without_time_zones(connect, admin_client, settings, request, capsys):
+    """Their times come as JSON, and so with a zone, whatever the site uses."""
+    settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
+    connections.close_all()
+    request.addfinalizer(connections.close_all)
+    forgetful, maintenance = connect(autocommit=False), connect()
+    maintenance.execute("VACUUM jobs_active")
+    forgetful.execute("LOCK queue_config IN ROW EXCLUSIVE MODE; SELECT pg_current_xact_id()")
+    Inspector().run_once(maintenance, batch_size=1)
+    state = read_database_state(maintenance)
+    assert state.open
+    assert state.jobs.vacuumed_at
+
+    for address in (ADMIN, url("databasestate")):
+        assert admin_client.get(address).status_code == 200
+    for command in ("pgjobs_health", "pgjobs_doctor"):
+        with suppress(SystemExit):
+            call_command(command)
+        assert capsys.readouterr().out
 
 
 @pytest.mark.parametrize(
