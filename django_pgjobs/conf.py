@@ -185,6 +185,14 @@ class PgJobsSettings:
         return self.listen and self.listen_database is None
 
     @property
+    def silent_after(self) -> timedelta:
+        """Time without a heartbeat after which a worker is silent.
+
+        A lease is at least one heartbeat longer, so operators learn of it before the reaper does.
+        """
+        return 2 * self.heartbeat_interval
+
+    @property
     def current_release(self) -> str:
         """Version of the code: the setting, or else what the environment says; may be empty."""
         named = (os.environ.get(name, "")[:_LONGEST_RELEASE] for name in _RELEASE_VARIABLES)

@@ -15,9 +15,6 @@ from ..models import JobWorker
 
 _WORKERS_AT_MOST: Final = 1_000
 
-#: A worker that has missed so many heartbeats is silent.
-_MISSED: Final = 3
-
 
 @dataclass(frozen=True, slots=True)
 class Host:
@@ -26,7 +23,7 @@ class Host:
     Attributes:
         name: of the host.
         workers: how many.
-        silent: how many of them have missed three heartbeats.
+        silent: how many of them have missed two heartbeats.
         running: jobs that they have.
         slots: jobs that the others can run at a time.
         heard_at: the last heartbeat of the one that is silent longest.
@@ -52,7 +49,7 @@ class Hosts:
 def read_hosts() -> Hosts:
     """Return the workers by host."""
     workers = JobWorker.objects.order_by("hostname")[:_WORKERS_AT_MOST]
-    since = timezone.now() - _MISSED * get_settings().heartbeat_interval
+    since = timezone.now() - get_settings().silent_after
     hosts = [
         _host_of(name, list(group), since)
         for name, group in groupby(workers, key=attrgetter("hostname"))

@@ -180,8 +180,7 @@ def _read_queue(name: str) -> tuple[QueueState, float]:
     """Return the state of a queue, and how many jobs come in a minute."""
     settings = get_settings()
     connection = connections[settings.database]
-    silent_after = settings.heartbeat_interval * 3
-    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=silent_after)
+    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=settings.silent_after)
     state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
     hours = [hour for hour in read_history(connection) if hour.queue_name == name]
     return state, sum(hour.arrived_per_minute or 0 for hour in hours)

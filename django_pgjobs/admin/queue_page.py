@@ -145,8 +145,7 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
 
 def _read_row(name: str, request: HttpRequest) -> QueueRow:
     bundle = Bundle()
-    silent_after = 3 * get_settings().heartbeat_interval
-    states = add_queue_states(bundle, silent_after=silent_after, queue=name)
+    states = add_queue_states(bundle, silent_after=get_settings().silent_after, queue=name)
     figures = read_figures(bundle)
     return row_of(next(iter(states()), QueueState(name)), figures, request)
 

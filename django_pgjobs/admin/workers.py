@@ -26,9 +26,6 @@ from .timeouts import in_time
 
 _WORKERS_AT_MOST: Final = 500
 
-#: A worker that has missed so many heartbeats is silent.
-_MISSED: Final = 3
-
 
 def _ask_drain(worker: JobWorker) -> Asked:
     interval = duration(get_settings().heartbeat_interval)
@@ -163,15 +160,16 @@ def _read_workers() -> list[WorkerRow]:
     settings = get_settings()
     return list_workers(
         connections[settings.database],
-        silent_after=_MISSED * settings.heartbeat_interval,
+        silent_after=settings.silent_after,
         limit=_WORKERS_AT_MOST,
     )
 
 
 def _read_leader() -> str | None:
     settings = get_settings()
-    lost_after = _MISSED * settings.heartbeat_interval
-    return read_vitals(connections[settings.database], lost_after=lost_after).leader_id
+    return read_vitals(
+        connections[settings.database], lost_after=settings.lease_duration
+    ).leader_id
 
 
 def _heading(alive: int, silent: int) -> str:

@@ -59,7 +59,7 @@ def run_jobs_of(actor: Any, worker_id: str, *, reason: str = "") -> list[JobId]:
     attempts until it learns that it has lost them. So make sure that it is dead.
 
     Returns:
-        The jobs. None of a worker that was heard of within three heartbeats.
+        The jobs. None of a worker that was heard of within two heartbeats.
 
     Raises:
         PermissionRequired: the actor may not manage workers.
@@ -70,6 +70,7 @@ def run_jobs_of(actor: Any, worker_id: str, *, reason: str = "") -> list[JobId]:
         ids = expire_leases(
             connections[settings.database],
             worker_id=worker_id,
+            silent_after=settings.silent_after,
             interval=settings.heartbeat_interval,
             lease=settings.lease_duration,
         )

@@ -127,7 +127,7 @@ class Maintainer:
             GatePruner(),
             MinutePruner(),
             StatisticsKeeper(),
-            PendingSampler(silent_after=3 * settings.heartbeat_interval),
+            PendingSampler(silent_after=settings.silent_after),
             Inspector(),
             *([QuotaKeeper()] if settings.quotas else []),
             EpochKeeper(),

@@ -51,7 +51,7 @@ class QueueCommand(ShardCommand):
         """Point out typos. They are not refused: a queue may be paused before its first job."""
         settings = get_settings()
         in_use = read_queues(
-            connections[settings.database], limit=1, silent_after=settings.lease_duration
+            connections[settings.database], limit=1, silent_after=settings.silent_after
         )
         known = {queue.queue_name for queue in in_use} | {settings.default_queue}
         known |= {job.queue for job in registry if job.queue}

@@ -169,15 +169,14 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
 
 def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
     """Return the symptoms of the site, all as of one moment."""
-    silent_after = settings.heartbeat_interval * 3
     bundle = Bundle(connection)
-    queues = add_queue_states(bundle, silent_after=silent_after)
+    queues = add_queue_states(bundle, silent_after=settings.silent_after)
     vitals = bundle.add(read_vitals, lost_after=settings.lease_duration)
     defaults = bundle.add(measure_defaults)
     late = bundle.add(list_late_schedules, late_after=ON_TIME, limit=LATE_AT_MOST)
     breakers = bundle.add(read_breakers)
     held = bundle.add(count_held, limit=COUNT_AT_MOST)
-    muted = bundle.add(list_muted_errors, release=settings.release)
+    muted = bundle.add(list_muted_errors, release=settings.current_release)
     dead = bundle.add(list_dead_jobs, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST)
     refused = bundle.add(
         list_refused_jobs,
@@ -186,7 +185,9 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         most=COUNT_AT_MOST,
         limit=GROUPS_AT_MOST,
     )
-    silent = bundle.add(list_silent_workers, silent_after=silent_after, limit=SILENT_AT_MOST)
+    silent = bundle.add(
+        list_silent_workers, silent_after=settings.silent_after, limit=SILENT_AT_MOST
+    )
     database = bundle.add(read_database_state)
     moving = bundle.add(list_held_tenants)
     alarming = [jobs for jobs in dead() if not is_muted(jobs.fingerprint, jobs.jobs, muted())]

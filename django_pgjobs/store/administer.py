@@ -160,10 +160,20 @@ def prioritize_jobs(
 
 
 def expire_leases(
-    connection: Executor, *, worker_id: str, interval: timedelta, lease: timedelta
+    connection: Executor,
+    *,
+    worker_id: str,
+    silent_after: timedelta,
+    interval: timedelta,
+    lease: timedelta,
 ) -> list[JobId]:
     """Let the leases of a silent worker end now. See sql/administer/expire_leases.sql."""
-    params = {"worker_id": worker_id, "interval": interval, "lease": lease}
+    params = {
+        "worker_id": worker_id,
+        "silent_after": silent_after,
+        "interval": interval,
+        "lease": lease,
+    }
     return fetch_values(connection, "administer/expire_leases", params)
 
 

@@ -6,10 +6,13 @@ from datetime import timedelta
 
 import pytest
 from django.contrib.auth.models import User
+from django.db import connection
 
 from django_pgjobs.administration.workers import drain_worker, resume_worker, run_jobs_of
+from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, JobWorker
+from django_pgjobs.observability.health import read_symptoms
 from tests import factories
 
 pytestmark = pytest.mark.django_db
@@ -47,7 +50,7 @@ def test_only_leases_end_that_a_silent_worker_has_not_renewed():
     """A worker that comes back renews its leases before it records its heartbeat."""
     now = factories.server_now()
     silent = factories.JobWorkerFactory(heartbeat_at=now - timedelta(minutes=2))
-    alive = factories.JobWorkerFactory(heartbeat_at=now - timedelta(seconds=30))
+    alive = factories.JobWorkerFactory(heartbeat_at=now - timedelta(seconds=20))
     old = factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=20))
     factories.running_job(worker=silent.pk, lease_expires_in=timedelta(seconds=45))
     factories.running_job(worker=alive.pk, lease_expires_in=timedelta(seconds=20))
@@ -59,3 +62,17 @@ def test_only_leases_end_that_a_silent_worker_has_not_renewed():
     assert list(ended.values_list("pk", flat=True)) == [old.pk]
     assert AuditEntry.objects.get().jobs == 1
     assert JobWorker.objects.filter(pk=silent.pk).exists()
+
+
+def test_with_default_settings_a_worker_is_silent_while_its_leases_last():
+    """Else the button would appear only when there is nothing left for it to do."""
+    settings, silence = get_settings(), timedelta(seconds=31)
+    worker = factories.JobWorkerFactory(heartbeat_at=factories.server_now() - silence)
+    job = factories.running_job(
+        worker=worker.pk, lease_expires_in=settings.lease_duration - silence
+    )
+
+    (silent,) = read_symptoms(connection.connection, settings).silent
+
+    assert silent.worker_id == worker.pk
+    assert run_jobs_of(None, worker.pk) == [job.pk]

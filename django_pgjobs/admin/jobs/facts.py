@@ -41,7 +41,7 @@ class Facts:
         attempts: the last one that did not succeed, by the id of the job.
         usual: how long jobs take, by name.
         obstacles: why pending jobs are not claimed, by id.
-        silent: workers without a heartbeat for the length of a lease.
+        silent: workers that have missed two heartbeats.
         queues: names of those that have settings.
     """
 
@@ -73,7 +73,7 @@ def read_facts(jobs: Sequence[Any], *, shows_payloads: bool, is_limited: bool) -
     attempts = bundle.rows(_last_attempts(failed, shows_payloads=shows_payloads))
     usual = add_usual_times(bundle, set() if is_limited else running)
     now = timezone.now()
-    alive = [one for one in workers() if now - one.heartbeat_at < get_settings().lease_duration]
+    alive = [one for one in workers() if now - one.heartbeat_at < get_settings().silent_after]
     return Facts(
         now=now,
         shows_payloads=shows_payloads,

@@ -109,7 +109,7 @@ def _workers() -> list[WorkerRow]:
     settings = get_settings()
     return list_workers(
         connections[settings.database],
-        silent_after=3 * settings.heartbeat_interval,
+        silent_after=settings.silent_after,
         limit=_WORKERS_AT_MOST,
     )
 

@@ -1,10 +1,11 @@
 -- expire_leases: let the leases of a silent worker end now, so that the reaper returns its jobs.
 --
 -- worker_id     text
+-- silent_after  interval  without a heartbeat
 -- interval      interval  between two heartbeats
 -- lease         interval  how long a lease lasts
 --
--- A worker that was heard of within three heartbeats keeps its leases. One that comes back at this very
+-- A worker that is not silent keeps its leases. One that comes back at this very
 -- moment renews them before it says so: those are left alone, too. Where it still runs, its handlers go on
 -- until it learns that it has lost them; the fence refuses what they report.
 --
@@ -27,7 +28,7 @@ WHERE jobs_active.id = ANY (
                 AND NOT EXISTS (
                     SELECT FROM job_workers
                     WHERE job_workers.worker_id = %(worker_id)s::text
-                        AND job_workers.heartbeat_at > statement_timestamp() - 3 * %(interval)s::interval
+                        AND job_workers.heartbeat_at > statement_timestamp() - %(silent_after)s::interval
                 )
             FOR NO KEY UPDATE SKIP LOCKED
         )
