@@ -274,7 +274,7 @@ class Confirmation:
         """Return what speaks against it, each with a detail."""
         if self.name == "purge":
             return [(_("Nothing brings them back."), _("Their ids stay in the log."))]
-        release = get_settings().release
+        release = get_settings().current_release
         if self.name == "redrive" and release and _has_died_in(release, samples):
             text = _("There was no release since they died: it is still %(release)s.")
             return [(text % {"release": release}, _("They may die again of the same error."))]

@@ -31,7 +31,7 @@ def mute(actor: Any, fingerprint: str) -> None:
             connections[settings.database],
             fingerprint,
             muted_by=name_of(actor),
-            release=settings.release,
+            release=settings.current_release,
         )
         record(actor, "mute error", fingerprint)
 
