@@ -10,6 +10,7 @@ from typing import Any, Final
 from django.contrib import messages
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils import timezone
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
@@ -118,24 +119,29 @@ def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:
         bundle = Bundle()
         groups = bundle.add(error_groups, **options)
-        muted = bundle.add(list_muted_errors, release=settings.release)
+        muted = bundle.add(list_muted_errors, release=settings.current_release)
         return groups(), muted()
 
     found = shared(request, read, "errors", options)
-    return None if found is None else list(_rows_of(*found, request))
+    return None if found is None else list(_rows_of(*found, request, options.get("first_within")))
 
 
 def _rows_of(
-    groups: Iterable[ErrorGroup], muted: dict[str, int], request: HttpRequest
+    groups: Iterable[ErrorGroup],
+    muted: dict[str, int],
+    request: HttpRequest,
+    first_within: timedelta | None,
 ) -> Iterator[ErrorRow]:
-    settings = get_settings()
+    release = get_settings().current_release
     shows_messages = may_see_payloads(request)
     for group in groups:
+        # One that was there early in the time looked at may have been there before.
+        is_first = first_within is None or timezone.now() - group.first_seen < first_within / 2
         yield ErrorRow(
             group=group,
             text=_text_of(group, shows_messages=shows_messages),
             place=_place_of(group),
-            new_in=settings.release if group.first_release == settings.release else "",
+            new_in=release if is_first and group.first_release == release else "",
             is_muted=is_muted(group.fingerprint, group.dead, muted),
             chart=sparkline((), group.trend),
             jobs=address_of(

@@ -3,18 +3,21 @@
 A page begins after the key of the last row before it, so that no row is counted or skipped, and
 new rows do not shift the pages. Where no index fits all filters, a look at a table ends after so
 many rows, found or not, and the next page goes on from there.
+
+Partition pruning: the look for that last row also finds how old the rows up to it are, so that
+only their partitions are planned for the statement that reads whole rows.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any, Final, TypeAlias
 
 from django.core.exceptions import ValidationError
 from django.db import connections, models
-from django.db.models import F, Func, TextField, Value
+from django.db.models import F, Func, Min, TextField, Value, Window
 from django.db.models.lookups import GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual
 
 from ..store.bundles import Bundle
@@ -37,23 +40,35 @@ class Keyset:
     Attributes:
         columns: the last makes each row unique.
         descending: all of them.
+        partitioned_by: the column of the table's partitions, if it has some.
     """
 
     columns: tuple[str, ...]
     descending: bool = False
+    partitioned_by: str | None = None
 
     def order(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return the rows in this order."""
-        return rows.order_by(*(f"-{name}" if self.descending else name for name in self.columns))
+        return rows.order_by(*self._ordering)
+
+    def with_horizon(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
+        """Return the rows, each with the oldest time of those up to it as ``horizon``."""
+        if self.partitioned_by is None:
+            return rows
+        oldest = Window(Min(self.partitioned_by), order_by=self._ordering)
+        annotated: models.QuerySet[Any] = rows.annotate(horizon=oldest)
+        return annotated
 
     def after(self, rows: models.QuerySet[Any], key: Key) -> models.QuerySet[Any]:
         """Return the rows behind one."""
         return rows.filter(self._compare(rows, LessThan if self.descending else GreaterThan, key))
 
-    def until(self, rows: models.QuerySet[Any], key: Key) -> models.QuerySet[Any]:
+    def until(self, rows: models.QuerySet[Any], last: Any) -> models.QuerySet[Any]:
         """Return the rows up to one, and that one."""
+        if horizon := getattr(last, "horizon", None):
+            rows = rows.filter(**{f"{self.partitioned_by}__gte": horizon})
         lookup = GreaterThanOrEqual if self.descending else LessThanOrEqual
-        return rows.filter(self._compare(rows, lookup, key))
+        return rows.filter(self._compare(rows, lookup, self.key_of(last)))
 
     def key_of(self, row: Any) -> Key:
         """Return the key of a row."""
@@ -63,6 +78,10 @@ class Keyset:
         """Return the fields of the columns, of their own types."""
         fields: list[Any] = [model._meta.get_field(name) for name in self.columns]
         return [field.output_field if field.generated else field for field in fields]
+
+    @property
+    def _ordering(self) -> list[str]:
+        return [f"-{name}" if self.descending else name for name in self.columns]
 
     def _compare(self, rows: models.QuerySet[Any], lookup: Any, key: Key) -> Any:
         # A comparison of rows, which an index understands; one of its parts at a time it does not.
@@ -100,6 +119,7 @@ class Scan:
         examined: the rows that the index finds, of which ``rows`` are some; None where it finds
             them all.
         is_common: many of those are likely to match, so that a short look is tried first.
+        shown: returns rows with the columns that the page needs.
     """
 
     rows: models.QuerySet[Any]
@@ -107,20 +127,26 @@ class Scan:
     after: Key | None
     examined: models.QuerySet[Any] | None = None
     is_common: bool = False
+    shown: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
 
-    def border(self) -> models.QuerySet[Any]:
-        """Return the last row that a look may examine; none if there are fewer."""
-        if self.examined is None:
+    def border(self, limit: int) -> models.QuerySet[Any]:
+        """Return the last row that a look for so many may examine; none if there are fewer."""
+        if self.examined is None and self.keyset.partitioned_by is None:
             return self.rows.none()
-        most = EXAMINED_AT_MOST // _SHORTER + 1 if self.is_common else EXAMINED_AT_MOST
+        if self.examined is None:
+            rows, most = self.keyset.with_horizon(self.rows), limit + 1
+        elif self.is_common:
+            rows, most = self.keyset.with_horizon(self.examined), EXAMINED_AT_MOST // _SHORTER + 1
+        else:
+            rows, most = self.examined, EXAMINED_AT_MOST
         # Not values_list(): Django would order by what it selects. For times that is an
         # expression, which no index has.
-        return self._rest(self.examined).only(*self.keyset.columns)[most - 1 : most]
+        return self._rest(rows).only(*self.keyset.columns)[most - 1 : most]
 
     def until(self, border: Any) -> models.QuerySet[Any]:
         """Return the rows that match, up to a row if one is given."""
-        rows = self._rest(self.rows)
-        return self.keyset.until(rows, self.keyset.key_of(border)) if border else rows
+        rows = self.shown(self._rest(self.rows))
+        return self.keyset.until(rows, border) if border else rows
 
     def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
         rows = self.keyset.order(rows)
@@ -134,7 +160,7 @@ def read_stretches(scans: Mapping[str, Scan], *, limit: int) -> dict[str, Stretc
     # Their own database: a CSV file is read when the view has left its shard.
     (alias,) = {scan.rows.db for scan in scans.values()}
     bundle = Bundle(connections[alias])
-    asked = {name: bundle.first(scan.border()) for name, scan in scans.items()}
+    asked = {name: bundle.first(scan.border(limit)) for name, scan in scans.items()}
     borders = {name: border() for name, border in asked.items()}
     found = {name: bundle.rows(scans[name].until(borders[name])[: limit + 1]) for name in scans}
     stretches = {

@@ -30,6 +30,8 @@ from .timeouts import in_time, shared
 Shown = tuple[Problem, Remedy | None]
 
 _HOUR: Final = timedelta(hours=1)
+#: Whether an error is new is told by so much of the history: all of it would take long to plan.
+_WEEK: Final = timedelta(days=7)
 _ERRORS_AT_MOST: Final = 5
 
 
@@ -94,7 +96,12 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
         "errors": read_errors(
-            request, within=_HOUR, dead_for=DEAD_WITHIN, bars=60, limit=_ERRORS_AT_MOST
+            request,
+            within=_HOUR,
+            dead_for=DEAD_WITHIN,
+            first_within=_WEEK,
+            bars=60,
+            limit=_ERRORS_AT_MOST,
         )
         if sees["errors"]
         else None,

@@ -25,6 +25,7 @@ def error_groups(
     bars: int = 48,
     limit: int = 50,
     dead_for: timedelta | None = None,
+    first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors in groups: those with dead jobs first, then the most frequent.
 
@@ -39,6 +40,7 @@ def error_groups(
         bars: parts of that time in which attempts are counted, for a chart.
         limit: most groups.
         dead_for: count only jobs that have died in this time until now.
+        first_within: look back no further for the first attempt, but at least ``within``.
     """
     return read_error_groups(
         connection or connections[get_settings().database],
@@ -49,4 +51,5 @@ def error_groups(
         bars=bars,
         limit=limit,
         dead_for=dead_for,
+        first_within=first_within and max(within, first_within),
     )

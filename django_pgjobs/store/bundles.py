@@ -24,6 +24,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Self, TypeVar
 from django.core.exceptions import EmptyResultSet
 from django.db import connections
 from django.db.models import BooleanField, ExpressionWrapper, Q, QuerySet
+from django.db.models.expressions import RawSQL
 
 from ..conf import get_settings
 from .execute import Executor
@@ -34,6 +35,9 @@ T = TypeVar("T")
 
 #: The first column of each subquery. A join keeps no order.
 _POSITION: Final = "bundled_position"
+
+#: In a filter of ``Bundle.count_each``: one status after the other.
+EACH: Final = RawSQL("asked.status", ())
 
 
 class Bundle:
@@ -81,6 +85,10 @@ class Bundle:
     def counts(self, rows: QuerySet[Any], conditions: Sequence[Q]) -> Callable[[], list[int]]:
         """Add a count of all rows of a queryset, then of those that meet each condition."""
         return self.add(_count, rows, conditions)
+
+    def count_each(self, rows: QuerySet[Any], statuses: Sequence[str]) -> Callable[[], list[int]]:
+        """Add a count of a queryset for each status that ``EACH`` stands for, with one plan."""
+        return self.add(_count_each, rows, statuses)
 
 
 class _Noted(Exception):
@@ -146,6 +154,18 @@ def _count(connection: Executor, rows: QuerySet[Any], conditions: Sequence[Q]) -
     with connection.cursor() as cursor:
         cursor.execute(f"SELECT count(*), {sums} FROM ({sql}) AS marked", params)  # noqa: S608 # nosec B608
         return list(cursor.fetchall()[0])
+
+
+def _count_each(connection: Executor, rows: QuerySet[Any], statuses: Sequence[str]) -> list[int]:
+    key = "pk" if rows.query.distinct else "status"
+    sql, params = rows.values(key).query.get_compiler(using=rows.db).as_sql()
+    with connection.cursor() as cursor:
+        cursor.execute(
+            f"SELECT (SELECT count(*) FROM ({sql}) AS marked) "  # noqa: S608 # nosec B608
+            "FROM unnest(%s::job_status[]) WITH ORDINALITY AS asked (status) ORDER BY ordinality",
+            [*params, list(statuses)],
+        )
+        return [count for (count,) in cursor.fetchall()]
 
 
 def _fetch_instances(connection: Executor, rows: QuerySet[Any]) -> list[Any]:

@@ -182,7 +182,7 @@ class ErrorGroup:
         count: recent attempts, at most 10,000.
         tenants: number of their tenants.
         dead: jobs that died of it and have not been redriven, at most 10,000.
-        first_seen: in all of the history.
+        first_seen: in all of the history, or in the part of it that was asked for.
         first_release: in which that was; empty where it was not known.
         last_seen: end of the newest attempt.
         job_id: of the newest.
@@ -417,11 +417,13 @@ def read_error_groups(
     bars: int,
     limit: int,
     dead_for: timedelta | None = None,
+    first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors by fingerprint. See sql/observe/read_error_groups.sql."""
     params = {
         "within": within,
         "dead_for": dead_for,
+        "first_within": first_within,
         "job_name": job_name,
         "tenants": None if tenants is None else list(tenants),
         "most": most,

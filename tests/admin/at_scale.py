@@ -20,7 +20,7 @@ from .costs import budget_of, cost_of
 #: The days are those of the default retention, and each has its partitions.
 NIGHT = Night(finished=10_000_000, days=90)
 
-#: Requests of each page. The first ones warm the caches.
+#: Requests of each page, in turns, so that a slow moment of the machine is not one page's.
 ROUNDS = 9
 
 
@@ -34,17 +34,23 @@ def _filled(conninfo, django_db_blocker):
         raw.execute("VACUUM ANALYZE")
 
 
+def warm_cost_of(client, address):
+    """Return the cost of a page whose rows are in the server's cache, which the goals assume."""
+    client.get(address)
+    return cost_of(client, address)
+
+
 @pytest.mark.usefixtures("_filled")
 def test_every_page_keeps_its_budget(admin_client, monkeypatch):
     # On a busy machine a page would give up, and so look cheap.
     monkeypatch.setattr(timeouts, "LONGEST", "0")
     monkeypatch.setattr(previews, "_SECONDS", inf)
     monkeypatch.setattr(previews, "_AT_ONCE", "0")
-    beyond = []
+    beyond, pages = [], NIGHT.pages()
+    rounds = [[warm_cost_of(admin_client, one) for one in pages.values()] for _ in range(ROUNDS)]
 
     print("\n| page | statements | rows | scanned | partitions | best ms | median ms | goal |")
-    for name, address in NIGHT.pages().items():
-        costs = [cost_of(admin_client, address) for _ in range(ROUNDS)]
+    for name, *costs in zip(pages, *rounds, strict=True):
         times = [cost.milliseconds for cost in costs]
         cost, budget = costs[-1], budget_of(name)
         print(

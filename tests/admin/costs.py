@@ -54,9 +54,9 @@ RECENT, ALL = 11, 99
 
 #: By the name of the page in ``Night.pages``, or by its first word.
 BUDGETS = {
-    "overview": Budget(10, 50, 100_000, ALL + RECENT),
+    "overview": Budget(10, 50, 90_000, 2 * RECENT + 6),
     "queue": Budget(6, 40, 25_000, RECENT),
-    "jobs": Budget(4, 40, 80_000, ALL + RECENT),
+    "jobs": Budget(4, 40, 45_000, ALL + RECENT),
     "search": Budget(4, 300, 420_000, 2 * ALL),
     "job": Budget(5, 20, 10_000, ALL + RECENT),
     "errors": Budget(2, 100, 80_000, 2 * ALL),

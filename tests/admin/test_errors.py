@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 from django.test import override_settings
 
+from django_pgjobs.administration.mutes import mute
 from django_pgjobs.conf import get_settings
 from django_pgjobs.observability.health import read_health
 from tests import factories
@@ -49,6 +52,33 @@ def test_an_error_is_named_with_its_place_and_its_release(operator):
     assert "billing.py:88" in page
     assert "new in b41f9c2" in page
     assert "Redrive 1…" in page
+
+
+def test_a_release_that_the_environment_names_counts_too(operator, monkeypatch, connection):
+    monkeypatch.setenv("SENTRY_RELEASE", "b41f9c2")
+    fail(job_id=factories.dead_job(fingerprint="f").pk, release="b41f9c2")
+
+    assert "new in b41f9c2" in operator.get(url(*ERRORS)).content.decode()
+    mute(None, "f")
+    assert not is_problem(connection)
+    monkeypatch.setenv("SENTRY_RELEASE", "c52a0d3")
+    assert is_problem(connection)
+
+
+@pytest.mark.parametrize(
+    ("days", "release", "is_new"),
+    [(1, "b41f9c2", True), (1, "older", False), (6, "b41f9c2", False), (30, "older", True)],
+)
+def test_on_the_overview_an_error_is_new_if_it_began_in_the_last_days(
+    operator, settings, days, release, is_new
+):
+    settings.PGJOBS = {"RELEASE": "b41f9c2"}
+    fail(job_id=1, release=release, finished_at=factories.server_now() - timedelta(days=days))
+    fail(job_id=2, release="b41f9c2")
+
+    page = operator.get("/admin/django_pgjobs/").content.decode()
+
+    assert ("new in b41f9c2" in page) is is_new
 
 
 def test_messages_need_the_right_to_see_payloads(client_of):

@@ -113,6 +113,37 @@ def test_a_count_ends_at_a_limit(viewer, monkeypatch):
     assert {tab.label: tab.count for tab in tabs}["Pending"] == "2+"
 
 
+def test_the_whole_history_is_counted_roughly_and_each_state_by_itself(viewer, monkeypatch):
+    monkeypatch.setattr(counts, "COUNTED_AT_MOST", 20)
+    for status in ["cancelled"] * 3 + ["dead"]:
+        factories.CompletedJobFactory(status=status, queue_name="mail")
+
+    def counted(**query):
+        tabs = {tab.label: tab.count for tab in viewer.get(JOBS, query).context["tabs"]}
+        return tabs["Dead"], tabs["Cancelled"]
+
+    assert counted() == ("1", "2+")
+    assert counted(queue="mail") == ("1", "3")
+
+
+@pytest.mark.usefixtures("small_pages")
+@pytest.mark.parametrize("status", ["completed", "dead", ""])
+def test_a_page_has_jobs_that_ended_in_another_order_than_their_ids(viewer, monkeypatch, status):
+    monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", 60)
+    now = factories.server_now()
+    jobs = [
+        factories.CompletedJobFactory(status=status or "dead", completed_at=now - timedelta(days))
+        for days in (0, 9, 1, 0, 30, 2, 0, 5)
+    ]
+
+    found, address = [], f"?status={status}"
+    while address:
+        page = viewer.get(JOBS + address)
+        found, address = found + ids(page), page.context["next"]
+
+    assert found == [job.pk for job in reversed(jobs)]
+
+
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.parametrize("status", ["running", "pending", "scheduled", "blocked", "dead", None])
 def test_every_job_is_on_one_page_of_its_list(viewer, status):

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import connections
-from django.db.models import Q, QuerySet
+from django.db.models import QuerySet
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 
@@ -41,7 +41,7 @@ from ..usual_times import add_usual_times
 from .acts import acts_on
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar, short_class, state_badge
-from .counts import count_all
+from .counts import Counted, count_all
 from .headlines import headline_of
 from .list_page import TITLES
 from .tables import find_visible_job, visible_jobs
@@ -260,7 +260,7 @@ def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] |
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint
     )
-    count = in_time(lambda: count_all({"dead": (dead.order_by(), Q())})["dead"])
+    count = in_time(lambda: count_all({"dead": Counted(dead.order_by(), is_roughly=True)})["dead"])
     if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}

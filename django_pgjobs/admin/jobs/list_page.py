@@ -25,7 +25,7 @@ from ..tenant_names import names_of
 from ..timeouts import in_time, shared
 from .bulk_buttons import bulk_of
 from .columns import COLUMNS, preview
-from .counts import Count, count_all
+from .counts import Count, Counted, count_all, in_history
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
 from .lists import ALL, BY_STATUS, JobList
@@ -172,11 +172,12 @@ def read_page(
 def _scan_of(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Any) -> Scan:
     exact = wanted.exact(one.model)
     return Scan(
-        _light(wanted.narrow(one.of(jobs)), shows_payloads=wanted.shows_payloads),
+        wanted.narrow(one.of(jobs)),
         one.keyset,
         after,
         examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
         is_common=wanted.search.is_exact and not exact,
+        shown=partial(_light, shows_payloads=wanted.shows_payloads),
     )
 
 
@@ -246,18 +247,20 @@ def _count(
     return {str(one.status): Count(states[str(one.status)]) for one in lists}
 
 
-def _to_count(
-    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter
-) -> tuple[models.QuerySet[Any], Q]:
+def _to_count(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Counted:
     """Return the rows that an index finds for a tab, and the condition that is left to check."""
     exact = wanted.exact(one.model)
     matching = wanted.narrow(one.of(jobs))
+    if matching.query.is_empty():
+        return Counted(matching)
+    if one.status in FINAL and not exact:
+        return in_history(jobs, one.status)
     examined = one.examined(jobs, exact, is_all=True)
-    if examined is None or matching.query.is_empty():
-        return matching.order_by(), Q()
+    if examined is None:
+        return Counted(matching.order_by())
     # Not by the whole key: to break ties, all jobs that are due at one time would be sorted.
     first = replace(one.keyset, columns=one.keyset.columns[:1])
-    return first.order(examined), Q(**exact, status=one.status)
+    return Counted(first.order(examined), Q(**exact, status=one.status))
 
 
 def _tabs(

@@ -15,6 +15,7 @@ from ...states import WAITING, JobStatus
 from ..keysets import Keyset
 
 _NEWEST: Final = Keyset(("id",), descending=True)
+_NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")
 
 # The oldest epochs that are in use. Before them are only dead entries, as long as something holds
 # back vacuum.
@@ -131,9 +132,9 @@ UNFINISHED: Final = (
 )
 
 FINISHED: Final = (
-    JobList(CompletedJob, _NEWEST, _("the newest first"), JobStatus.COMPLETED),
-    JobList(CompletedJob, _NEWEST, _("the newest first"), JobStatus.DEAD),
-    JobList(CompletedJob, _NEWEST, _("the newest first"), JobStatus.CANCELLED),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.COMPLETED),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.DEAD),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.CANCELLED),
 )
 
 BY_STATUS: Final = {one.status: one for one in (*UNFINISHED, *FINISHED)}
@@ -141,5 +142,5 @@ BY_STATUS: Final = {one.status: one for one in (*UNFINISHED, *FINISHED)}
 #: Both tables, for a search.
 ALL: Final = (
     JobList(ActiveJob, _NEWEST, _("the newest first")),
-    JobList(CompletedJob, _NEWEST, _("the newest first")),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first")),
 )

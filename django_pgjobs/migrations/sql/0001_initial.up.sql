@@ -327,7 +327,7 @@ CREATE TABLE job_attempts (
     )
 ) PARTITION BY RANGE (finished_at);
 
-CREATE INDEX job_attempts_fingerprint ON job_attempts (fingerprint, finished_at)
+CREATE INDEX job_attempts_fingerprint ON job_attempts (fingerprint, finished_at) INCLUDE (tenant_id)
     WHERE fingerprint IS NOT NULL;
 
 -- The reaper: who else was in flight in a lost process.

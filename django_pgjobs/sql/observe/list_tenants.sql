@@ -78,13 +78,23 @@ kept AS (
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
     LIMIT %(walked)s::integer
 ),
-places AS MATERIALIZED (
-    SELECT live.epoch, live.queue_name, live.tenant_id, live.claim_order, live.scheduled_at
-    FROM live
-    WHERE live.step > 0
-    UNION ALL
-    SELECT kept.epoch, kept.queue_name, kept.tenant_id, kept.claim_order, kept.scheduled_at
-    FROM kept
+-- In arrays, so that no tenant has to look through the places of all others.
+placed AS MATERIALIZED (
+    SELECT place.tenant_id,
+        min(place.scheduled_at) AS first_at,
+        array_agg(place.epoch) AS epochs,
+        array_agg(place.queue_name) AS queues,
+        array_agg(place.claim_order) AS orders,
+        array_agg(place.scheduled_at) AS times
+    FROM (
+        SELECT live.epoch, live.queue_name, live.tenant_id, live.claim_order, live.scheduled_at
+        FROM live
+        WHERE live.step > 0
+        UNION ALL
+        SELECT kept.epoch, kept.queue_name, kept.tenant_id, kept.claim_order, kept.scheduled_at
+        FROM kept
+    ) AS place
+    GROUP BY place.tenant_id
 ),
 owned AS (
     SELECT jobs_active.tenant_id,
@@ -127,8 +137,8 @@ tenant AS (
         sum(known.blocked)::integer AS blocked,
         sum(known.dead)::integer AS dead
     FROM (
-        SELECT places.tenant_id, places.scheduled_at, 0 AS running, 0 AS blocked, 0 AS dead
-        FROM places
+        SELECT placed.tenant_id, placed.first_at AS scheduled_at, 0 AS running, 0 AS blocked, 0 AS dead
+        FROM placed
         UNION ALL
         SELECT owned.tenant_id, NULL, owned.running, 0, 0
         FROM owned
@@ -185,6 +195,7 @@ SELECT chosen.tenant_id,
     pace.usual_wait,
     pace.usual_run
 FROM chosen
+LEFT JOIN placed ON placed.tenant_id = chosen.tenant_id
 -- A full sample covers less than all of the time.
 LEFT JOIN LATERAL (
     SELECT 60 * count(*) / greatest(0.001, date_part('epoch', CASE
@@ -210,7 +221,8 @@ LEFT JOIN LATERAL (
 LEFT JOIN LATERAL (
     SELECT min(front.oldest_at) AS oldest_at,
         (array_agg(places.queue_name ORDER BY front.oldest_at))[1] AS queue_name
-    FROM places
+    FROM unnest(placed.epochs, placed.queues, placed.orders, placed.times)
+        AS places (epoch, queue_name, claim_order, scheduled_at)
     -- The first job of each priority, as in read_waits: the others are counted in the index alone.
     CROSS JOIN LATERAL (
         WITH RECURSIVE walk AS (
@@ -223,7 +235,7 @@ LEFT JOIN LATERAL (
                 FROM jobs_active AS job
                 WHERE job.epoch = places.epoch
                     AND job.queue_name = places.queue_name
-                    AND job.tenant_id = places.tenant_id
+                    AND job.tenant_id = chosen.tenant_id
                     AND job.status = 'pending'
                     AND job.claim_order
                         >= (((walk.claim_order + 35184372088832) >> 46) + 1) * 70368744177664 - 35184372088832
@@ -234,24 +246,22 @@ LEFT JOIN LATERAL (
         SELECT min(walk.scheduled_at) AS oldest_at
         FROM walk
     ) AS front
-    WHERE places.tenant_id = chosen.tenant_id
 ) AS waiting ON true
 CROSS JOIN LATERAL (
     SELECT count(*)::integer AS pending
     FROM (
         SELECT
-        FROM places
+        FROM unnest(placed.epochs, placed.queues, placed.orders) AS places (epoch, queue_name, claim_order)
         CROSS JOIN LATERAL (
             SELECT job.claim_order
             FROM jobs_active AS job
             WHERE job.epoch = places.epoch
                 AND job.queue_name = places.queue_name
-                AND job.tenant_id = places.tenant_id
+                AND job.tenant_id = chosen.tenant_id
                 AND job.status = 'pending'
                 AND job.claim_order >= places.claim_order
             ORDER BY job.claim_order
         ) AS behind
-        WHERE places.tenant_id = chosen.tenant_id
         LIMIT %(counted)s::integer
     ) AS first
 ) AS bounded

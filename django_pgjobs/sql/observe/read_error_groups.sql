@@ -1,18 +1,19 @@
 -- read_error_groups: group recent failed attempts by fingerprint, those with dead jobs first.
 --
--- within    interval  attempts that ended in this time until now
--- dead_for  interval  only jobs that have died in this time until now; null for all
--- job_name  text      only of jobs of this name; null for all
--- tenants   bigint[]  only of these tenants; null for all
--- most      int       of each group, only so many of the newest attempts are counted
--- bars      int       parts of the time that `trend` has
--- limit     int       groups at most, the most frequent ones
+-- within        interval  attempts that ended in this time until now
+-- dead_for      interval  only jobs that have died in this time until now; null for all
+-- first_within  interval  how far back to look for the first attempt, at least `within`; null for all of the history
+-- job_name      text      only of jobs of this name; null for all
+-- tenants       bigint[]  only of these tenants; null for all
+-- most          int       of each group, only so many of the newest attempts are counted
+-- bars          int       parts of the time that `trend` has
+-- limit         int       groups at most, the most frequent ones
 --
 -- However many attempts have failed, it reads `most` of each group and a few rows besides.
 --
 -- Returns for each group `fingerprint`, `error_class`, `count` (of attempts), `tenants`
 -- (how many different ones), `dead` (jobs dead of it that have not been redriven, counted up to
--- 10,000), `first_seen` and `first_release` (in all of the history), `last_seen`, of the newest
+-- 10,000), `first_seen` and `first_release`, `last_seen`, of the newest
 -- attempt `job_id`, `job_name`, `error_message` and `traceback` (its end), and `trend`, the number of
 -- attempts in each part of the time, the oldest first.
 -- Index   job_attempts_fingerprint, jobs_completed_fingerprint, in every partition
@@ -89,6 +90,7 @@ CROSS JOIN LATERAL (
         job_attempts.release
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
+        AND (%(first_within)s::interval IS NULL OR job_attempts.finished_at > time_ago(%(first_within)s::interval))
         AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at
     LIMIT 1

@@ -14,7 +14,7 @@ WITH epochs AS MATERIALIZED (
     SELECT kept_epochs.epoch
     FROM kept_epochs
 ),
-pending AS MATERIALIZED (
+pending AS (
     SELECT found.job_name,
         found.tenant_id,
         found.scheduled_at
