@@ -5,6 +5,8 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from functools import partial
+from operator import sub
+from pathlib import Path
 from statistics import median
 from time import perf_counter, sleep
 from typing import Any, Final
@@ -21,6 +23,7 @@ from .worker import finished_rate, worker
 
 _JOBS_A_PLACE: Final = 30
 _SECONDS_A_JOB: Final = 0.020
+_STATISTICS: Final = Path("/proc/stat")
 
 #: Each tenant's number is its cap.
 _TENANTS: Final = """
@@ -46,14 +49,30 @@ def run(context: Context) -> None:
                     "seconds": partial(_seconds, connection, cap),
                     "bare threads": partial(_seconds_of_threads, cap),
                 }
-                times = take_turns(ways, context.pick(15, 2))
+                before = _processor_ticks()
+                times = take_turns(ways, context.pick(25, 2))
+                used, stolen = map(sub, _processor_ticks(), before)
                 row = {"cap": cap, "workers": workers} | {n: median(times[n]) for n in ways}
+                row["steal"] = f"{stolen / max(1, used + stolen):.0%}"
                 context.report.add("caps", row | ratio_of(times["bare threads"], times["seconds"]))
     context.report.print_table(
         "caps",
         "caps: 30 jobs of 20 ms for each place (ratio: to as many threads without a queue)",
-        ["cap", "workers", "seconds", "bare threads", "ratio", "margin"],
+        ["cap", "workers", "seconds", "bare threads", "ratio", "margin", "steal"],
     )
+
+
+def _processor_ticks() -> tuple[int, int]:
+    """Return the time that this machine has worked, and that a hypervisor has kept it waiting.
+
+    Between two jobs are a dozen wake-ups of threads and processes, and each may be kept waiting.
+    """
+    if not _STATISTICS.exists():
+        return 0, 0
+    user, nice, system, _idle, _io, *interrupts, stolen = map(
+        int, _STATISTICS.read_text(encoding="ascii").split()[1:9]
+    )
+    return user + nice + system + sum(interrupts), stolen
 
 
 def _seconds_of_threads(places: int) -> float:

@@ -145,6 +145,12 @@ class AttemptsInHand:
                 self._below_caps |= capped
                 self._is_woken = True
 
+    @property
+    def below_caps(self) -> frozenset[int]:
+        """The tenants that ``take_below_caps`` would return now."""
+        with self._changed:
+            return frozenset(self._below_caps)
+
     def take_below_caps(self) -> set[int]:
         """Return the capped tenants of which an attempt has ended since the last call."""
         with self._changed:

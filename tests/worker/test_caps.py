@@ -221,3 +221,28 @@ class TestQueuesThatShareACap:
         served_under_a_cap(connection, claims)
 
         assert claims.order.candidates() == ["a", "empty"]
+
+
+class TestWhileAPlaceUnderACapIsFree:
+    @pytest.fixture
+    def claims(self, connection, monkeypatch):
+        """Return a claimer that found a queue empty, in which there is a job by now."""
+        monkeypatch.setattr(queue_order, "monotonic", lambda: 100.0)
+        claims = claimer(mail=1)
+        assert claims.claim(connection, 1) == []
+        fill(connection, 2, 1, queue="mail")
+        return claims
+
+    def test_a_queue_that_was_just_empty_is_passed_by(self, connection, claims):
+        assert claims.claim(connection, 1, is_hurried=lambda: True) == []
+        assert claims.claim(connection, 1)
+
+    def test_but_not_for_long(self, connection, claims, monkeypatch):
+        monkeypatch.setattr(queue_order, "monotonic", lambda: 100.0 + 2 * queue_order.EMPTY_FOR)
+
+        assert claims.claim(connection, 1, is_hurried=lambda: True)
+
+    def test_nor_when_it_is_known_to_have_a_job(self, connection, claims):
+        claims.order.prefer("mail")
+
+        assert claims.claim(connection, 1, is_hurried=lambda: True)

@@ -27,7 +27,7 @@ from ..finish.tally import Tally
 from ..service_thread import ServiceThread
 from .admission import Admission
 from .chunks import Chunks
-from .idleness import FULL_AFTER, Idleness
+from .idleness import FULL_AFTER, POLL_EVERY, Idleness
 from .orphans import OrphanedClaims
 from .queue_order import QueueOrder
 from .tenant_walk import TenantWalker
@@ -43,6 +43,9 @@ _QUEUES_AT_MOST: Final = 1_000
 
 #: Seconds that handlers get to begin after an idle worker's claim, before it claims again.
 _BEGIN_FIRST: Final = 0.001
+
+#: The same after a claim up to a cap. Shorter: another of the tenant's attempts may end meanwhile.
+_BEGIN_FIRST_AT_CAP: Final = 0.0003
 
 
 class Claimer(ServiceThread):
@@ -163,8 +166,7 @@ class Claimer(ServiceThread):
         self._do_chores()
         timeout = FULL_AFTER if self._idle.is_advertised else CHECK_AHEAD_EVERY
         has_room = self._in_hand.wait_for(self._take_turn, timeout=timeout)
-        while self._woken_for:
-            self._idle.note_woken(self._woken_for.pop())
+        self._note_wake_ups()
         if self._stopping.is_set():
             return
         # Read before the claim: what ended handlers have enqueued is committed, and the claim
@@ -172,17 +174,26 @@ class Claimer(ServiceThread):
         was_empty_handed = not self._in_hand
         if below_caps := self._in_hand.take_below_caps():
             self._walker.note_room_under_caps()
-        jobs = self._claim() if has_room else []
+        jobs = self._claim(for_caps=bool(below_caps)) if has_room else []
         if has_room:
             self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)
-        self._wake_for_tenants(below_caps - {job.tenant_id for job in jobs})
+        ended_meanwhile = self._in_hand.below_caps
+        self._wake_for_tenants(below_caps - ended_meanwhile - {job.tenant_id for job in jobs})
         if not has_room:
             self._withdraw()
             self._stage_if_due()
         elif jobs:
             self._after_claim()
+        elif below_caps or ended_meanwhile:
+            self._pause_briefly()
         elif not (self._stage() or self._discover_if_due()):
             self._end_or_rest(was_empty_handed=was_empty_handed)
+
+    def _note_wake_ups(self) -> None:
+        while self._woken_for:
+            queue = self._woken_for.pop()
+            self._idle.note_woken(queue)
+            self._order.note_refilled(queue)
 
     def _do_chores(self) -> None:
         self._release_orphans()
@@ -192,18 +203,26 @@ class Claimer(ServiceThread):
         self._tally.exchange_if_due(self._session.connection)
         self._admission.prepare(self._session.connection)
 
-    def _claim(self) -> list[ClaimedJob]:
+    def _claim(self, *, for_caps: bool) -> list[ClaimedJob]:
         began = perf_counter()
-        jobs = self._walker.claim(self._session.connection, self._batch_size, self._admission.room)
+        jobs = self._walker.claim(
+            self._session.connection,
+            self._batch_size,
+            self._admission.room,
+            is_hurried=lambda: for_caps or bool(self._in_hand.below_caps),
+        )
         seconds = perf_counter() - began
         if jobs:
             jobs += self._chunks.fill(self._session.connection, jobs)
             admitted = self._admission.admit(self._session.connection, jobs)
             self._begin(admitted)
+            is_at_cap = self._order.was_empty(jobs[0].queue_name)
+            if is_at_cap:
+                self._stopping.wait(_BEGIN_FIRST_AT_CAP)
             self._idle.note_work()
             if self._idle.should_withdraw():
                 self._withdraw()
-            if self._idle.is_advertised:
+            if self._idle.is_advertised and not is_at_cap:
                 # Yield the GIL, or the handlers would begin only after the next claim.
                 self._stopping.wait(_BEGIN_FIRST)
             self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
@@ -216,6 +235,11 @@ class Claimer(ServiceThread):
         # Every queue may be exhausted though there were jobs: their tenant is at its cap now.
         if self._order.is_empty and self._on_empty is None:
             self._rest()
+
+    def _pause_briefly(self) -> None:
+        """Wait for one poll only: a claim in a hurry has not looked into all queues."""
+        self._stage_if_due()
+        self._in_hand.wait_for(lambda: bool(self._in_hand.below_caps), timeout=POLL_EVERY)
 
     def _end_or_rest(self, *, was_empty_handed: bool) -> None:
         if not was_empty_handed or self._on_empty is None:

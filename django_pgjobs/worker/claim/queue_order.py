@@ -55,15 +55,21 @@ class QueueOrder:
         now = monotonic()
         return all(now < until for until in self._empty_until.values())
 
+    def was_empty(self, queue: str) -> bool:
+        """Return whether ``queue`` had nothing so lately that a hurried claim passes it by."""
+        return monotonic() < self._empty_until[queue] + EMPTY_FOR
+
     def candidates(self) -> list[str]:
         """Return the queues in the order in which to try them.
 
         All of them: those that had nothing a moment ago come last.
         """
         now = monotonic()
+        preferred, self._preferred = self._preferred, None
+        if preferred is not None:
+            self.note_refilled(preferred)
         if self._is_strict:
             return sorted(self._weights, key=lambda queue: now < self._empty_until[queue])
-        preferred, self._preferred = self._preferred, None
         # Not twice in a row: a group whose jobs follow each other would starve all other queues.
         if self._has_just_preferred:
             preferred = None
@@ -95,7 +101,8 @@ class QueueOrder:
 
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again: it does not come last any more."""
-        self._empty_until[queue] = 0.0
+        if queue in self:
+            self._empty_until[queue] = 0.0
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve further queues, with the default weight."""

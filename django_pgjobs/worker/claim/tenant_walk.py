@@ -130,6 +130,8 @@ class TenantWalker:
         connection: psycopg.Connection[Any],
         limit: int,
         room: Callable[[str], int] | None = None,
+        *,
+        is_hurried: Callable[[], bool] = lambda: False,
     ) -> list[ClaimedJob]:
         """Return up to ``limit`` claimed jobs of the first queue that has any.
 
@@ -139,10 +141,12 @@ class TenantWalker:
             connection: of the claimer.
             limit: most jobs.
             room: returns how many of a queue's jobs may be claimed, if that is not ``limit``.
+            is_hurried: returns whether a place under a cap waits to be filled. Then no time is
+                spent on queues that were just found empty.
         """
         for queue in self.order.candidates():
             most = limit if room is None else min(limit, room(queue))
-            if most <= 0:
+            if most <= 0 or (self.order.was_empty(queue) and is_hurried()):
                 continue
             jobs = self._claim_from(connection, queue, most)
             if jobs:
