@@ -52,6 +52,7 @@ def test_a_suspect_that_waits_for_a_process_is_put_off_and_stays_one(processes, 
     assert wait_until(lambda: processes.value(query, ids), "one is released") == 2
 
 
+@pytest.mark.thorough
 def test_a_crash_loop_ends_and_takes_nobody_with_it(processes, tmp_path):
     """Two processes are lost; then the suspects run apart, and only the killer is buried."""
     gates = [tmp_path / f"gate-{number}" for number in range(3)]

@@ -92,7 +92,9 @@ def test_all_handlers_of_a_worker_may_run_in_processes(processes):
     ("way", "message"),
     [
         pytest.param("exit", "The process exited with code 7.", marks=pytest.mark.thorough),
-        ("kill", "The process was killed by signal 9 (SIGKILL)."),
+        pytest.param(
+            "kill", "The process was killed by signal 9 (SIGKILL).", marks=pytest.mark.thorough
+        ),
         ("segfault", "The process was killed by signal 11 (SIGSEGV)."),
     ],
 )

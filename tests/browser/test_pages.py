@@ -16,21 +16,30 @@ from tests.fix_browser import check_accessibility, has_overflow
 
 IS_COMPLETE = bool(os.environ.get("PGJOBS_ALL_VIEWS"))
 
+#: Width, whether it is dark, and which pages; None for all.
 VIEWS = [
-    pytest.param(390, True, id="phone-dark"),
-    pytest.param(1280, False, id="desk-light", marks=pytest.mark.thorough),
+    pytest.param(390, True, ("overview", "jobs dead", "job dead"), id="phone-dark-some"),
+    pytest.param(390, True, None, id="phone-dark", marks=pytest.mark.thorough),
+    pytest.param(1280, False, None, id="desk-light", marks=pytest.mark.thorough),
 ]
 if IS_COMPLETE:
-    VIEWS += [pytest.param(390, False, id="phone-light"), pytest.param(1280, True, id="desk-dark")]
+    VIEWS += [
+        pytest.param(390, False, None, id="phone-light"),
+        pytest.param(1280, True, None, id="desk-dark"),
+    ]
 
 
 @pytest.mark.timeout(900)
-@pytest.mark.parametrize(("width", "dark"), VIEWS)
-def test_everybody_can_read_every_page(visitor, pages, *, width, dark, subtests, monkeypatch):
+@pytest.mark.parametrize(("width", "dark", "names"), VIEWS)
+def test_everybody_can_read_every_page(
+    visitor, pages, *, width, dark, names, subtests, monkeypatch
+):
     # Further rows look alike, and axe-core takes its time for each.
     monkeypatch.setattr(list_page, "PAGE", 6)
     page = visitor.open(pages["log"], width=width, dark=dark)
-    if dark and not IS_COMPLETE:
+    if names:
+        pages = {name: pages[name] for name in names}
+    elif dark and not IS_COMPLETE:
         # The first of each kind.
         pages = {name.split()[0]: address for name, address in reversed(pages.items())}
 

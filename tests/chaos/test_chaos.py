@@ -22,6 +22,7 @@ def test_nothing_is_broken(tmp_path):
     assert verdict.figures["jobs whose handlers came to their end more than once"] > 0
 
 
+@pytest.mark.thorough
 def test_workers_without_a_fence_are_noticed(tmp_path):
     verdict = run_zombies(tmp_path, mutant="unfenced")
 
@@ -29,13 +30,8 @@ def test_workers_without_a_fence_are_noticed(tmp_path):
     assert "I13" in broken
 
 
-@pytest.mark.parametrize(
-    ("jobs", "gated"),
-    [
-        pytest.param(5_000, False, id="plain", marks=pytest.mark.thorough),
-        pytest.param(900, True, id="gated"),
-    ],
-)
+@pytest.mark.thorough
+@pytest.mark.parametrize(("jobs", "gated"), [(5_000, False), (900, True)], ids=["plain", "gated"])
 def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     verdict = run_kills(tmp_path, jobs=jobs, kills=5, gated=gated)
 

@@ -65,6 +65,7 @@ def test_the_examples_pass_with_django(project):
     assert "\nOK\n" in project("manage.py", "test", "--noinput")
 
 
+@pytest.mark.thorough
 def test_the_examples_pass_with_pytest(project):
     options = ("--ds=bookshop.settings", "--nomigrations", "-Werror")
 

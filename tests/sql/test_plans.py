@@ -61,7 +61,9 @@ def filled(conninfo):
         yield connection
 
 
-@pytest.fixture(scope="module", params=["never analyzed", "analyzed"])
+@pytest.fixture(
+    scope="module", params=[pytest.param("never analyzed", marks=pytest.mark.thorough), "analyzed"]
+)
 def planning(request, filled):
     """Return the connection with one state of the statistics, in this order."""
     if request.param == "analyzed":
