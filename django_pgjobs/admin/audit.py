@@ -28,7 +28,7 @@ from ..models import AuditEntry, BulkAct
 from ..store.administer import Ends, count_ends
 from ..store.bundles import Bundle
 from .act_words import in_words, sentence_of
-from .addresses import address_of
+from .addresses import address_of, id_in
 from .base import BIGINT, ReadOnlyAdmin, is_key
 from .csv_export import export_log
 
@@ -80,9 +80,9 @@ class LogForm(forms.Form):
 def _mentioning(text: str) -> Q:
     """Return the filter of a log search: by subject and reason, and for a number by job id."""
     condition = Q(subject__icontains=text) | Q(reason__icontains=text)
-    if not text.isdecimal():
+    if (job_id := id_in(text)) is None:
         return condition
-    has_job = Q(details__contains={"ids": [int(text)]})
+    has_job = Q(details__contains={"ids": [job_id]})
     return condition | has_job | Q(pk__in=AuditEntry.objects.filter(has_job).values("part_of"))
 
 

@@ -13,14 +13,17 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, replace
+from datetime import timedelta, timezone
 from typing import Any, Final, TypeAlias
 
+from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.db import connections, models
-from django.db.models import F, Func, Min, TextField, Value, Window
+from django.db.models import ExpressionWrapper, F, FloatField, Func, Min, TextField, Value, Window
 from django.db.models.lookups import GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual
 
 from ..store.bundles import Bundle
+from ..store.partitions import CLOCK_SKEW
 from .base import is_storable
 
 #: Values of the columns of a keyset, of one row.
@@ -66,13 +69,30 @@ class Keyset:
     def until(self, rows: models.QuerySet[Any], last: Any) -> models.QuerySet[Any]:
         """Return the rows up to one, and that one."""
         if horizon := getattr(last, "horizon", None):
-            rows = rows.filter(**{f"{self.partitioned_by}__gte": horizon})
+            # With room to spare: without USE_TZ it may be an hour off when the clocks go back.
+            rows = rows.filter(**{f"{self.partitioned_by}__gte": horizon - CLOCK_SKEW})
         lookup = GreaterThanOrEqual if self.descending else LessThanOrEqual
         return rows.filter(self._compare(rows, lookup, self.key_of(last)))
 
+    def with_offset(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
+        """Return the rows, with the ``utc_offset`` of a naive time that they are ordered by.
+
+        Without it, a key in the hour that comes twice when the clocks go back would be ambiguous.
+        """
+        if settings.USE_TZ or not isinstance(self.fields(rows.model)[0], models.DateTimeField):
+            return rows
+        seconds = Func(Value("timezone"), F(self.columns[0]), function="date_part")
+        annotated: models.QuerySet[Any] = rows.annotate(
+            utc_offset=ExpressionWrapper(seconds, FloatField())
+        )
+        return annotated
+
     def key_of(self, row: Any) -> Key:
         """Return the key of a row."""
-        return [getattr(row, name) for name in self.columns]
+        key = [getattr(row, name) for name in self.columns]
+        if (seconds := getattr(row, "utc_offset", None)) is not None:
+            key[0] = key[0].replace(tzinfo=timezone(timedelta(seconds=seconds)))
+        return key
 
     def fields(self, model: type[models.Model]) -> list[Any]:
         """Return the fields of the columns, of their own types."""
@@ -149,7 +169,7 @@ class Scan:
         return self.keyset.until(rows, border) if border else rows
 
     def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
-        rows = self.keyset.order(rows)
+        rows = self.keyset.with_offset(self.keyset.order(rows))
         return rows if self.after is None else self.keyset.after(rows, self.after)
 
 

@@ -91,7 +91,7 @@ def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
         connection=connections[settings.database],
         now=now,
         vitals=vitals(),
-        workers=[one for one in workers() if now - one.heartbeat_at < settings.lease_duration],
+        workers=[one for one in workers() if now - one.heartbeat_at < settings.silent_after],
         pause=pause(),
         breakers=breakers(),
         cap=next(iter(caps()), None),

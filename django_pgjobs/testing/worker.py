@@ -113,6 +113,7 @@ class InlineWorker(Worker):
             # No jitter: what was lost runs again at once, however often.
             backoff_base=timedelta(0),
             backoff_cap=timedelta(0),
+            has_shards=bool(self._settings.shards),
             now=now,
         )
         for attempt in lost:

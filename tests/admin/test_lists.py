@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import csv
 import io
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from django.contrib import admin
@@ -136,12 +136,45 @@ def test_a_page_has_jobs_that_ended_in_another_order_than_their_ids(viewer, monk
         for days in (0, 9, 1, 0, 30, 2, 0, 5)
     ]
 
+    assert on_all_pages(viewer, status) == [job.pk for job in reversed(jobs)]
+
+
+@pytest.mark.usefixtures("small_pages")
+@pytest.mark.django_db(transaction=True)
+@pytest.mark.parametrize("status", ["dead", "scheduled"])
+def test_no_job_is_lost_in_the_hour_that_comes_twice(viewer, settings, request, status):
+    first = datetime(2040, 10, 28, 0, 10, tzinfo=UTC)
+    times = [first + timedelta(minutes=15 * number) for number in range(7)]
+    if status == "dead":
+        jobs = [factories.CompletedJobFactory(status=status, completed_at=at) for at in times]
+        jobs.reverse()
+    else:
+        jobs = [factories.scheduled_job(scheduled_at=at) for at in times]
+    settings.USE_TZ, settings.TIME_ZONE = False, "Europe/Berlin"
+    connection.close()
+    request.addfinalizer(connection.close)
+
+    assert on_all_pages(viewer, status) == [job.pk for job in jobs]
+
+
+def test_the_list_and_the_job_agree_that_a_silent_worker_serves_no_queue(viewer):
+    heard_at = factories.server_now() - timedelta(seconds=31)
+    factories.JobWorkerFactory(heartbeat_at=heard_at, queues=["default"])
+    job = factories.pending_job()
+
+    conditions = viewer.get(url("activejob", "change", job.pk)).context["conditions"]
+
+    assert "no worker serves its queue" in viewer.get(JOBS, {"status": "pending"}).text
+    assert "A worker serves its queue" in {str(c.need) for c in conditions if c.is_met is False}
+
+
+def on_all_pages(client, status):
+    """Return the ids of a list, page after page."""
     found, address = [], f"?status={status}"
     while address:
-        page = viewer.get(JOBS + address)
+        page = client.get(JOBS + address)
         found, address = found + ids(page), page.context["next"]
-
-    assert found == [job.pk for job in reversed(jobs)]
+    return found
 
 
 @pytest.mark.usefixtures("small_pages")

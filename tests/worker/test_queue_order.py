@@ -155,3 +155,15 @@ def test_a_wrong_list_of_queues_is_refused(text, message):
 
 def test_queues_that_no_job_declares_are_known():
     assert undeclared(["bulk", "nope", "mail"], {"mail", "bulk"}) == ["nope"]
+
+
+@pytest.mark.parametrize("is_strict", [False, True])
+def test_only_without_strict_order_a_hurried_claim_passes_by_for_longer(monkeypatch, is_strict):
+    order = QueueOrder({"a": 1}, is_strict=is_strict)
+    monkeypatch.setattr(queues_module, "monotonic", lambda: 100.0)
+    order.note_empty("a")
+    assert order.was_empty("a")
+
+    monkeypatch.setattr(queues_module, "monotonic", lambda: 100.0 + 1.5 * EMPTY_FOR)
+
+    assert order.was_empty("a") is not is_strict

@@ -4,26 +4,19 @@
 --
 -- Returns for each breaker `name`, `jobs` (at most `limit`) and `tenants` (whose jobs these are; 0 where
 -- tenants are not used).
--- Index   jobs_active_lines
+-- Index   jobs_active_held_by
 SELECT breakers.name,
     counted.jobs,
     counted.tenants
 FROM breakers
 CROSS JOIN LATERAL (
-    SELECT coalesce(sum(of_tenant.jobs), 0)::integer AS jobs,
-        count(nullif(of_tenant.tenant_id, 0))::integer AS tenants
+    SELECT count(*)::integer AS jobs,
+        count(DISTINCT nullif(first.tenant_id, 0))::integer AS tenants
     FROM (
-        -- In the order of the index, so that nothing is sorted.
-        SELECT first.tenant_id,
-            count(*) AS jobs
-        FROM (
-            SELECT jobs_active.tenant_id
-            FROM jobs_active
-            WHERE jobs_active.held_by = 'breaker ' || breakers.name
-            ORDER BY jobs_active.tenant_id
-            LIMIT %(limit)s::integer
-        ) AS first
-        GROUP BY first.tenant_id
-    ) AS of_tenant
+        SELECT jobs_active.tenant_id
+        FROM jobs_active
+        WHERE jobs_active.held_by = 'breaker ' || breakers.name
+        LIMIT %(limit)s::integer
+    ) AS first
 ) AS counted
 ORDER BY breakers.name

@@ -57,7 +57,8 @@ class QueueOrder:
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` had nothing so lately that a hurried claim passes it by."""
-        return monotonic() < self._empty_until[queue] + EMPTY_FOR
+        # In strict order, no queue may be left for a later one for longer than otherwise.
+        return monotonic() < self._empty_until[queue] + (0.0 if self._is_strict else EMPTY_FOR)
 
     def candidates(self) -> list[str]:
         """Return the queues in the order in which to try them.
