@@ -163,7 +163,6 @@ class TenantMove:
         return f"{moves.MOVE} {self.tenant} to "
 
     def _hold_on(self, alias: str) -> None:
-        # Claims lock the row too, but for a moment.
         seconds = max(1, round(self.patience.total_seconds()))
         try:
             with on_shard(alias), transaction.atomic(using=alias):

@@ -38,7 +38,7 @@ GRANT SELECT, INSERT, UPDATE (at_a_time, per_period, period) ON limits TO :"work
 GRANT SELECT, INSERT ON outcome_counts TO :"worker";
 GRANT SELECT ON queue_config TO :"worker";
 GRANT SELECT, INSERT, UPDATE (completed, failed, dead, started) ON queue_minutes TO :"worker";
-GRANT SELECT, UPDATE (tenant_id) ON tenant_config TO :"worker";
+GRANT SELECT ON tenant_config TO :"worker";
 GRANT SELECT ON SEQUENCE jobs_epoch, jobs_epoch_low, jobs_floors, jobs_running_epoch, jobs_running_epoch_low, jobs_waiting_floor TO :"worker";
 GRANT USAGE ON SEQUENCE jobs_fence, jobs_id, jobs_place TO :"worker";
 

@@ -600,17 +600,12 @@ MUTANTS = [
     ),
     Mutant(
         "cap without the lock",
-        {"room_under_cap": [LOCK]},
+        {"room_under_cap": [("IF NOT pg_try", "IF false AND pg_try")]},
         ("three claims under a cap", "a new epoch and two claims under a cap"),
     ),
     Mutant(
         "lock a capped tenant and count in the snapshot of the claim",
-        {
-            "room_under_cap": [
-                (LOCK[0], "AND pg_try_advisory_xact_lock(tenant_config.tenant_id)"),
-                ("LANGUAGE plpgsql", "LANGUAGE plpgsql STABLE"),
-            ]
-        },
+        {"room_under_cap": [("LANGUAGE plpgsql", "LANGUAGE plpgsql STABLE")]},
         ("three claims under a cap",),
     ),
     Mutant(

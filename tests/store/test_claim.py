@@ -405,9 +405,17 @@ class TestClaimJobs:
         worker, other = connect(), connect()
         with worker.transaction():
             claim_jobs(worker)
-            free = "SELECT tenant_id FROM tenant_config FOR UPDATE SKIP LOCKED"
+            locked = "SELECT objid FROM pg_locks WHERE locktype = 'advisory' AND pid = %s"
 
-            assert sorted(other.execute(free).fetchall()) == [(2,), (3,)]
+            assert other.execute(locked, [worker.info.backend_pid]).fetchall() == [(1,)]
+
+    @pytest.mark.parametrize("tenant_id", [7, -7, 2**63 - 1])
+    def test_an_open_change_of_its_settings_does_not_stop_a_tenant(self, connect, tenant_id):
+        factories.TenantConfigFactory(tenant_id=tenant_id, max_concurrent_jobs=2)
+        factories.pending_jobs(3, tenant_id=tenant_id)
+        connect(autocommit=False).execute("UPDATE tenant_config SET quota_weight = 11")
+
+        assert len(claim_jobs(connect(), limit=10).jobs) == 2
 
 
 class TestClaimJobsOfTenant:

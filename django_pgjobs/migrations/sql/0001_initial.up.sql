@@ -440,19 +440,24 @@ CREATE UNLOGGED TABLE enqueue_counts (
 CREATE INDEX enqueue_counts_age ON enqueue_counts (counted_at);
 
 -- How many more jobs a claim may start of a tenant with a cap; none while another claim does so. Whoever
--- has locked the tenant's row is the only one who may. Each statement of a volatile function in
+-- has the tenant's advisory lock is the only one who may. Each statement of a volatile function in
 -- PL/pgSQL has a snapshot of its own: so the count is younger than the lock, and misses no claim that
 -- was committed before. In the claim itself it would be older.
+-- Not a lock of the tenant's row: an open transaction that has changed it would stop all the tenant's jobs.
+-- The class is 'jcap' in ASCII. Tenants share 4,096 locks, so that claims cannot fill the server's table of them.
 CREATE FUNCTION room_under_cap(capped_tenant bigint) RETURNS integer LANGUAGE plpgsql VOLATILE AS $$
 DECLARE
     cap       integer;
     oldest    bigint;
     occupied  integer;
 BEGIN
+    IF NOT pg_try_advisory_xact_lock(1784897904, (capped_tenant & 4095)::integer) THEN
+        RETURN 0;
+    END IF;
+
     SELECT tenant_config.max_concurrent_jobs INTO cap
     FROM tenant_config
-    WHERE tenant_config.tenant_id = capped_tenant
-    FOR NO KEY UPDATE SKIP LOCKED;
+    WHERE tenant_config.tenant_id = capped_tenant;
 
     -- Before the count. A sequence is not read in the snapshot, and a row that is just being moved to
     -- the newest epoch is still in its old one there.
@@ -466,7 +471,7 @@ BEGIN
         AND jobs_active.tenant_id = capped_tenant
         AND jobs_active.locked_at IS NOT NULL;
 
-    -- Where another claim has locked the row, the cap is null, which greatest() ignores.
+    -- Where the cap has just been removed it is null, which greatest() ignores.
     RETURN greatest(0, cap - occupied);
 END
 $$;

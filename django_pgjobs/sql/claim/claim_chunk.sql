@@ -13,8 +13,8 @@
 -- has not: that may be a probe. What is the same in claim_jobs is explained there.
 --
 -- Returns a row for each claimed job, in no order.
--- Locks   jobs_active rows while picking, and the tenant's row of tenant_config if it has a cap, SKIP
---         LOCKED, until commit.
+-- Locks   jobs_active rows while picking, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
+--         the lock is free; until commit.
 -- Index   jobs_active_claim
 WITH fronts AS MATERIALIZED (
     SELECT epoch, tenant_id, claim_order, job_id

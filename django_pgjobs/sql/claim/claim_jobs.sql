@@ -28,8 +28,8 @@
 -- walked) and `capped` (the tenants that have a cap).
 -- A job with `refused_by`, a circuit breaker, may not begin: its worker makes it blocked.
 -- A job's `meta`, where it has one, comes with `enqueued_at` and `began_at`.
--- Locks   jobs_active rows while picking, and tenant_config rows of tenants with a cap, SKIP LOCKED,
---         until commit.
+-- Locks   jobs_active rows while picking, SKIP LOCKED, and the advisory locks of tenants with a cap, where
+--         they are free; until commit.
 -- Index   jobs_active_claim, jobs_active_running (plans asserted in tests/sql/test_plans.py)
 
 -- 1. Who has work: each tenant once, in the order of the walk, with the epochs that its jobs are in and where they
@@ -61,7 +61,7 @@ running_epochs AS MATERIALIZED (
     FROM jobs_running_epoch_low AS oldest,
         jobs_running_epoch AS newest
 ),
--- 2. How much for each: what a tenant's share depends on. A cap is strict: room_under_cap locks the tenant's row and counts
+-- 2. How much for each: what a tenant's share depends on. A cap is strict: room_under_cap locks the tenant and counts
 -- then, in a snapshot of its own. So it cannot miss another claim.
 entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,

@@ -13,8 +13,8 @@
 -- Returns a row for each claimed job, and one with a null id, in no order. That says `is_alone` (no
 -- other tenant has pending jobs in the queue) and `is_capped` (it has a cap). `refused_by` and `meta` are
 -- as in claim_jobs.
--- Locks   jobs_active rows while picking, and the tenant's row of tenant_config if it has a cap, SKIP
---         LOCKED, until commit.
+-- Locks   jobs_active rows while picking, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
+--         the lock is free; until commit.
 -- Index   jobs_active_claim
 
 -- Where the tenant's jobs begin, and whether anybody else has work: of the tenants from this one on,
