@@ -23,6 +23,7 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDi
 from django.utils import timezone
 from django.utils.formats import number_format
 from django.utils.html import format_html
+from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
@@ -274,11 +275,14 @@ class Confirmation:
         """Return what speaks against it, each with a detail."""
         if self.name == "purge":
             return [(_("Nothing brings them back."), _("Their ids stay in the log."))]
+        if self.name != "redrive":
+            return []
         release = get_settings().current_release
-        if self.name == "redrive" and release and _has_died_in(release, samples):
+        if release and _has_died_in(release, samples):
             text = _("There was no release since they died: it is still %(release)s.")
-            return [(text % {"release": release}, _("They may die again of the same error."))]
-        ends = [job.completed_at for job in samples if self.name == "redrive"]
+            short = Truncator(release).chars(13)
+            return [(text % {"release": short}, _("They may die again of the same error."))]
+        ends = [job.completed_at for job in samples if job.status == JobStatus.DEAD]
         age = timezone.now() - max(ends) if ends else _RECENT
         if age >= _RECENT:
             return []

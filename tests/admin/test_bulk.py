@@ -233,3 +233,12 @@ def test_a_redrive_without_a_new_release_is_objected_to(operator, settings, rele
     page = operator.get(url("completedjob", "redrive")).content.decode()
 
     assert ("no release since they died" in page) is is_said
+
+
+def test_jobs_that_were_cancelled_are_not_said_to_die_again(operator):
+    factories.CompletedJobFactory(status="cancelled")
+
+    page = operator.get(url("completedjob", "redrive"), {"status": "cancelled"})
+
+    assert "Redrive 1 job?" in page.text
+    assert "die again" not in page.text

@@ -117,13 +117,21 @@ def test_the_whole_history_is_counted_roughly_and_each_state_by_itself(viewer, m
     monkeypatch.setattr(counts, "COUNTED_AT_MOST", 20)
     for status in ["cancelled"] * 3 + ["dead"]:
         factories.CompletedJobFactory(status=status, queue_name="mail")
+    factories.CompletedJobFactory(status="completed", queue_name="mail")
 
     def counted(**query):
         tabs = {tab.label: tab.count for tab in viewer.get(JOBS, query).context["tabs"]}
-        return tabs["Dead"], tabs["Cancelled"]
+        return tabs["Completed"], tabs["Dead"], tabs["Cancelled"]
 
-    assert counted() == ("1", "2+")
-    assert counted(queue="mail") == ("1", "3")
+    assert counted() == ("1", "1", "2+")
+    assert counted(queue="mail") == ("1", "1", "3")
+
+
+def test_a_dead_job_says_when_it_has_not_counted_all_others(viewer, monkeypatch):
+    monkeypatch.setattr(counts, "COUNTED_AT_MOST", 20)
+    job, *_ = [factories.dead_job(fingerprint="f") for _ in range(4)]
+
+    assert "2+ other jobs" in viewer.get(url("completedjob", "change", job.pk)).text
 
 
 @pytest.mark.usefixtures("small_pages")

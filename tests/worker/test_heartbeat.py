@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from django_pgjobs.administration import operations
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.sessions import Session
 from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
 from django_pgjobs.worker.capacity import Load
@@ -33,7 +33,12 @@ def unwanted():
 
 
 @pytest.fixture
-def heartbeat(tables, in_hand, unwanted):
+def queues():
+    return ["default"]
+
+
+@pytest.fixture
+def heartbeat(tables, in_hand, unwanted, queues):
     session = Session("default", "pgjobs test")
     yield Heartbeat(
         session=session,
@@ -42,7 +47,7 @@ def heartbeat(tables, in_hand, unwanted):
         lease=timedelta(minutes=5),
         interval=timedelta(seconds=30),
         check_interval=timedelta(seconds=1),
-        queues=lambda: ["default"],
+        queues=queues.copy,
         concurrency=10,
         slots=lambda queue: {},
         channel=None,
@@ -175,3 +180,13 @@ def test_of_an_attempt_that_has_ended_nothing_is_asked(heartbeat, attempt, conne
 
     assert not attempt.is_lost
     assert unwanted == []
+
+
+def test_a_discovered_queue_is_recorded_before_the_next_beat_is_due(heartbeat, queues):
+    heartbeat._stopping.set()  # So that a step does not wait for the next.
+    heartbeat.take_step()
+    queues.append("archive")
+
+    heartbeat.take_step()
+
+    assert JobWorker.objects.get().queues == ["default", "archive"]

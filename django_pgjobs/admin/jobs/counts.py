@@ -63,7 +63,8 @@ class Counted:
 def in_history(jobs: models.QuerySet[Any], status: JobStatus) -> Counted:
     """Return how to count a state in the whole history. It only grows: any bound says "many"."""
     if status == JobStatus.COMPLETED:
-        return Counted(jobs.order_by(), Q(status=status), is_roughly=True)
+        # Bounded by what is found: nearly all rows are, and a sample may have hit a run of others.
+        return Counted(jobs.filter(status=status).order_by(), is_roughly=True)
     # The same for both states of that index: to plan all partitions costs more than to count.
     rows = jobs.filter(status__gt=JobStatus.COMPLETED, status=EACH).order_by()
     return Counted(rows, is_roughly=True, status=status)

@@ -41,7 +41,7 @@ from ..usual_times import add_usual_times
 from .acts import acts_on
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar, short_class, state_badge
-from .counts import Counted, count_all
+from .counts import Count, Counted, count_all
 from .headlines import headline_of
 from .list_page import TITLES
 from .tables import find_visible_job, visible_jobs
@@ -264,8 +264,10 @@ def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] |
     if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}
+    others = count if count.is_cut else Count(count.jobs - 1)
     return {
-        "count": count.jobs if count.is_cut else count.jobs - 1,
+        "count": others.jobs,
+        "text": str(others),
         "address": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
         "redrive": address_of(request, "completedjob", REDRIVE.name, **values)
         if may(request.user, REDRIVE.permission)

@@ -106,6 +106,7 @@ class Heartbeat(ServiceThread):
         self._release = release
         self._measurements = measurements
         self._is_draining = False
+        self._recorded_queues: Sequence[str] = ()
         self._on_drain = on_drain
         self._on_unwanted = on_unwanted
         self._on_isolation = on_isolation
@@ -119,7 +120,8 @@ class Heartbeat(ServiceThread):
         super().stop(timeout=timeout)
 
     def _step(self) -> None:
-        if monotonic() >= self._beat_at:
+        # At once for a queue that was discovered: until then it is said to have no worker.
+        if monotonic() >= self._beat_at or self._queues() != self._recorded_queues:
             self.beat()
             self._beat_at = monotonic() + self._interval
             self._check_at = monotonic() + self._check_interval
@@ -139,6 +141,7 @@ class Heartbeat(ServiceThread):
             psycopg.Error: the statement failed.
         """
         attempts = self._in_hand.all()
+        self._recorded_queues = queues = self._queues()
         connection = self._session.connection
         began = monotonic()
         if attempts:
@@ -151,10 +154,10 @@ class Heartbeat(ServiceThread):
                 worker_id=self._worker_id,
                 hostname=socket.gethostname(),
                 pid=os.getpid(),
-                queues=self._queues(),
+                queues=queues,
                 concurrency=self._concurrency,
                 running=len(attempts),
-                slots={queue: self._slots(queue) for queue in self._queues()},
+                slots={queue: self._slots(queue) for queue in queues},
                 channel=self._channel,
                 release=self._release,
                 memory_bytes=resident_bytes(),
