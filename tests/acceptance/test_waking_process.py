@@ -104,7 +104,7 @@ def test_an_idle_worker_whose_backends_were_all_terminated_works_on(processes):
     assert processes.events("end")[0].pid == worker.pid
 
 
-@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
 def test_a_tenant_at_its_cap_goes_on_when_an_attempt_ends(processes, workers):
     configure(processes.connection, 7, cap=2)
     for _ in range(workers):
@@ -117,7 +117,7 @@ def test_a_tenant_at_its_cap_goes_on_when_an_attempt_ends(processes, workers):
     processes.check_invariants([job.id for job in jobs])
 
 
-@pytest.mark.parametrize("workers", [1, 2])
+@pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
 def test_jobs_that_wait_in_line_go_on_when_an_attempt_ends(processes, workers):
     for _ in range(workers):
         processes.worker(durations=HARDLY_POLLS)

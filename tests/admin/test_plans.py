@@ -157,7 +157,16 @@ def check(sql, plan):
 
 
 @pytest.mark.django_db
-@pytest.mark.parametrize("status", ["", *JobStatus.values])
+@pytest.mark.parametrize(
+    "status",
+    [
+        # These have the index of another state.
+        pytest.param(status, marks=pytest.mark.thorough)
+        if status in {"scheduled", "retryable", "cancelled"}
+        else status
+        for status in ["", *JobStatus.values]
+    ],
+)
 def test_a_list_reads_a_bounded_number_of_rows_through_an_index(status, operator, explain):
     for given in FILTERS:
         page, ours, _ = queries_of(operator, url("activejob"), given | {"status": status})
