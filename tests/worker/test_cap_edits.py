@@ -11,6 +11,7 @@ import pytest
 
 from django_pgjobs.store.finish import Success, complete_jobs
 from django_pgjobs.store.maintain import reap_leases
+from tests.fix_database import wait_until_blocked
 from tests.store.calls import BACKOFF
 from tests.worker.claims import claimer, configure, fill
 
@@ -114,3 +115,17 @@ def test_caps_hold_at_every_instant(connect, connection, cap_log, background):
     query = "SELECT (SELECT count(*) FROM jobs_completed) + (SELECT count(*) FROM job_attempts)"
     ended = connection.execute(query).fetchone()[0]
     assert ended > 20
+
+
+def test_a_lower_cap_waits_for_a_claim_only_when_it_commits(connect, connection, background):
+    configure(connection, 1, cap=5)
+    fill(connection, 1, 10)
+    editor, worker = connect(autocommit=False), connect()
+    configure(editor, 1, cap=1)
+
+    with worker.transaction():
+        assert len(claimer().claim(worker, 10)) == 5
+        committing = background(editor.commit)
+        wait_until_blocked(connection, editor)
+
+    committing.result(10)

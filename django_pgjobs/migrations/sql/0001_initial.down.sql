@@ -32,6 +32,7 @@ DROP TABLE tenant_holds;
 DROP FUNCTION tenants_with_jobs;
 DROP FUNCTION room_under_cap;
 DROP TABLE tenant_config;
+DROP FUNCTION wait_for_claim;
 DROP TABLE queue_config;
 DROP TABLE muted_errors;
 DROP FUNCTION time_ago;

@@ -476,6 +476,18 @@ BEGIN
 END
 $$;
 
+-- A lower cap comes either before a claim or after it. The lock of room_under_cap is taken only when the
+-- change commits, so that a transaction which stays open holds up nothing.
+CREATE FUNCTION wait_for_claim() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM pg_advisory_xact_lock(1784897904, (NEW.tenant_id & 4095)::integer);
+    RETURN NULL;
+END
+$$;
+CREATE CONSTRAINT TRIGGER tenant_config_cap_lowered AFTER UPDATE ON tenant_config
+    DEFERRABLE INITIALLY DEFERRED FOR EACH ROW WHEN (NEW.max_concurrent_jobs < OLD.max_concurrent_jobs)
+    EXECUTE FUNCTION wait_for_claim();
+
 -- The tenants with pending jobs in a queue, from one on and round to it, with the place of the first
 -- job of each in each epoch; none while the queue is paused. For the two claims: the planner puts it into
 -- them as if it were written there.
