@@ -55,7 +55,7 @@ class Keyset:
         return rows.order_by(*self._ordering)
 
     def with_horizon(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
-        """Return the rows, each with the oldest time of those up to it as ``horizon``."""
+        """Annotate ``horizon``, the running minimum of the partition key, for pruning."""
         if self.partitioned_by is None:
             return rows
         oldest = Window(Min(self.partitioned_by), order_by=self._ordering)
@@ -150,7 +150,7 @@ class Scan:
     shown: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
 
     def border(self, limit: int) -> models.QuerySet[Any]:
-        """Return the last row that a look for so many may examine; none if there are fewer."""
+        """Return the row at which the scan for a page stops; none if the rows end before."""
         if self.examined is None and self.keyset.partitioned_by is None:
             return self.rows.none()
         if self.examined is None:

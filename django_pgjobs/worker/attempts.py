@@ -147,7 +147,7 @@ class AttemptsInHand:
 
     @property
     def below_caps(self) -> frozenset[int]:
-        """The tenants that ``take_below_caps`` would return now."""
+        """Capped tenants with a freed place; reading does not clear them."""
         with self._changed:
             return frozenset(self._below_caps)
 

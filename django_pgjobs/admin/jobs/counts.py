@@ -1,7 +1,7 @@
 """Bounded counts of jobs by state, all in one statement.
 
 The bound is on the rows that are examined. One on those that are found would let a count of none
-read the whole table.
+read the whole table. The exception is the count of all completed jobs: see ``in_history``.
 """
 
 from __future__ import annotations
@@ -61,7 +61,7 @@ class Counted:
 
 
 def in_history(jobs: models.QuerySet[Any], status: JobStatus) -> Counted:
-    """Return how to count a state in the whole history. It only grows: any bound says "many"."""
+    """Return the bounded count of one final state over all partitions of the history."""
     if status == JobStatus.COMPLETED:
         # Bounded by what is found: nearly all rows are, and a sample may have hit a run of others.
         return Counted(jobs.filter(status=status).order_by(), is_roughly=True)

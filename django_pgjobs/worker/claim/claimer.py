@@ -237,7 +237,7 @@ class Claimer(ServiceThread):
             self._rest()
 
     def _pause_briefly(self) -> None:
-        """Wait for one poll only: a claim in a hurry has not looked into all queues."""
+        """Wait one poll, without idle back-off: the last claim may have skipped queues."""
         self._stage_if_due()
         self._in_hand.wait_for(lambda: bool(self._in_hand.below_caps), timeout=POLL_EVERY)
 

@@ -56,7 +56,7 @@ class QueueOrder:
         return all(now < until for until in self._empty_until.values())
 
     def was_empty(self, queue: str) -> bool:
-        """Return whether ``queue`` had nothing so lately that a hurried claim passes it by."""
+        """Return whether ``queue`` was recently empty, so that a claim may skip it."""
         # In strict order, no queue may be left for a later one for longer than otherwise.
         return monotonic() < self._empty_until[queue] + (0.0 if self._is_strict else EMPTY_FOR)
 

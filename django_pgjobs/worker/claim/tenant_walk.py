@@ -135,7 +135,8 @@ class TenantWalker:
     ) -> list[ClaimedJob]:
         """Return up to ``limit`` claimed jobs of the first queue that has any.
 
-        Empty only when every queue for which there is room is empty, paused, or at its caps.
+        Empty only when every queue for which there is room is empty, paused, or at its caps,
+        or was skipped because of ``is_hurried``.
 
         Args:
             connection: of the claimer.
