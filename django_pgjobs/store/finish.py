@@ -3,14 +3,30 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import starmap
+from typing import Any, Self
 
+import psycopg
+
+from ..sql import statement
 from ..states import JobStatus, Outcome
 from .arrays import bigints
 from .enqueue import NewJob, params_of
-from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
+from .execute import (
+    Executor,
+    FenceToken,
+    JobId,
+    WorkerId,
+    cursor_of,
+    execute,
+    fetch_rows,
+    fetch_values,
+    run,
+)
+from .stateless_connections import execute_together
 
 
 # Not frozen: creating one would take three times as long, and there is one for each job.
@@ -56,11 +72,15 @@ class Ending:
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """The outcome of an attempt whose success is already on record: see @job(atomic=True)."""
+    """The outcome of an attempt whose success is already on record.
+
+    See ``@job(atomic=True)`` and ``CompletingFirst``. ``status`` is what became of the job.
+    """
 
     id: JobId
     fence_token: FenceToken
     batch_id: int | None = None
+    status: JobStatus = JobStatus.COMPLETED
 
 
 #: How an attempt ended, until it is on record.
@@ -111,9 +131,68 @@ def complete_jobs(
 
     See sql/finish/complete_jobs.sql.
     """
+    params = _params_of_successes(successes, worker_id, now)
+    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
+
+
+class CompletingFirst:
+    """An executor that records successes in the transaction of its first statement, before it.
+
+    That is one round trip and one commit. If the server refuses the two, for instance because a
+    row is locked, nothing is recorded and the statement is executed alone.
+
+    Args:
+        connection: in autocommit mode.
+        successes: to record.
+        worker_id: of their worker.
+
+    Attributes:
+        ended: the jobs that are known to be written.
+    """
+
+    def __init__(
+        self,
+        connection: psycopg.Connection[Any],
+        successes: Sequence[Success],
+        worker_id: WorkerId,
+    ) -> None:
+        self._connection = connection
+        self._params: dict[str, Any] | None = _params_of_successes(successes, worker_id, None)
+        self._rows: list[tuple[Any, ...]] = []
+        self.ended: list[EndedJob] = []
+
+    def cursor(self) -> AbstractContextManager[Self]:
+        """Return itself: it has what ``run`` needs of a cursor."""
+        return nullcontext(self)
+
+    def execute(self, query: str, params: Mapping[str, Any]) -> None:
+        """Execute a statement; if it is the first, together with sql/finish/complete_jobs.sql."""
+        first, self._params = self._params, None
+        if first is not None:
+            both = [(statement("finish/complete_jobs"), first), (query, params)]
+            try:
+                ended, self._rows = execute_together(self._connection, both)
+            except psycopg.Error:
+                # It may have been committed, and claimed jobs that nobody knows of.
+                if self._connection.closed:
+                    raise
+            else:
+                self.ended = list(starmap(EndedJob, ended))
+                return
+        with cursor_of(self._connection) as cursor:
+            self._rows = cursor.execute(query, params).fetchall()
+
+    def fetchall(self) -> list[tuple[Any, ...]]:
+        """Return the rows of the last statement."""
+        return self._rows
+
+
+def _params_of_successes(
+    successes: Sequence[Success], worker_id: WorkerId, now: datetime | None
+) -> dict[str, Any]:
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
-    params = {
+    return {
         "ids": bigints([success.id for success in successes]),
         "fence_tokens": bigints([success.fence_token for success in successes]),
         # No array stands for nulls only, and costs psycopg less than an empty one.
@@ -122,7 +201,6 @@ def complete_jobs(
         "worker_id": worker_id,
         "now": now,
     }
-    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
 
 
 def record_job(

@@ -32,6 +32,7 @@ class Attempt:
         has_ended: an outcome has been submitted; only the first one counts.
         seconds: that the handler took; None if it has not begun, or not ended.
         lacks_memory: the handler has ended with a MemoryError.
+        has_successor: its place under a cap is taken already: see finish/handover.py.
     """
 
     job: ClaimedJob
@@ -42,6 +43,7 @@ class Attempt:
     has_ended: bool = False
     seconds: float | None = None
     lacks_memory: bool = False
+    has_successor: bool = False
 
     @property
     def key(self) -> tuple[JobId, FenceToken]:
@@ -140,7 +142,11 @@ class AttemptsInHand:
             # Before they are forgotten: those that were set aside have freed theirs already.
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
-            capped = {attempt.job.tenant_id for attempt in gone if attempt.job.is_capped}
+            capped = {
+                attempt.job.tenant_id
+                for attempt in gone
+                if attempt.job.is_capped and not attempt.has_successor
+            }
             if capped:
                 self._below_caps |= capped
                 self._is_woken = True

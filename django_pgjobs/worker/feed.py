@@ -222,6 +222,7 @@ class Feed:
             turns=self._worker.turns,
             admission=self.admission,
             chunks=self._chunks,
+            handover=self.finisher.handover,
             begin=self._begin,
             release_stalled=self._worker.release_stalled,
             tally=self.tally,

@@ -84,6 +84,9 @@ class ServiceThread:
         """Do the next piece of work, or wait for one."""
         raise NotImplementedError
 
+    def _after_success(self) -> None:
+        """React to a step of the thread that met no error."""
+
     def _after_error(self) -> None:
         """React to a database error, before the pause that follows it."""
 
@@ -105,6 +108,7 @@ class ServiceThread:
             try:
                 self._step()
                 self._outage.end()
+                self._after_success()
             except psycopg.Error as error:
                 self._session.note_error(error)
                 failures = self._outage.note(error)

@@ -22,6 +22,7 @@ from ...store.execute import WorkerId
 from ...store.sessions import Session
 from ..attempts import AttemptsInHand
 from ..capacity import Capacity, Turns
+from ..finish.handover import Handover
 from ..finish.measurements import Measurements
 from ..finish.tally import Tally
 from ..service_thread import ServiceThread
@@ -66,6 +67,7 @@ class Claimer(ServiceThread):
         turns: which shard's claimer gets the room.
         admission: which of the claimed jobs may begin.
         chunks: claims further jobs for handlers that take many at once.
+        handover: successes under a cap, to record with the next claim.
         begin: called with the admitted jobs, to run them.
         release_stalled: called now and then, to release jobs that were claimed ahead and wait for
             too long.
@@ -93,6 +95,7 @@ class Claimer(ServiceThread):
         turns: Turns,
         admission: Admission,
         chunks: Chunks,
+        handover: Handover,
         begin: Callable[[list[ClaimedJob]], None],
         release_stalled: Callable[[], None],
         tally: Tally,
@@ -119,6 +122,7 @@ class Claimer(ServiceThread):
         self._shard = settings.database
         self._admission = admission
         self._chunks = chunks
+        self._handover = handover
         self._begin = begin
         self._release_stalled = release_stalled
         self._check_ahead_at = 0.0
@@ -172,9 +176,11 @@ class Claimer(ServiceThread):
         # Read before the claim: what ended handlers have enqueued is committed, and the claim
         # sees it.
         was_empty_handed = not self._in_hand
-        if below_caps := self._in_hand.take_below_caps():
+        below_caps = self._in_hand.take_below_caps()
+        if for_caps := self._handover.take() or bool(below_caps):
             self._walker.note_room_under_caps()
-        jobs = self._claim(for_caps=bool(below_caps)) if has_room else []
+        jobs = self._claim(for_caps=for_caps) if has_room else []
+        self._handover.pass_on(jobs)
         if has_room:
             self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)
         ended_meanwhile = self._in_hand.below_caps
@@ -184,7 +190,7 @@ class Claimer(ServiceThread):
             self._stage_if_due()
         elif jobs:
             self._after_claim()
-        elif below_caps or ended_meanwhile:
+        elif for_caps or self._has_place_under_cap():
             self._pause_briefly()
         elif not (self._stage() or self._discover_if_due()):
             self._end_or_rest(was_empty_handed=was_empty_handed)
@@ -206,25 +212,24 @@ class Claimer(ServiceThread):
     def _claim(self, *, for_caps: bool) -> list[ClaimedJob]:
         began = perf_counter()
         jobs = self._walker.claim(
-            self._session.connection,
+            self._handover.completing(self._session.connection),
             self._batch_size,
             self._admission.room,
-            is_hurried=lambda: for_caps or bool(self._in_hand.below_caps),
+            is_hurried=lambda: for_caps or self._has_place_under_cap(),
         )
         seconds = perf_counter() - began
         if jobs:
             jobs += self._chunks.fill(self._session.connection, jobs)
             admitted = self._admission.admit(self._session.connection, jobs)
             self._begin(admitted)
-            is_at_cap = self._order.was_empty(jobs[0].queue_name)
-            if is_at_cap:
-                self._stopping.wait(_BEGIN_FIRST_AT_CAP)
             self._idle.note_work()
+            # Yield the GIL, or the handlers would begin only after the next statement.
+            if self._walker.walks[jobs[0].queue_name].is_at_cap:
+                self._stopping.wait(_BEGIN_FIRST_AT_CAP)
+            elif self._idle.is_advertised:
+                self._stopping.wait(_BEGIN_FIRST)
             if self._idle.should_withdraw():
                 self._withdraw()
-            if self._idle.is_advertised and not is_at_cap:
-                # Yield the GIL, or the handlers would begin only after the next claim.
-                self._stopping.wait(_BEGIN_FIRST)
             self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
         return jobs
 
@@ -239,7 +244,7 @@ class Claimer(ServiceThread):
     def _pause_briefly(self) -> None:
         """Wait one poll, without idle back-off: the last claim may have skipped queues."""
         self._stage_if_due()
-        self._in_hand.wait_for(lambda: bool(self._in_hand.below_caps), timeout=POLL_EVERY)
+        self._in_hand.wait_for(self._has_place_under_cap, timeout=POLL_EVERY)
 
     def _end_or_rest(self, *, was_empty_handed: bool) -> None:
         if not was_empty_handed or self._on_empty is None:
@@ -248,13 +253,19 @@ class Claimer(ServiceThread):
         elif not self._admission.unblock_all(self._session.connection):
             self._on_empty()
 
+    def _after_success(self) -> None:
+        self._handover.open()
+
     def _after_error(self) -> None:
+        self._handover.close()
+        self._handover.pass_on()
         self._turns.end(self._shard, wants_more=False)
         # The list of workers may be gone: an unclean restart of the server empties it.
         self._idle.note_unsure()
         self._orphans.note_error()
 
     def _before_end(self) -> None:
+        self._handover.close()
         self._withdraw()
         self._release_orphans()
 
@@ -293,6 +304,9 @@ class Claimer(ServiceThread):
 
     def _has_room(self) -> bool:
         return any(self._capacity.room(queue) > 0 for queue in self._order.names)
+
+    def _has_place_under_cap(self) -> bool:
+        return self._handover.is_waiting or bool(self._in_hand.below_caps)
 
     def _rest(self) -> None:
         """Wait for work. Producers wake the worker only for queues with jobs that could begin."""

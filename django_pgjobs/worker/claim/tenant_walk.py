@@ -12,9 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from random import Random
-from typing import Any, Final
-
-import psycopg
+from typing import Final
 
 from ...store.claim import (
     Claim,
@@ -22,7 +20,7 @@ from ...store.claim import (
     claim_jobs,
     claim_jobs_of_tenant,
 )
-from ...store.execute import WorkerId
+from ...store.execute import Executor, WorkerId
 from .queue_order import QueueOrder
 
 #: Tenants are numbered by a bigint, and the walk goes round in a circle.
@@ -127,7 +125,7 @@ class TenantWalker:
 
     def claim(
         self,
-        connection: psycopg.Connection[Any],
+        connection: Executor,
         limit: int,
         room: Callable[[str], int] | None = None,
         *,
@@ -167,9 +165,7 @@ class TenantWalker:
             if walk.has_caps:
                 self.order.note_refilled(queue)
 
-    def _claim_from(
-        self, connection: psycopg.Connection[Any], queue: str, limit: int
-    ) -> list[ClaimedJob]:
+    def _claim_from(self, connection: Executor, queue: str, limit: int) -> list[ClaimedJob]:
         """Walk once round the tenants by weight; if none could give a job, once more without.
 
         Locked and expired jobs count as work, so that the tenants with the largest shares may have
@@ -208,7 +204,7 @@ class TenantWalker:
 
     def _claim_once(
         self,
-        connection: psycopg.Connection[Any],
+        connection: Executor,
         queue: str,
         limit: int,
         walk: TenantWalk,

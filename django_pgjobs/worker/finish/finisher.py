@@ -38,6 +38,7 @@ from ..run.endings import released
 from ..run.reporting import cancel_lost
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker
+from .handover import Ended, Handover
 from .measurements import Measurements
 from .tally import Tally
 
@@ -51,9 +52,6 @@ RETRY_LOCKED_EVERY: Final = 0.5
 
 #: Recorded instead of a result.
 _REFUSED: Final = encode_unkept("The database refused it: see the log of the worker.")
-
-#: An attempt that has ended, and how.
-Ended = tuple[Attempt, AttemptOutcome]
 
 
 class Finisher(ServiceThread):
@@ -80,6 +78,7 @@ class Finisher(ServiceThread):
 
     Attributes:
         deaths: jobs that are dead by an outcome that was written here.
+        handover: lets the claimer record successes under a cap.
     """
 
     def __init__(
@@ -116,6 +115,7 @@ class Finisher(ServiceThread):
         self._retry_locked_at = 0.0
         self._stop_requested = False
         self.deaths = 0
+        self.handover = Handover(worker_id, in_hand.wake_claimer, self._submitted.put)
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Queue an outcome for writing.
@@ -125,7 +125,7 @@ class Finisher(ServiceThread):
         """
         with self._submitting:
             is_first, attempt.has_ended = not attempt.has_ended, True
-        if is_first:
+        if is_first and not self.handover.offer(attempt, outcome):
             self._submitted.put((attempt, outcome))
 
     def submit_all(self, ended: Iterable[Ended]) -> None:
@@ -139,6 +139,8 @@ class Finisher(ServiceThread):
         What could not be written by then is lost, for instance because a row stays locked: such a
         job runs again when its lease has expired.
         """
+        # The claimer may hang, and not have closed it.
+        self.handover.close()
         self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
@@ -246,10 +248,10 @@ class Finisher(ServiceThread):
         """Write successes; return the jobs for which one is on record."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # Atomic jobs have recorded their success themselves, in their own transaction.
+        # Atomic jobs have recorded their success themselves, and the claimer those handed over.
         if len(successes) < len(batch):
             recorded = [
-                EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)
+                EndedJob(outcome.id, outcome.status, outcome.batch_id)
                 for _, outcome in batch
                 if isinstance(outcome, Recorded)
             ]

@@ -1,13 +1,27 @@
-"""Child process of the process pool: runs one job at a time, in its main thread."""
+"""Child process of the process pool, and its messages: JSON text, never pickles.
+
+It runs one job at a time, in its main thread.
+
+::
+
+    worker   -> process   a ClaimedJob
+    process  -> worker    Ready, then for each job ProgressMessage, any number of times, and Done
+
+A second, one-way pipe carries the worker's commands, which must not wait for a handler: cancel the
+job, the worker stops. End of file there means that the worker is dead.
+"""
 
 from __future__ import annotations
 
 import ctypes
+import dataclasses
 import faulthandler
+import json
 import os
 import signal
 import sys
 import threading
+from datetime import timedelta
 from multiprocessing.connection import Connection
 from time import sleep
 from typing import Any, Final
@@ -17,8 +31,10 @@ import django
 from ...conf import PgJobsSettings, get_settings
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
+from ...states import Outcome
 from ...store.claim import ClaimedJob
 from ...store.execute import FenceToken, WorkerId, read_statements
+from ...store.finish import AttemptOutcome, Ending, Recorded, Success
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..capacity import RunTime
@@ -27,7 +43,6 @@ from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.log_capture import LogCapture
 from ..watchdog import resident_bytes
-from .messages import Done, Message, ProgressMessage, Ready, decode, encode
 
 #: Commands of the worker.
 STOPPING: Final = b"stopping"
@@ -37,6 +52,71 @@ _PR_SET_PDEATHSIG: Final = 1
 
 #: Seconds between two checks for progress of the handler.
 _REPORT_EVERY: Final = 0.2
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Ready:
+    """The process has loaded the project and waits for its first job."""
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Done:
+    """A job has ended.
+
+    Attributes:
+        outcome: of the attempt.
+        memory: resident bytes of the process.
+        lacks_memory: the handler has ended with a MemoryError.
+    """
+
+    outcome: AttemptOutcome
+    memory: int
+    lacks_memory: bool
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class ProgressMessage:
+    """Progress that a handler has reported."""
+
+    current: float
+    total: float | None
+    message: str
+
+
+Message = ClaimedJob | Ready | ProgressMessage | Done
+
+_CLASSES: Final[dict[str, type[Any]]] = {
+    cls.__name__: cls
+    for cls in (ClaimedJob, Ready, ProgressMessage, Done, Success, Ending, Recorded)
+}
+
+
+def encode(message: Message) -> bytes:
+    """Return the text of a message."""
+    return json.dumps(message, default=_encode).encode()
+
+
+def decode(text: bytes) -> Any:
+    """Return the message of a text."""
+    return json.loads(text, object_hook=_decode)
+
+
+def _encode(value: Any) -> dict[str, Any]:
+    if isinstance(value, timedelta):
+        return {"$": "timedelta", "microseconds": value // timedelta(microseconds=1)}
+    values = {field.name: getattr(value, field.name) for field in dataclasses.fields(value)}
+    return {"$": type(value).__name__, **values}
+
+
+def _decode(values: dict[str, Any]) -> Any:
+    kind = values.pop("$")
+    if kind == "timedelta":
+        return timedelta(microseconds=values["microseconds"])
+    if kind == Ending.__name__:
+        values["outcome"] = Outcome(values["outcome"])
+    if kind == ClaimedJob.__name__:
+        values["gates"] = tuple(values["gates"])
+    return _CLASSES[kind](**values)
 
 
 def main(jobs: int, commands: int, last_words: int, parent: int, worker_id: str) -> None:

@@ -28,8 +28,7 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
-from .child import CANCEL, STOPPING
-from .messages import Done, ProgressMessage, Ready, decode, encode
+from .child import CANCEL, STOPPING, Done, ProgressMessage, Ready, decode, encode
 
 #: Most bytes of last words, the stack of a crash: the capacity of a pipe.
 _LAST_WORDS_AT_MOST: Final = 65_536

@@ -23,7 +23,7 @@ from ..run.connection_cleanup import clean_connections
 from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import killed_at_timeout, lost, released, unwanted
 from ..run.reporting import AttemptEnd, report
-from .messages import ProgressMessage
+from .child import ProgressMessage
 from .process import Killed, PoolProcess, ProcessEnded
 
 logger = logging.getLogger("django_pgjobs.worker")
