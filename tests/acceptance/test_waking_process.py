@@ -141,7 +141,9 @@ class TestAHandover:
         configure(processes.connection, 7, cap=1)
         # No heartbeat writes a running row anew.
         processes.worker(
-            durations=HARDLY_POLLS | {"LEASE_DURATION": 900, "HEARTBEAT_INTERVAL": 300}
+            "--queues",
+            "default",
+            durations=HARDLY_POLLS | {"LEASE_DURATION": 900, "HEARTBEAT_INTERVAL": 300},
         )
         jobs = [gated.using(tenant=7).enqueue(gate=str(tmp_path / gate)) for gate in "ab"]
         processes.wait_for_start(jobs[0].id)
