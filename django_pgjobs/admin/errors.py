@@ -10,7 +10,6 @@ from typing import Any, Final
 from django.contrib import messages
 from django.core.exceptions import BadRequest, PermissionDenied
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils import timezone
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
@@ -20,6 +19,7 @@ from ..administration.mutes import MUTE_ERROR, mute, unmute
 from ..administration.operations import REDRIVE_JOB
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
+from ..observability.durations import age_of
 from ..observability.errors import error_groups
 from ..observability.mutes import is_muted
 from ..observability.tracebacks import own_frames
@@ -136,7 +136,7 @@ def _rows_of(
     shows_messages = may_see_payloads(request)
     for group in groups:
         # One that was there early in the time looked at may have been there before.
-        is_first = first_within is None or timezone.now() - group.first_seen < first_within / 2
+        is_first = first_within is None or age_of(group.first_seen) < first_within / 2
         yield ErrorRow(
             group=group,
             text=_text_of(group, shows_messages=shows_messages),

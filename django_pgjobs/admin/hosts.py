@@ -8,7 +8,8 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
-from django.utils import timezone
+from django.db.models import Q, QuerySet
+from django.db.models.functions import Now
 
 from ..conf import get_settings
 from ..models import JobWorker
@@ -46,24 +47,29 @@ class Hosts:
     silent: int
 
 
+def workers_with_silence() -> QuerySet[Any]:
+    """Return all workers, each with ``is_silent`` by the server's clock."""
+    since = Now() - get_settings().silent_after
+    workers: QuerySet[Any] = JobWorker.objects.annotate(is_silent=Q(heartbeat_at__lt=since))
+    return workers
+
+
 def read_hosts() -> Hosts:
     """Return the workers by host."""
-    workers = JobWorker.objects.order_by("hostname")[:_WORKERS_AT_MOST]
-    since = timezone.now() - get_settings().silent_after
+    workers = workers_with_silence().order_by("hostname")[:_WORKERS_AT_MOST]
     hosts = [
-        _host_of(name, list(group), since)
-        for name, group in groupby(workers, key=attrgetter("hostname"))
+        _host_of(name, list(group)) for name, group in groupby(workers, key=attrgetter("hostname"))
     ]
     silent = sum(host.silent for host in hosts)
     return Hosts(hosts, sum(host.workers for host in hosts) - silent, silent)
 
 
-def _host_of(name: str, workers: list[Any], since: datetime) -> Host:
+def _host_of(name: str, workers: list[Any]) -> Host:
     return Host(
         name,
         len(workers),
-        sum(worker.heartbeat_at < since for worker in workers),
+        sum(worker.is_silent for worker in workers),
         sum(worker.running for worker in workers),
-        sum(worker.concurrency for worker in workers if worker.heartbeat_at >= since),
+        sum(worker.concurrency for worker in workers if not worker.is_silent),
         min(worker.heartbeat_at for worker in workers),
     )

@@ -9,13 +9,13 @@ from django import forms
 from django.contrib import admin
 from django.db import connections
 from django.http import HttpRequest, HttpResponseRedirect
-from django.utils import timezone
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..models import TenantConfig
+from ..observability.durations import age_of
 from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants
 from ..store.lists import TenantRow
 from ..store.shards import list_held_tenants
@@ -142,7 +142,7 @@ def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
 
 
 def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:
-    is_late = row.oldest_at is not None and timezone.now() - row.oldest_at > row.target
+    is_late = age_of(row.oldest_at) > row.target
     return TenantLine(
         row,
         names.get(row.tenant_id, ""),

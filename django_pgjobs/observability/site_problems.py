@@ -46,7 +46,7 @@ def silence_of(worker: SilentWorker) -> Problem:
         worker.running,
     )
     values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
-    again = _("They run again by themselves in %(time)s, when their leases end.")
+    again = _("Their leases end in %(time)s; soon after, they run again by themselves.")
     return describe(
         text % values,
         again % {"time": duration(worker.lease_left)}

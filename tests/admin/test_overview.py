@@ -8,8 +8,11 @@ import pytest
 import time_machine
 from django.db import connections
 from django.urls import reverse
+from django.utils import timezone
 
 from django_pgjobs.admin import overview, timeouts
+from django_pgjobs.admin.hosts import read_hosts
+from django_pgjobs.admin.jobs.facts import read_facts
 from django_pgjobs.models import QueueConfig
 from django_pgjobs.observability import health, problems
 from tests import factories
@@ -158,3 +161,16 @@ def test_a_section_that_takes_too_long_is_left_out(operator, address, monkeypatc
     monkeypatch.setattr(timeouts, "LONGEST", "1ms")
 
     assert operator.get(address).context["hosts"] is None
+
+
+def test_a_site_whose_clock_is_ahead_calls_no_worker_silent(connection, monkeypatch):
+    connection.execute(
+        "INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, running, "
+        "started_at, heartbeat_at) "
+        "VALUES ('alive', 'media-2', 7711, '{default}', 8, 1, now(), now() + interval '10 min')"
+    )
+    later = timezone.now() + timedelta(hours=1)
+    monkeypatch.setattr(timezone, "now", lambda: later)
+
+    assert read_hosts().silent == 0
+    assert not read_facts([], shows_payloads=False, is_limited=False).silent

@@ -12,13 +12,13 @@ from django.db.models.functions import Right
 from django.utils import timezone
 from django.utils.translation import gettext as _
 
-from ...conf import get_settings
-from ...models import JobWorker, QueueConfig
+from ...models import QueueConfig
 from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import own_frames
 from ...states import JobStatus
 from ...store.bundles import Bundle
 from ...store.observe import TenantCap, UsualTime, list_caps
+from ..hosts import workers_with_silence
 from ..usual_times import add_usual_times
 
 #: States whose last attempt tells why.
@@ -67,21 +67,20 @@ def read_facts(jobs: Sequence[Any], *, shows_payloads: bool, is_limited: bool) -
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     bundle = Bundle()
-    workers = bundle.rows(JobWorker.objects.only("queues", "heartbeat_at"))
+    workers = bundle.rows(workers_with_silence().only("queues"))
     queues = bundle.rows(QueueConfig.objects.only("paused"))
     caps = bundle.add(list_caps, {job.tenant_id for job in pending})
     attempts = bundle.rows(_last_attempts(failed, shows_payloads=shows_payloads))
     usual = add_usual_times(bundle, set() if is_limited else running)
-    now = timezone.now()
-    alive = [one for one in workers() if now - one.heartbeat_at < get_settings().silent_after]
+    alive = [one for one in workers() if not one.is_silent]
     return Facts(
-        now=now,
+        now=timezone.now(),
         shows_payloads=shows_payloads,
         is_limited=is_limited,
         attempts={attempt.job_id: attempt for attempt in attempts()},
         usual=usual(),
         obstacles=_find_obstacles(pending, alive, queues(), caps()),
-        silent=frozenset(one.pk for one in workers()) - {one.pk for one in alive},
+        silent=frozenset(one.pk for one in workers() if one.is_silent),
         queues=[queue.pk for queue in queues()],
     )
 
