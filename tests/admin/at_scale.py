@@ -36,7 +36,7 @@ def _filled(conninfo, django_db_blocker):
 
 def warm_cost_of(client, address):
     """Return the cost of a page whose rows are in the server's cache, which the goals assume."""
-    client.get(address)
+    cost_of(client, address)
     return cost_of(client, address)
 
 

@@ -13,13 +13,9 @@
 -- Where no index fits it reads the whole table, several times as fast as find_unfinished_jobs walks it. So it
 -- is for a statement timeout.
 --
--- Returns one row: `jobs`, `tenants` (how many), `running` and `samples` (the newest that were found).
+-- Returns one row: `jobs`, `tenants` (how many), `running` and `samples` (some ids, descending).
 -- Index   jobs_active_claim, jobs_active_waiting, jobs_active_batch or none
-SELECT count(*)::integer AS jobs,
-    count(DISTINCT found.tenant_id)::integer AS tenants,
-    count(*) FILTER (WHERE found.is_running)::integer AS running,
-    coalesce((array_agg(found.id ORDER BY found.id DESC))[:%(samples)s::integer], '{}') AS samples
-FROM (
+WITH found AS (
     SELECT job.id,
         job.tenant_id,
         -- Without a look at the row where the status is given: pending jobs are counted in the index alone.
@@ -33,4 +29,19 @@ FROM (
         AND (%(since)s::timestamptz IS NULL OR job.created_at >= %(since)s::timestamptz)
         AND (%(until)s::timestamptz IS NULL OR job.created_at < %(until)s::timestamptz)
     LIMIT %(limit)s::integer
-) AS found
+),
+-- Hashed: count(DISTINCT) and an ordered aggregate would each sort all of them.
+by_tenant AS MATERIALIZED (
+    SELECT count(*) AS jobs,
+        count(*) FILTER (WHERE found.is_running) AS running,
+        (array_agg(found.id))[:%(samples)s::integer] AS samples
+    FROM found
+    GROUP BY found.tenant_id
+)
+SELECT coalesce(sum(by_tenant.jobs), 0)::integer AS jobs,
+    count(*)::integer AS tenants,
+    coalesce(sum(by_tenant.running), 0)::integer AS running,
+    ARRAY(
+        SELECT unnest(by_tenant.samples) AS id FROM by_tenant ORDER BY id DESC LIMIT %(samples)s::integer
+    ) AS samples
+FROM by_tenant

@@ -10,13 +10,18 @@ SELECT breakers.name,
     counted.tenants
 FROM breakers
 CROSS JOIN LATERAL (
-    SELECT count(*)::integer AS jobs,
-        count(DISTINCT nullif(first.tenant_id, 0))::integer AS tenants
+    SELECT coalesce(sum(tenant.jobs), 0)::integer AS jobs,
+        count(nullif(tenant.tenant_id, 0))::integer AS tenants
     FROM (
-        SELECT jobs_active.tenant_id
-        FROM jobs_active
-        WHERE jobs_active.held_by = 'breaker ' || breakers.name
-        LIMIT %(limit)s::integer
-    ) AS first
+        SELECT first.tenant_id,
+            count(*) AS jobs
+        FROM (
+            SELECT jobs_active.tenant_id
+            FROM jobs_active
+            WHERE jobs_active.held_by = 'breaker ' || breakers.name
+            LIMIT %(limit)s::integer
+        ) AS first
+        GROUP BY first.tenant_id
+    ) AS tenant
 ) AS counted
 ORDER BY breakers.name
