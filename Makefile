@@ -25,7 +25,7 @@ EVENTS ?= 10000
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -36,15 +36,22 @@ demo: $(READY) ## run the example shop from beginning to end, and print what hap
 serve: $(READY) ## open the example shop, with jobs in every state to look at in its admin
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
 
-test: lint types migrations pytest ## check and test everything
+# Each of the checks uses one processor only.
+test: $(READY) ## check and test everything
+	$(MAKE) --no-print-directory --jobs 2 --output-sync mypy pyright lint migrations || failed=1; \
+	    $(MAKE) --no-print-directory pytest && test -z "$$failed"
 
 lint: $(READY) ## check style, format and the layers of imports
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
 
-types: $(READY) ## check types
+types: mypy pyright ## check types
+
+mypy: $(READY)
 	$(BIN)/mypy
+
+pyright: $(READY)
 	$(BIN)/basedpyright --pythonpath $(BIN)/python
 
 migrations: $(READY) ## check that models and migrations agree

@@ -77,12 +77,30 @@ def conninfo(django_db_setup: None) -> str:
     return conninfo_of("default")
 
 
+@pytest.fixture(scope="session")
+def _empty(conninfo: str) -> Iterator[Callable[[], None]]:
+    """Return a function like ``empty_tables`` on a kept connection: a new one has cold caches."""
+    kept = [psycopg.connect(conninfo, autocommit=True)]
+
+    def empty() -> None:
+        try:
+            _empty_on(kept[0])
+        except psycopg.OperationalError:
+            # Some tests end all sessions of their database.
+            kept.pop().close()
+            kept.append(psycopg.connect(conninfo, autocommit=True))
+            _empty_on(kept[0])
+
+    yield empty
+    kept[0].close()
+
+
 @pytest.fixture
-def tables(transactional_db: None, conninfo: str) -> Iterator[None]:
+def tables(transactional_db: None, _empty: Callable[[], None]) -> Iterator[None]:
     """Let a test commit: the tables are empty before it and after it."""
-    empty_tables(conninfo)
+    _empty()
     yield
-    empty_tables(conninfo)
+    _empty()
 
 
 @pytest.fixture
@@ -161,10 +179,14 @@ def url_of(
 def empty_tables(conninfo: str) -> None:
     """Delete all rows, drop the partitions that a test made, and reset the epochs."""
     with psycopg.connect(conninfo, autocommit=True) as connection:
-        connection.execute("SET lock_timeout = '10s'")
-        for name in _extra_partitions(connection):
-            connection.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(name)))
-        empty_rows(connection)
+        _empty_on(connection)
+
+
+def _empty_on(connection: psycopg.Connection[Any]) -> None:
+    connection.execute("SET lock_timeout = '10s'")
+    for name in _extra_partitions(connection):
+        connection.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(name)))
+    empty_rows(connection)
 
 
 def empty_rows(connection: psycopg.Connection[Any]) -> None:

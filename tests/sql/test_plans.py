@@ -73,7 +73,7 @@ def planning(request, filled):
 
 @pytest.mark.parametrize("kind", PLANS)
 @pytest.mark.parametrize("file", PROTOCOL, ids=lambda file: file.name)
-def test_a_statement_reads_what_it_needs_by_its_index(transactional_db, planning, file, kind):
+def test_a_statement_reads_what_it_needs_by_its_index(db, planning, file, kind):
     plan = PLANS[kind](planning, file)
 
     for table in ("jobs_active", *partitions(planning)):
@@ -86,7 +86,7 @@ def test_a_statement_reads_what_it_needs_by_its_index(transactional_db, planning
     assert {node.get("Function Name") for node in nodes(plan)}.isdisjoint(PARTS)
 
 
-def test_the_dead_of_one_error_are_found_without_reading_the_others(transactional_db, planning):
+def test_the_dead_of_one_error_are_found_without_reading_the_others(db, planning):
     plan = custom_plan(planning, BY_NAME["administer/find_unsuccessful_jobs"], fingerprint="ab12")
 
     of_history = {name for name in used_indexes(planning, plan) if "jobs_completed" in name}
@@ -104,7 +104,7 @@ def test_a_plan_made_while_the_queue_was_empty_is_good_when_it_fills(tables, fil
     assert sorts_of_tables(plan, "jobs_active") == []
 
 
-def test_the_check_for_a_site_finds_nothing_to_complain_of(transactional_db, planning):
+def test_the_check_for_a_site_finds_nothing_to_complain_of(db, planning):
     verdicts = judge_statements(planning, queue="default")
 
     assert [verdict for verdict in verdicts if verdict.problems] == []
@@ -136,7 +136,7 @@ def misled(request, conninfo):
 
 @pytest.mark.parametrize("kind", PLANS)
 @pytest.mark.parametrize("file", BY_PLACE, ids=lambda file: file.name)
-def test_what_is_written_by_place_is_found_by_place(transactional_db, misled, file, kind):
+def test_what_is_written_by_place_is_found_by_place(db, misled, file, kind):
     plan = PLANS[kind](misled, file)
 
     # A condition that proves an index's own lets the planner read all of that index instead.
@@ -145,7 +145,7 @@ def test_what_is_written_by_place_is_found_by_place(transactional_db, misled, fi
 
 
 @pytest.mark.parametrize("file", PROTOCOL, ids=lambda file: file.name)
-def test_no_plan_is_thought_costly_enough_to_be_compiled(transactional_db, planning, file):
+def test_no_plan_is_thought_costly_enough_to_be_compiled(db, planning, file):
     """Where jit is on and cannot be turned off, behind a pooler, compiling takes 0.1 s or more."""
     (threshold,) = planning.execute("SELECT current_setting('jit_above_cost')").fetchone()
 
@@ -202,9 +202,7 @@ def busy(conninfo):
 @pytest.mark.parametrize("off", OFF, ids="+".join)
 @pytest.mark.parametrize("mode", ["force_custom_plan", "force_generic_plan"])
 @pytest.mark.parametrize("claim", CLAIMS)
-def test_a_claim_takes_no_more_than_its_limit_whatever_the_plan(
-    transactional_db, busy, claim, mode, off
-):
+def test_a_claim_takes_no_more_than_its_limit_whatever_the_plan(db, busy, claim, mode, off):
     name, given = claim
     values = {
         "queue": "default",
