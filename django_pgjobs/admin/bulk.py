@@ -12,7 +12,7 @@ see ``administration.bulk``.
 from __future__ import annotations
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -41,7 +41,7 @@ from ..states import JobStatus
 from .addresses import address_of, id_in
 from .base import BIGINT, is_storable, may_see_payloads
 from .jobs.columns import preview
-from .shards import ask_those_up, silence_of, with_shard
+from .shards import PARAMETER, ask_those_up, silence_of, with_shard
 
 #: Jobs that died no longer ago than this may well die again.
 _RECENT: Final = timedelta(minutes=15)
@@ -185,6 +185,10 @@ class Confirmation:
             numbers = [id_in(text) or text for text in texts]
             return ChosenJobs(tuple(wanted_ids(numbers)))  # type: ignore[arg-type]
         form = FilterForm(query)
+        # A condition that was ignored would widen the act.
+        known = {PARAMETER, *(field.name for field in fields(self.filter))}
+        if unknown := sorted(name for name in query if query[name] and name not in known):
+            raise OperationError(_("It cannot select by %(name)s.") % {"name": unknown[0]})
         if not form.is_valid():
             name, errors = next(iter(form.errors.items()))
             raise OperationError(f"{name}: {errors[0]}")
@@ -193,8 +197,6 @@ class Confirmation:
             for name, value in form.cleaned_data.items()
             if value not in ("", None)
         }
-        if self.filter is UnfinishedFilter:
-            given.pop("fingerprint", None)
         return self.filter(**given)
 
     def _begin(self, request: HttpRequest, wanted: JobFilter, form: Any, total: int) -> int:
@@ -258,6 +260,7 @@ class Confirmation:
             sentence=self.explain(seen) if seen else "",
             objections=list(self._objections(samples)),
             samples=samples,
+            conditions=None if "id" in request.GET else _conditions_in(request.GET),
             are_finished=self.filter is UnsuccessfulFilter,
             address=f"{request.path}?{query.urlencode()}" if query else request.path,
             back=address_of(request, page.opts.model_name, status=request.GET.get("status")),
@@ -288,6 +291,10 @@ class Confirmation:
             return []
         text = _("One of them ended only %(time)s ago.") % {"time": duration(age)}
         return [(text, _("They may die again of the same error."))]
+
+
+def _conditions_in(query: QueryDict) -> list[str]:
+    return [f"{name}:{query[name]}" for name in FilterForm.base_fields if query.get(name)]
 
 
 def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[str]) -> None:

@@ -55,7 +55,11 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     ]
     problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
     problems.sort(key=lambda one: not one[0].is_error)
-    title = _title_of(len(problems), is_late=any(page["is_late"] for page in pages.values()))
+    title = _title_of(
+        len(problems),
+        is_late=any(page["is_late"] for page in pages.values()),
+        is_well=all(page["is_well"] for page in pages.values()),
+    )
     return pages.get(shown, {"request": request}) | {"problems": problems, "title": title}
 
 
@@ -74,7 +78,13 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         for problem in (health.problems if health else [])
         if is_visible(problem, request)
     ]
-    return {"health": health, "problems": problems, "is_late": sees_all and health is None}
+    return {
+        "health": health,
+        "problems": problems,
+        "is_late": sees_all and health is None,
+        # Not the same as no problems: the user may not see all of them.
+        "is_well": health is not None and not health.problems,
+    }
 
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
@@ -90,8 +100,10 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     figures = _read_figures() if sees["queues"] else QueueFigures()
     return found | {
         "request": request,
-        "title": _title_of(len(found["problems"]), is_late=found["is_late"]),
-        "calm": _praise(figures) if health and sees["queues"] else "",
+        "title": _title_of(
+            len(found["problems"]), is_late=found["is_late"], is_well=found["is_well"]
+        ),
+        "calm": _praise(figures) if found["is_well"] and sees["queues"] else "",
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
@@ -121,11 +133,11 @@ def _read_figures() -> QueueFigures:
     return in_time(lambda: read_figures(Bundle())) or QueueFigures()
 
 
-def _title_of(problems: int, *, is_late: bool) -> str:
+def _title_of(problems: int, *, is_late: bool, is_well: bool) -> str:
     if is_late:
         return _("The database takes long to answer")
     if not problems:
-        return _("All is well")
+        return _("All is well") if is_well else _("Overview")
     return ngettext("%(count)d problem", "%(count)d problems", problems) % {"count": problems}
 
 

@@ -156,11 +156,10 @@ def _reason_of(row: TenantRow) -> str:
     """Return why the jobs of a tenant wait, if that is known."""
     if row.oldest_at is None:
         return ""
-    if row.is_paused:
-        return _("%(queue)s is paused") % {"queue": row.queue_name}
+    reasons = [_("%(queue)s is paused") % {"queue": row.queue_name}] if row.is_paused else []
     if row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
-        return _("at its cap")
-    return ""
+        reasons.append(_("at its cap"))
+    return "; ".join(reasons)
 
 
 def _settings_of(request: HttpRequest, tenant_id: int, has_settings: bool) -> str:

@@ -92,7 +92,7 @@ def _wait_in(queue: QueueState, age: timedelta) -> Problem:
         "target": duration(queue.target),
     }
     full = _("All %(slots)s slots of its workers are taken: start more workers.")
-    free = _("See what its workers are doing.")
+    free = _("Its workers have free slots: see whether a tenant is at its cap, or a worker hangs.")
     return describe(
         text % values,
         full % {"slots": queue.slots} if queue.running >= queue.slots else free,

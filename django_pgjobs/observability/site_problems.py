@@ -128,7 +128,9 @@ def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Probl
     return describe(
         text % values,
         breaker.reason,
-        probes % {"time": duration(breaker.retry_in)} if breaker.retry_in else "",
+        probes % {"time": duration(breaker.retry_in)}
+        if breaker.retry_in and breaker.state == "open"
+        else "",
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,

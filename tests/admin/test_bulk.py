@@ -242,3 +242,28 @@ def test_jobs_that_were_cancelled_are_not_said_to_die_again(operator):
 
     assert "Redrive 1 job?" in page.text
     assert "die again" not in page.text
+
+
+@pytest.mark.parametrize("name", ["q", "jobs", "fingerprint"])
+def test_a_condition_that_is_not_understood_does_not_widen_the_act(operator, name):
+    factories.pending_job()
+
+    page = operator.post(f"{url('activejob', 'cancel')}?{name}=x", {"reason": "Test."})
+
+    assert page.context["problem"] == f"It cannot select by {name}."
+    assert ActiveJob.objects.count() == 1
+
+
+def test_the_page_says_what_selects_the_jobs(operator):
+    factories.pending_job(tenant_id=3)
+
+    assert "tenant:3" in operator.get(url("activejob", "cancel"), {"tenant": 3}).content.decode()
+    assert "No filter narrows" in operator.get(url("activejob", "cancel")).content.decode()
+
+
+def test_a_search_that_contradicts_a_field_offers_no_act(operator):
+    factories.dead_job(tenant_id=2)
+    query = {"status": "dead", "q": "tenant:2"}
+
+    assert operator.get(url("activejob"), query | {"tenant": 2}).context["acts"]
+    assert not operator.get(url("activejob"), query | {"tenant": 1}).context["acts"]

@@ -17,7 +17,7 @@ from django_pgjobs.models import QueueConfig
 from django_pgjobs.observability import health, problems
 from tests import factories
 
-from .conftest import VIEW_ALL, messages_of
+from .conftest import VIEW_ALL, messages_of, url
 
 
 @pytest.fixture
@@ -174,3 +174,19 @@ def test_a_site_whose_clock_is_ahead_calls_no_worker_silent(connection, monkeypa
 
     assert read_hosts().silent == 0
     assert not read_facts([], shows_payloads=False, is_limited=False).silent
+
+
+@pytest.mark.parametrize(("heard", "is_said"), [("-3 min", True), ("10 min", False)])
+def test_a_running_job_says_when_its_worker_is_silent(operator, heard, is_said):
+    with connections["default"].cursor() as cursor:
+        cursor.execute(
+            "INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, running, "
+            "started_at, heartbeat_at) "
+            "VALUES ('w', 'media-2', 7711, '{default}', 8, 1, now(), now() + %s::interval)",
+            [heard],
+        )
+    job = factories.running_job(worker="w")
+
+    page = operator.get(url("activejob", "change", job.pk)).content.decode()
+
+    assert ("Its worker is silent" in page) is is_said

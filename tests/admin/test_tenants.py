@@ -277,3 +277,11 @@ def test_a_diagnosis_stops_at_the_jobs_of_others(connection, connect):
     for words in (f"Job {parent.pk} is running", "by server process"):
         assert [words in text for text in told] == [True, False]
     assert "is locked" in told[1]
+
+
+def test_who_does_not_see_the_problems_is_not_told_that_all_is_well(client, limited):
+    client.force_login(limited)
+
+    page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
+
+    assert "<title>Overview: " in page.content.decode()

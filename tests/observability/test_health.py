@@ -227,7 +227,7 @@ def test_a_worker_that_is_silent_with_jobs_in_hand(running):
 
     (problem,) = sentences(running)
     assert problem.startswith(
-        "Worker 7711 on media-2 is silent and has 2 jobs. For 2 tenants, since then. They run"
+        "Worker 7711 on media-2 is silent and has 2 jobs. For 2 tenants, since then. Their"
     )
 
 

@@ -34,6 +34,7 @@ from ...store.observe import UsualTime, find_query
 from ..addresses import address_of, id_in
 from ..base import may_see_payloads
 from ..bulk import REDRIVE
+from ..hosts import workers_with_silence
 from ..remedies import remedy_for_job
 from ..tenant_names import names_of
 from ..timeouts import in_time
@@ -127,6 +128,8 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
     newest = bundle.rows(_newest_attempts(job, shows_payloads=shows))
     links = bundle.add(list_relatives, job.pk, limit=_RELATIVES_SHOWN)
     saved = bundle.first(JobCursor.objects.filter(pk__in=[job.pk] if shows else []))
+    owners = [job.locked_by] if job.status == JobStatus.RUNNING else []
+    silent = bundle.first(workers_with_silence().filter(pk__in=owners, is_silent=True).only("pk"))
     attempts = newest()[:ATTEMPTS_SHOWN][::-1]
     for attempt in attempts:
         attempt.text = error_text(attempt, shows_payloads=shows)
@@ -134,6 +137,8 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
     tenants = tenants_of(request.user)
     diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
+    if silent():
+        reasons = [_("Its worker is silent. If it stays so, the job runs again after its lease.")]
     # It is that of all tenants.
     usual = _read_usual(job) if tenants is None else None
     status = JobStatus(job.status)

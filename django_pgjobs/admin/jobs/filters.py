@@ -155,6 +155,14 @@ class JobFilterForm(forms.Form):
             )
         return search
 
+    def clean(self) -> None:
+        """Refuse a search that contradicts a field: a bulk act could take only one of the two."""
+        if self.errors:
+            return
+        typed = self.wanted.search.columns
+        if any(typed.get(name, value) != value for name, value in self.wanted.columns.items()):
+            raise forms.ValidationError(_("One job cannot match two values of the same kind."))
+
     @cached_property
     def wanted(self) -> JobFilter:
         """What a valid form asks for."""

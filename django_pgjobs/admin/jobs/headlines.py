@@ -42,13 +42,14 @@ def headline_of(
         job: unfinished or finished.
         attempts: that did not succeed, oldest first.
         usual: how long jobs of its name take.
-        reasons: why it does not run.
+        reasons: why it does not run, or may only seem to.
         shows_payloads: with what the handler has reported in words.
     """
     now = datetime.now(job.created_at.tzinfo)
     match job.status:
         case JobStatus.RUNNING:
             headline = _running(job, usual, now, shows_payloads=shows_payloads)
+            headline.details[:0] = reasons
         case JobStatus.FAILED:
             headline = _failed(job, attempts, now)
         case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
