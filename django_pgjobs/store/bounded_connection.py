@@ -34,6 +34,11 @@ class BoundedConnection(psycopg.Connection[Any]):
         """The cursor of each statement: it has the adapters that a new one would look up."""
         return {}
 
+    @cached_property
+    def pipelined(self) -> dict[tuple[bytes, Any], bytes]:
+        """The names of what pipelines.py has prepared, by text and types of the parameters."""
+        return {}
+
     def wait(self, gen: Generator[Any, Any, Answer], *args: Any, **options: Any) -> Answer:
         """As in psycopg, with a timeout.
 

@@ -225,6 +225,21 @@ def list_queues_below_caps(connection: Executor, tenant_ids: Collection[int]) ->
     return fetch_values(connection, "claim/list_queues_below_caps", params)
 
 
+def list_queues_of_others(
+    connection: Executor,
+    tenant_ids: Collection[int],
+    *,
+    queues: Sequence[str],
+    lost_after: timedelta,
+) -> list[str]:
+    """Return where jobs of tenants wait for other workers.
+
+    See sql/claim/list_queues_of_others.sql.
+    """
+    params = {"tenant_ids": list(tenant_ids), "queues": list(queues), "lost_after": lost_after}
+    return fetch_values(connection, "claim/list_queues_of_others", params)
+
+
 def wake_idle_workers(connection: Executor, queues: Sequence[str], *, count: int) -> list[str]:
     """Notify idle workers of queues that have work. See sql/claim/wake_idle_workers.sql."""
     params = {"queues": list(queues), "count": count}

@@ -10,9 +10,9 @@ So each statement is sent together with the settings that it needs, as
 in one message of the simple protocol. Nothing is prepared, nothing is set for longer than the
 transaction. See https://www.pgbouncer.org/features.html#sql-feature-map-for-pooling-modes
 
-A pipeline would be one round trip too, but it ends with a Flush behind its Sync. If that reaches
-PgBouncer after the server session was returned, the client is lent another, and keeps it until its
-next statement: a Flush has no response that would end the loan.
+psycopg's pipeline would be one round trip too, but ends with a Flush behind its Sync. If that
+reaches PgBouncer after the server session was returned, the client is lent another, and keeps it
+until its next statement: a Flush has no response that would end the loan.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from psycopg.pq import TransactionStatus
 
 from .bounded_connection import BoundedConnection
 from .hidden_values import Discreet
-from .placeholders import NumberedCursor
+from .pipelines import Statement, execute_pipelined
 
 Params = Mapping[str, Any] | Sequence[Any] | None
 
@@ -75,12 +75,12 @@ class StatelessConnection(BoundedConnection):
 
 
 def execute_together(
-    connection: psycopg.Connection[Any], statements: Sequence[tuple[str, Params]]
+    connection: psycopg.Connection[Any], statements: Sequence[Statement]
 ) -> list[list[tuple[Any, ...]]]:
     """Execute statements in one transaction; return the rows of each.
 
-    Each has its own snapshot, taken when those before it have ended. It takes one round trip,
-    unless the transaction is one that the caller has opened.
+    Each has its own snapshot, taken when those before it have ended. The server gets them
+    all at once, unless the transaction is one that the caller has opened.
 
     Args:
         connection: in autocommit mode, or in a transaction.
@@ -91,16 +91,12 @@ def execute_together(
     """
     if connection.info.transaction_status == TransactionStatus.INTRANS:
         return [connection.cursor().execute(*command).fetchall() for command in statements]
-    cursor = connection.cursor()
-    if isinstance(cursor, StatelessCursor):
+    if isinstance(connection, StatelessConnection):
+        cursor = cast(StatelessCursor, connection.cursor())
         cursor.execute_together(statements)
         indexes = range(_FIRST, _FIRST + len(statements))
         return [cursor.set_result(index).fetchall() for index in indexes]
-    # Unlike connection.transaction() in a pipeline, which waits for each of its own commands.
-    commands: list[tuple[str, Params]] = [(_BEGIN, None), *statements, ("COMMIT", None)]
-    with _no_transaction_left(connection), connection.pipeline():
-        cursors = [NumberedCursor(connection).execute(*command) for command in commands]
-    return [cursor.fetchall() for cursor in cursors[1:-1]]
+    return execute_pipelined(connection, statements)
 
 
 def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[bytes, Params]:

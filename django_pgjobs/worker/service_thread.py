@@ -84,7 +84,7 @@ class ServiceThread:
         """Do the next piece of work, or wait for one."""
         raise NotImplementedError
 
-    def _after_success(self) -> None:
+    def _after_step(self) -> None:
         """React to a step of the thread that met no error."""
 
     def _after_error(self) -> None:
@@ -108,7 +108,7 @@ class ServiceThread:
             try:
                 self._step()
                 self._outage.end()
-                self._after_success()
+                self._after_step()
             except psycopg.Error as error:
                 self._session.note_error(error)
                 failures = self._outage.note(error)

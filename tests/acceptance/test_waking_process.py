@@ -187,6 +187,20 @@ def test_a_worker_hands_a_place_under_a_cap_to_one_that_serves_another_queue(pro
     processes.wait_for_status(second.id, "completed")
 
 
+def test_a_backlog_under_a_cap_leaves_a_place_to_the_worker_of_another_queue(processes):
+    configure(processes.connection, 7, cap=1)
+    for queue in ("default", "other"):
+        processes.worker("--queues", queue, durations=HARDLY_POLLS)
+    processes.wait_for_sleepers(2)
+    first, *_, last = enqueue_many([quick.using(tenant=7).prepare()] * 10_000)
+    processes.wait_for_status(first.id, "completed")
+
+    urgent = quick.using(tenant=7, queue="other").enqueue()
+
+    processes.wait_for_status(urgent.id, "completed")
+    assert last.status == "pending"
+
+
 def test_a_worker_that_is_full_wakes_the_next(processes, tmp_path):
     for _ in range(3):
         processes.worker("--concurrency", "1", durations=HARDLY_POLLS)

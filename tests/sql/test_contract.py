@@ -141,7 +141,8 @@ def test_running_rows_are_looked_for_by_their_own_epochs(file):
 @each_file
 def test_one_store_function_executes_it_under_its_own_name(file):
     functions = [(function, names) for function, names in store_functions() if file.name in names]
-    alone = [function for function, names in functions if names == {file.name}]
+    # A method ``execute`` sends it together with whatever statement it is given.
+    alone = [one for one, names in functions if names == {file.name} and one.name != "execute"]
 
     # Or those that put several statements into one transaction.
     for function in alone or [function for function, _ in functions]:

@@ -45,7 +45,7 @@ def test_a_server_that_falls_silent_is_given_up(session, silent):
 
 def test_so_it_is_in_a_transaction_of_one_round_trip(session, silent):
     with pytest.raises(psycopg.OperationalError, match="has not answered for"):
-        execute_together(silent, [("SELECT 1", None)])
+        execute_together(silent, [("SELECT 1", {})])
 
     assert silent.closed
 

@@ -2,9 +2,15 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+
 import pytest
 
-from django_pgjobs.store.claim import list_queues_below_caps, wake_idle_workers
+from django_pgjobs.store.claim import (
+    list_queues_below_caps,
+    list_queues_of_others,
+    wake_idle_workers,
+)
 from tests import factories
 from tests.producer.test_waking import add_worker
 
@@ -59,3 +65,30 @@ class TestListQueuesBelowCaps:
         connection.execute("UPDATE jobs_active SET queue_name = 'mail'")
 
         assert list_queues_below_caps(connection, [tenant]) == []
+
+
+@pytest.mark.parametrize(
+    ("change", "own", "tenant", "found"),
+    [
+        ("SELECT", "bulk", 7, ["default"]),
+        ("SELECT", "default", 7, []),
+        ("SELECT", "bulk", 8, []),
+        ("UPDATE job_workers SET heartbeat_at = now() - interval '1 hour'", "bulk", 7, []),
+        (
+            "INSERT INTO queue_config (queue_name, paused, paused_at) "
+            "VALUES ('default', true, now())",
+            "bulk",
+            7,
+            [],
+        ),
+    ],
+)
+def test_the_queues_in_which_a_tenant_waits_for_other_workers(
+    connection, change, own, tenant, found
+):
+    add_worker(connection, "a")
+    factories.pending_job(tenant_id=7)
+    connection.execute(change)
+
+    lease = timedelta(minutes=10)
+    assert list_queues_of_others(connection, [tenant], queues=[own], lost_after=lease) == found

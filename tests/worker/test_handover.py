@@ -149,3 +149,13 @@ def test_only_one_success_of_a_job_under_a_cap_is_accepted(place):
     attempt.job.is_capped = True
     assert offer(attempt, place.success)
     assert not offer(attempt, Success(attempt.job.id, 1, None))
+
+
+def test_an_offer_that_the_claimer_neglects_goes_to_the_finisher(place):
+    place.handover.offer(place.attempt, place.success)
+
+    place.handover.close_if_neglected()
+    assert place.finished == []
+    place.handover.close_if_neglected()
+
+    assert place.finished == [place.success]

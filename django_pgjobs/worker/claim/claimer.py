@@ -14,6 +14,7 @@ from ...store.claim import (
     ClaimedJob,
     list_queues,
     list_queues_below_caps,
+    list_queues_of_others,
     mark_idle,
     stage_jobs,
     wake_idle_workers,
@@ -38,6 +39,10 @@ DISCOVER_EVERY: Final = 5.0
 
 #: Seconds between two checks whether jobs claimed ahead wait for too long.
 CHECK_AHEAD_EVERY: Final = 0.5
+
+#: Seconds between two looks whether other workers need places under a cap, and that they get.
+SHARE_EVERY: Final = 0.5
+SHARE_FOR: Final = 0.025
 
 _STAGE_AT_MOST: Final = 1_000
 _QUEUES_AT_MOST: Final = 1_000
@@ -126,6 +131,7 @@ class Claimer(ServiceThread):
         self._begin = begin
         self._release_stalled = release_stalled
         self._check_ahead_at = 0.0
+        self._share_at = 0.0
         self._tally = tally
         self._measurements = measurements
         self._on_empty = on_empty
@@ -177,10 +183,14 @@ class Claimer(ServiceThread):
         # sees it.
         was_empty_handed = not self._in_hand
         below_caps = self._in_hand.take_below_caps()
-        if for_caps := self._handover.take() or bool(below_caps):
-            self._walker.note_room_under_caps()
-        jobs = self._claim(for_caps=for_caps) if has_room else []
-        self._handover.pass_on(jobs)
+        with_places = below_caps | self._handover.take()
+        try:
+            if with_places:
+                self._walker.note_room_under_caps()
+                self._share_places_if_due(with_places)
+            jobs = self._claim(for_caps=bool(with_places)) if has_room else []
+        finally:
+            self._handover.pass_on()
         if has_room:
             self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)
         ended_meanwhile = self._in_hand.below_caps
@@ -190,7 +200,7 @@ class Claimer(ServiceThread):
             self._stage_if_due()
         elif jobs:
             self._after_claim()
-        elif for_caps or self._has_place_under_cap():
+        elif with_places or self._has_place_under_cap():
             self._pause_briefly()
         elif not (self._stage() or self._discover_if_due()):
             self._end_or_rest(was_empty_handed=was_empty_handed)
@@ -223,15 +233,37 @@ class Claimer(ServiceThread):
             admitted = self._admission.admit(self._session.connection, jobs)
             self._begin(admitted)
             self._idle.note_work()
+            is_at_cap = self._walker.walks[jobs[0].queue_name].is_at_cap
+            if is_at_cap and len(admitted) < len(jobs):
+                # Those that have stepped aside take no place.
+                self._order.note_refilled(jobs[0].queue_name)
             # Yield the GIL, or the handlers would begin only after the next statement.
-            if self._walker.walks[jobs[0].queue_name].is_at_cap:
+            if is_at_cap:
                 self._stopping.wait(_BEGIN_FIRST_AT_CAP)
             elif self._idle.is_advertised:
                 self._stopping.wait(_BEGIN_FIRST)
+            self._handover.pass_on(admitted)
             if self._idle.should_withdraw():
                 self._withdraw()
             self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
         return jobs
+
+    def _share_places_if_due(self, tenant_ids: set[int]) -> None:
+        """Leave free places under caps to other workers, if jobs wait in queues of theirs.
+
+        Else this worker would keep the places for as long as its own queues have such jobs.
+        """
+        if monotonic() < self._share_at:
+            return
+        connection = self._session.connection
+        queues = list_queues_of_others(
+            connection, tenant_ids, queues=self._order.names, lost_after=self._walker.lease
+        )
+        if queues:
+            wake_idle_workers(self._handover.completing(connection), queues, count=1)
+            self._handover.pass_on()
+            self._stopping.wait(SHARE_FOR)
+        self._share_at = monotonic() + SHARE_EVERY
 
     def _after_claim(self) -> None:
         """Do the chores that were put off so that the claimed jobs could begin first."""
@@ -253,12 +285,11 @@ class Claimer(ServiceThread):
         elif not self._admission.unblock_all(self._session.connection):
             self._on_empty()
 
-    def _after_success(self) -> None:
+    def _after_step(self) -> None:
         self._handover.open()
 
     def _after_error(self) -> None:
         self._handover.close()
-        self._handover.pass_on()
         self._turns.end(self._shard, wants_more=False)
         # The list of workers may be gone: an unclean restart of the server empties it.
         self._idle.note_unsure()

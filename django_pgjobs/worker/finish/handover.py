@@ -33,7 +33,7 @@ Ended = tuple[Attempt, AttemptOutcome]
 class Handover:
     """Successes of capped tenants, on their way to the claimer and from there to the finisher.
 
-    ``offer`` and ``close`` are for any thread, the rest for the claimer's.
+    Only ``take``, ``completing`` and ``pass_on`` are for the claimer's thread alone.
 
     Args:
         worker_id: of the worker.
@@ -54,6 +54,7 @@ class Handover:
         self._is_open = False
         self._offered: dict[JobId, tuple[Attempt, Success]] = {}
         self._taken: list[tuple[Attempt, Success]] = []
+        self._seen: set[Attempt] = set()
         self._completing: CompletingFirst | None = None
 
     @property
@@ -85,12 +86,20 @@ class Handover:
         self._wake_claimer()
         return True
 
-    def take(self) -> bool:
-        """Take what was offered, until ``pass_on``; return whether that is anything."""
+    def close_if_neglected(self) -> None:
+        """Close if an offer was there at the last call, too: the claimer waits for something."""
+        with self._lock:
+            offered = {attempt for attempt, _ in self._offered.values()}
+        if offered & self._seen:
+            self.close()
+        self._seen = offered
+
+    def take(self) -> set[int]:
+        """Take what was offered, until ``pass_on``; return the tenants whose it is."""
         with self._lock:
             self._taken += self._offered.values()
             self._offered.clear()
-        return bool(self._taken)
+        return {attempt.job.tenant_id for attempt, _ in self._taken}
 
     def completing(self, connection: psycopg.Connection[Any]) -> Executor:
         """Return what to claim with, so that the taken successes are recorded first."""
@@ -104,7 +113,7 @@ class Handover:
         """Give the taken outcomes to the finisher.
 
         Args:
-            claimed: the jobs that were claimed since ``take``.
+            claimed: the jobs that have begun since ``take``.
         """
         if not self._taken:
             return

@@ -1,0 +1,44 @@
+-- list_queues_of_others: the queues that only other workers serve, and in which some tenants have jobs pending.
+--
+-- tenant_ids  bigint[]
+-- queues      text[]    that the asking worker serves
+-- lost_after  interval  a worker without a heartbeat for so long does not count
+--
+-- A hint. Paused queues are left out, and jobs of kept epochs are not looked for.
+--
+-- Returns `queue_name` of each.
+-- Index   jobs_active_claim
+WITH served AS MATERIALIZED (
+    SELECT DISTINCT queues.queue_name
+    FROM job_workers
+    CROSS JOIN LATERAL unnest(job_workers.queues) AS queues (queue_name)
+    WHERE queues.queue_name <> ALL (%(queues)s::text[])
+        AND job_workers.heartbeat_at > clock_timestamp() - %(lost_after)s::interval
+        AND NOT EXISTS (
+            SELECT FROM queue_config
+            WHERE queue_config.queue_name = queues.queue_name
+                AND queue_config.paused
+        )
+)
+SELECT served.queue_name
+FROM served
+CROSS JOIN LATERAL (
+    SELECT job.tenant_id
+    FROM unnest(%(tenant_ids)s::bigint[]) AS given (tenant_id)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.tenant_id
+        FROM jobs_active
+        WHERE jobs_active.epoch = ANY (
+                ARRAY(
+                    SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value)
+                    FROM jobs_epoch_low,
+                        jobs_epoch
+                )
+            )
+            AND jobs_active.queue_name = served.queue_name
+            AND jobs_active.tenant_id = given.tenant_id
+            AND jobs_active.status = 'pending'
+        LIMIT 1
+    ) AS job
+    LIMIT 1
+) AS pending
