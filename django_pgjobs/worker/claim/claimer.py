@@ -185,9 +185,7 @@ class Claimer(ServiceThread):
         below_caps = self._in_hand.take_below_caps()
         with_places = below_caps | self._handover.take()
         try:
-            if with_places:
-                self._walker.note_room_under_caps()
-                self._share_places_if_due(with_places)
+            self._note_places(with_places)
             jobs = self._claim(for_caps=bool(with_places)) if has_room else []
         finally:
             self._handover.pass_on()
@@ -248,13 +246,22 @@ class Claimer(ServiceThread):
             self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
         return jobs
 
-    def _share_places_if_due(self, tenant_ids: set[int]) -> None:
+    def _note_places(self, tenant_ids: set[int]) -> None:
+        """Prepare the next claim for the tenants, if any, that have a free place under a cap."""
+        if tenant_ids:
+            self._walker.note_room_under_caps()
+            if monotonic() >= self._share_at:
+                self._share_places(tenant_ids)
+                self._share_at = monotonic() + SHARE_EVERY
+        elif not self._in_hand:
+            # It holds no place. If it gets one, that is for a whole turn.
+            self._share_at = monotonic() + SHARE_EVERY
+
+    def _share_places(self, tenant_ids: set[int]) -> None:
         """Leave free places under caps to other workers, if jobs wait in queues of theirs.
 
         Else this worker would keep the places for as long as its own queues have such jobs.
         """
-        if monotonic() < self._share_at:
-            return
         connection = self._session.connection
         queues = list_queues_of_others(
             connection, tenant_ids, queues=self._order.names, lost_after=self._walker.lease
@@ -263,7 +270,6 @@ class Claimer(ServiceThread):
             wake_idle_workers(self._handover.completing(connection), queues, count=1)
             self._handover.pass_on()
             self._stopping.wait(SHARE_FOR)
-        self._share_at = monotonic() + SHARE_EVERY
 
     def _after_claim(self) -> None:
         """Do the chores that were put off so that the claimed jobs could begin first."""
