@@ -25,7 +25,7 @@ from .timeouts import in_time
 
 #: Batches on a page. The members of each are counted.
 _UNFINISHED_SHOWN: Final = 50
-_FINISHED_SHOWN: Final = 20
+_FINISHED_SHOWN: Final = 15
 
 #: Ids of batches that are looked at for unfinished ones.
 _WALKED: Final = 2_000

@@ -47,8 +47,8 @@ starts AS (
 ),
 -- Of each tenant's jobs, the first of each priority: a single probe each, however many jobs lie between.
 -- It is the oldest of them, since a step of priority is worth 2^46 in claim_order.
-found AS MATERIALIZED (
-    SELECT starts.epoch, starts.queue_name, front.tenant_id, front.scheduled_at
+found AS (
+    SELECT starts.queue_name, front.tenant_id, min(front.scheduled_at) AS scheduled_at
     FROM starts
     CROSS JOIN LATERAL (
         WITH RECURSIVE walk AS (
@@ -76,9 +76,10 @@ found AS MATERIALIZED (
         LIMIT %(walked)s::integer
     ) AS front
     WHERE %(only)s::text IS NULL OR starts.queue_name = %(only)s::text
+    GROUP BY starts.queue_name, front.tenant_id
 )
 SELECT found.queue_name,
     clock_timestamp() - min(found.scheduled_at) AS age,
-    count(DISTINCT nullif(found.tenant_id, 0))::integer AS tenants
+    count(nullif(found.tenant_id, 0))::integer AS tenants
 FROM found
 GROUP BY found.queue_name
