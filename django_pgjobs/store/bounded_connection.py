@@ -36,7 +36,7 @@ class BoundedConnection(psycopg.Connection[Any]):
 
     @cached_property
     def pipelined(self) -> dict[tuple[bytes, Any], bytes]:
-        """The names of what pipelines.py has prepared, by text and types of the parameters."""
+        """The prepared statements of pipelines.py: their names, by SQL and parameter types."""
         return {}
 
     def wait(self, gen: Generator[Any, Any, Answer], *args: Any, **options: Any) -> Answer:

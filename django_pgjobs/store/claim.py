@@ -232,7 +232,7 @@ def list_queues_of_others(
     queues: Sequence[str],
     lost_after: timedelta,
 ) -> list[str]:
-    """Return where jobs of tenants wait for other workers.
+    """Return the queues, served only by other workers, with pending jobs of these tenants.
 
     See sql/claim/list_queues_of_others.sql.
     """

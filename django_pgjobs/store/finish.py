@@ -162,7 +162,7 @@ class CompletingFirst:
         self.ended: list[EndedJob] = []
 
     def cursor(self) -> AbstractContextManager[Self]:
-        """Return itself: it has what ``run`` needs of a cursor."""
+        """Return this executor as its own cursor, for ``run``."""
         return nullcontext(self)
 
     def execute(self, query: str, params: Mapping[str, Any]) -> None:

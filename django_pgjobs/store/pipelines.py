@@ -103,7 +103,7 @@ def _send(
     new: Mapping[tuple[bytes, Any], bytes],
     names: Mapping[tuple[bytes, Any], bytes],
 ) -> None:
-    """Give libpq the commands to prepare what is ``new``, and to execute everything."""
+    """Queue the pipeline: prepare the ``new`` statements, execute all, then Sync."""
     libpq.enter_pipeline_mode()
     for (text, types), name in new.items():
         libpq.send_prepare(name, text, types)

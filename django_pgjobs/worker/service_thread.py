@@ -85,7 +85,7 @@ class ServiceThread:
         raise NotImplementedError
 
     def _after_step(self) -> None:
-        """React to a step of the thread that met no error."""
+        """React to a step that ended without a database error."""
 
     def _after_error(self) -> None:
         """React to a database error, before the pause that follows it."""

@@ -141,8 +141,9 @@ def test_running_rows_are_looked_for_by_their_own_epochs(file):
 @each_file
 def test_one_store_function_executes_it_under_its_own_name(file):
     functions = [(function, names) for function, names in store_functions() if file.name in names]
-    # A method ``execute`` sends it together with whatever statement it is given.
-    alone = [one for one, names in functions if names == {file.name} and one.name != "execute"]
+    # CompletingFirst sends this one together with whatever statement it is given.
+    together = "execute" if file.name == "finish/complete_jobs" else None
+    alone = [one for one, names in functions if names == {file.name} and one.name != together]
 
     # Or those that put several statements into one transaction.
     for function in alone or [function for function, _ in functions]:

@@ -40,8 +40,10 @@ DISCOVER_EVERY: Final = 5.0
 #: Seconds between two checks whether jobs claimed ahead wait for too long.
 CHECK_AHEAD_EVERY: Final = 0.5
 
-#: Seconds between two looks whether other workers need places under a cap, and that they get.
+#: Seconds between two checks whether other workers need places under a cap.
 SHARE_EVERY: Final = 0.5
+
+#: Seconds for which the claimer then claims nothing, so that they can take them.
 SHARE_FOR: Final = 0.025
 
 _STAGE_AT_MOST: Final = 1_000
@@ -247,7 +249,7 @@ class Claimer(ServiceThread):
         return jobs
 
     def _note_places(self, tenant_ids: set[int]) -> None:
-        """Prepare the next claim for the tenants, if any, that have a free place under a cap."""
+        """Favour the queues of capped tenants with a free place; share the places when due."""
         if tenant_ids:
             self._walker.note_room_under_caps()
             if monotonic() >= self._share_at:

@@ -31,9 +31,9 @@ Ended = tuple[Attempt, AttemptOutcome]
 
 
 class Handover:
-    """Successes of capped tenants, on their way to the claimer and from there to the finisher.
+    """A mailbox of successes under a cap: handlers fill it, the claimer records them.
 
-    Only ``take``, ``completing`` and ``pass_on`` are for the claimer's thread alone.
+    ``take``, ``completing`` and ``pass_on`` are for the claimer's thread; the rest for any.
 
     Args:
         worker_id: of the worker.
@@ -59,7 +59,7 @@ class Handover:
 
     @property
     def is_waiting(self) -> bool:
-        """True when there is something to take."""
+        """True when a success waits for the claimer."""
         return bool(self._offered)
 
     def open(self) -> None:
@@ -67,7 +67,7 @@ class Handover:
         self._is_open = True
 
     def close(self) -> None:
-        """Leave offers to the finisher: none may wait for a claimer that pauses or has ended."""
+        """Stop accepting offers, and give the waiting ones to the finisher."""
         with self._lock:
             self._is_open = False
             offered, self._offered = self._offered, {}
@@ -87,7 +87,7 @@ class Handover:
         return True
 
     def close_if_neglected(self) -> None:
-        """Close if an offer was there at the last call, too: the claimer waits for something."""
+        """Time out offers: close if one has waited since the last call."""
         with self._lock:
             offered = {attempt for attempt, _ in self._offered.values()}
         if offered & self._seen:
@@ -95,14 +95,14 @@ class Handover:
         self._seen = offered
 
     def take(self) -> set[int]:
-        """Take what was offered, until ``pass_on``; return the tenants whose it is."""
+        """Reserve the offered successes for the next claim; return their tenants."""
         with self._lock:
-            self._taken += self._offered.values()
+            self._taken = list(self._offered.values())
             self._offered.clear()
         return {attempt.job.tenant_id for attempt, _ in self._taken}
 
     def completing(self, connection: psycopg.Connection[Any]) -> Executor:
-        """Return what to claim with, so that the taken successes are recorded first."""
+        """Return an executor whose first statement also records the taken successes."""
         if not self._taken:
             return connection
         successes = [success for _, success in self._taken]

@@ -92,12 +92,12 @@ _CLASSES: Final[dict[str, type[Any]]] = {
 
 
 def encode(message: Message) -> bytes:
-    """Return the text of a message."""
+    """Serialize a message as JSON."""
     return json.dumps(message, default=_encode).encode()
 
 
 def decode(text: bytes) -> Any:
-    """Return the message of a text."""
+    """Deserialize a message from JSON."""
     return json.loads(text, object_hook=_decode)
 
 
