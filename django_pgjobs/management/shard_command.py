@@ -1,14 +1,15 @@
-"""Base classes of commands: errors of the database in words, and one run on each shard."""
+"""Base classes of commands: broken pipes, errors of the database in words, a run on each shard."""
 
 from __future__ import annotations
 
 import json
+import os
 import sys
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from io import StringIO
-from typing import Any
+from typing import Any, Final
 
 import psycopg
 from django.core.management.base import BaseCommand, CommandError, CommandParser
@@ -20,6 +21,9 @@ from ..shards import noting_outage, on_shard, shard_of, shards_in_reach, split_b
 from ..suggestions import suggest
 from .answers import as_json
 from .preflight import first_line, refusal_of
+
+#: The exit code that shells report for SIGPIPE.
+_BROKEN_PIPE: Final = 141
 
 
 def add_shard_option(parser: ArgumentParser) -> None:
@@ -48,7 +52,22 @@ def chosen_shards(options: dict[str, Any]) -> list[str]:
     return aliases
 
 
-class DatabaseCommand(BaseCommand):
+class PrintingCommand(BaseCommand):
+    """A command that ends quietly at a broken pipe, as when its output goes to ``head``."""
+
+    def run_from_argv(self, argv: list[str]) -> None:
+        try:
+            try:
+                super().run_from_argv(argv)
+            finally:
+                sys.stdout.flush()
+        except BrokenPipeError:
+            # Python flushes once more when it exits.
+            os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
+            sys.exit(_BROKEN_PIPE)
+
+
+class DatabaseCommand(PrintingCommand):
     """A command that tells errors of the database in a sentence, with what to do."""
 
     def execute(self, *args: Any, **options: Any) -> Any:
@@ -68,7 +87,7 @@ def _errors_in_words() -> Iterator[None]:
         raise CommandError(f"A text is not valid {error.encoding}: {error.reason}.") from None
 
 
-class ShardCommand(BaseCommand):
+class ShardCommand(PrintingCommand):
     """A command whose ``handle`` knows one database. With shards it is called for each.
 
     Their answers follow one another under their aliases; in JSON they are one object by alias. A

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import subprocess
+import sys
 from contextlib import closing
 
 import pytest
@@ -52,3 +55,18 @@ def test_a_database_that_refuses_is_no_traceback(monkeypatch, setting, command, 
             call_command(*command)
 
     assert refused.value.returncode == status
+
+
+def test_a_command_ends_quietly_when_nobody_reads_its_output():
+    reader, writer = os.pipe()
+    os.close(reader)
+    with os.fdopen(writer, "w") as pipe:
+        done = subprocess.run(
+            [sys.executable, "-m", "django", "pgjobs_capacity", "10"],
+            stdout=pipe,
+            stderr=subprocess.PIPE,
+            timeout=60,
+            check=False,
+        )
+
+    assert (done.returncode, done.stderr) == (141, b"")

@@ -13,12 +13,12 @@ from datetime import timedelta
 from math import ceil
 from typing import Any, Final
 
-from django.core.management.base import BaseCommand
 from django.template.defaultfilters import filesizeformat
 
 from ...conf import get_settings
 from ..answers import add_json_option, write_answer
 from ..arguments import above_zero, positive, zero_or_more
+from ..shard_command import PrintingCommand
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +85,7 @@ def estimate(*, rate: float, seconds: float, size: int, retries: float) -> Estim
     )
 
 
-class Command(BaseCommand):
+class Command(PrintingCommand):
     """Print an estimate. It needs no database."""
 
     help = "Estimate the writes, the WAL, the disk and the workers for so many jobs a second."

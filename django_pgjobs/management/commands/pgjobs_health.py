@@ -8,17 +8,17 @@ from argparse import ArgumentParser
 from typing import Any
 
 import psycopg
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...observability.health import read_health
 from ...shards import ask_each
 from ...store.sessions import SessionOptions, connect
 from ..preflight import first_line, require_usable_schema
-from ..shard_command import add_shard_option, chosen_shards
+from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 
 
-class Command(BaseCommand):
+class Command(PrintingCommand):
     """Print the health check, as JSON."""
 
     help = (
