@@ -11,7 +11,6 @@ from django.http import HttpRequest
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
-from ..states import JobStatus
 from ..store.bundles import Bundle
 from ..store.minutes import QueueHistory, read_history
 from ..store.observe import QueueState, count_unfinished
@@ -39,10 +38,10 @@ class QueueFigures:
 def read_figures(bundle: Bundle) -> QueueFigures:
     """Read the figures of all queues, in one statement with the other reads of ``bundle``."""
     history = bundle.add(read_history)
-    counts = bundle.add(count_unfinished, limit=_BLOCKED_AT_MOST)
+    counts = bundle.add(count_unfinished, waiting=0, blocked=_BLOCKED_AT_MOST)
     return QueueFigures(
         {hour.queue_name: hour for hour in history()},
-        {one.queue_name: one.jobs for one in counts() if one.status == JobStatus.BLOCKED},
+        {one.queue_name: one.jobs for one in counts()},
     )
 
 

@@ -36,6 +36,8 @@ SAMPLE: Final[dict[str, Any]] = {
     "queue": "default",
     "limit": 100,
     "walked": 50,
+    "waiting": 100,
+    "blocked": 100,
     "count": 100,
     "tenant_id": 0,
     "after_tenant": 0,

@@ -195,7 +195,9 @@ def read_samples_from(
         (UP, (), 1),
         *_samples_of_site(health),
         *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in wanted.items()),
-        *_samples_of_waiting(count_unfinished(connection, limit=COUNT_AT_MOST)),
+        *_samples_of_waiting(
+            count_unfinished(connection, waiting=COUNT_AT_MOST, blocked=COUNT_AT_MOST)
+        ),
         *_samples_of_tenants(read_tenants(connection, settings)),
         *samples_of_statistics(statistics),
     ]

@@ -402,9 +402,10 @@ def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
     return fetch_rows(connection, "observe/count_waiting", {"limit": limit}, HeldJobs)
 
 
-def count_unfinished(connection: Executor, *, limit: int) -> list[UnfinishedJobs]:
+def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> list[UnfinishedJobs]:
     """Return how many jobs wait or are blocked. See sql/observe/count_unfinished.sql."""
-    return fetch_rows(connection, "observe/count_unfinished", {"limit": limit}, UnfinishedJobs)
+    params = {"waiting": waiting, "blocked": blocked}
+    return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)
 
 
 def read_error_groups(

@@ -104,6 +104,8 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         # Who is asked for a hundred probes at once reads and sorts what a breaker holds.
         "limit": 5 if file.path.stem == "release_probes" else 100,
         "walked": 50,
+        "waiting": 100,
+        "blocked": 100,
         "count": 100,
         "tenant_id": 7,
         "after_tenant": 50,

@@ -1,6 +1,7 @@
 -- count_unfinished: count the jobs that are neither pending nor running, by queue and status.
 --
--- limit  int  of waiting jobs those that are due next are counted, up to so many; and as many blocked ones
+-- waiting  int  of waiting jobs those that are due next are counted, up to so many
+-- blocked  int  blocked jobs are counted no further
 --
 -- Returns for each queue and status with any `queue_name`, `status` and `jobs`.
 -- Index   jobs_active_waiting, jobs_active_held_by
@@ -14,7 +15,7 @@ FROM (
         FROM jobs_active
         WHERE jobs_active.status IN ('scheduled', 'failed', 'retryable')
         ORDER BY jobs_active.scheduled_at
-        LIMIT %(limit)s::integer
+        LIMIT %(waiting)s::integer
     )
     UNION ALL
     (
@@ -23,7 +24,7 @@ FROM (
         FROM jobs_active
         WHERE jobs_active.held_by IS NOT NULL
         ORDER BY jobs_active.held_by
-        LIMIT %(limit)s::integer
+        LIMIT %(blocked)s::integer
     )
 ) AS counted
 GROUP BY counted.queue_name,
