@@ -8,6 +8,8 @@ from typing import Any, Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ..administration.actors import shown
+
 #: Ids that stand for the subject of an act that has none.
 _IDS_NAMED: Final = 3
 
@@ -66,3 +68,12 @@ def sentence_of(entry: Any) -> str:
         return in_words(entry.act)
     text = _("%(act)s %(subject)s") % {"act": in_words(entry.act), "subject": subject}
     return f"{text} …" if not entry.subject and len(ids) > _IDS_NAMED else text
+
+
+def reason_to_stop(stopped: Mapping[str, Any]) -> str:
+    """Return why a bulk act was stopped; empty if it was not."""
+    if "by" in stopped:
+        return _("Stopped by %(actor)s.") % {"actor": shown(stopped["by"])}
+    if "dead" in stopped:
+        return _("It has stopped: %(dead)d of the first %(of)d died again.") % stopped
+    return _("It has stopped: %(failed)d of %(of)d failed again.") % stopped if stopped else ""

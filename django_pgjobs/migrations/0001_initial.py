@@ -556,7 +556,7 @@ STATE_OPERATIONS = [
             ("watched", fields.IdListField(default=list, verbose_name="watched")),
             ("stepped_at", models.DateTimeField(db_default=Now(), verbose_name="last batch at")),
             ("ended_at", models.DateTimeField(null=True, verbose_name="ended at")),
-            ("stopped", models.TextField(default="", verbose_name="why it was stopped")),
+            ("stopped", models.JSONField(default=dict, verbose_name="why it was stopped")),
         ],
         options={
             "verbose_name": "bulk act",

@@ -32,7 +32,7 @@ class BulkAct(models.Model):
     watched = IdListField(_("watched"), default=list)
     stepped_at = models.DateTimeField(_("last batch at"), db_default=Now())
     ended_at = models.DateTimeField(_("ended at"), null=True)
-    stopped = models.TextField(_("why it was stopped"), default="")
+    stopped = models.JSONField(_("why it was stopped"), default=dict)
 
     objects = AliasManager()
 

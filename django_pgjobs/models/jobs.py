@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Self
@@ -238,12 +238,26 @@ def find_job(job_id: int, *, without: Iterable[str] = ()) -> Any:
         job_id: of the job.
         without: fields to leave unread.
     """
+    tables = {model: model.objects.defer(*without) for model in (ActiveJob, CompletedJob)}
+    return find_among(tables, job_id)
+
+
+def find_among(tables: Mapping[Any, models.QuerySet[Any]], job_id: int) -> Any:
+    """As ``find_job``, among some rows of one table or both, by the model of each."""
     # ActiveJob twice: a job may move from one table to the other between two queries.
     for model in (ActiveJob, CompletedJob, ActiveJob):
-        job = model.objects.filter(pk=job_id).defer(*without).first()
+        job = with_id(tables[model], job_id).first() if model in tables else None
         if job is not None:
             return job
     return None
+
+
+def with_id(jobs: models.QuerySet[Any], job_id: int) -> models.QuerySet[Any]:
+    """Filter by id, with partition pruning where the jobs are finished ones."""
+    jobs = jobs.filter(pk=job_id)
+    if not issubclass(jobs.model, CompletedJob):
+        return jobs
+    return jobs.filter(completed_at=RawSQL("end_of_job(%s::bigint)", [job_id]))
 
 
 def find_error(job: Any) -> str | None:

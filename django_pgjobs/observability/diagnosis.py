@@ -11,7 +11,8 @@ from typing import Any, Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..models import ActiveJob, CompletedJob, JobBatch
+from ..models import CompletedJob, JobBatch
+from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
 from ..store.gate_names import BREAKER
@@ -34,6 +35,8 @@ from .obstacles import (
 
 #: A job waits for another, that one for a third: so many are looked at.
 _JOBS_AT_MOST: Final = 10
+
+_LARGE: Final = ("payload", "meta")
 
 #: Due jobs are pending within a second, where anything runs that sees to it.
 _STAGED_WITHIN: Final = timedelta(seconds=10)
@@ -85,7 +88,7 @@ def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
         shows_errors: with the messages of errors, which may hold private data.
     """
     with on_shard_of(job_id):
-        job = _find(job_id)
+        job = find_job(job_id, without=_LARGE)
         if job is None:
             return Diagnosis(job_id, None, [_absence_of(job_id)], [])
         return diagnose_row(job, shows_errors=shows_errors)
@@ -102,7 +105,7 @@ def diagnose_row(
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         seen.add(next_id)
-        other = _find(next_id)
+        other = find_job(next_id, without=_LARGE)
         if other is None:
             reasons.append(_absence_of(next_id))
             break
@@ -113,15 +116,6 @@ def diagnose_row(
         reasons += _explain(site, other, checked)
     # What holds up several of them is said once.
     return Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
-
-
-def _find(job_id: int) -> Any:
-    # ActiveJob twice: a job may move from one table to the other between two queries.
-    for model in (ActiveJob, CompletedJob, ActiveJob):
-        job = model.objects.defer("payload", "meta").filter(pk=job_id).first()
-        if job is not None:
-            return job
-    return None
 
 
 def _absence_of(job_id: int) -> str:

@@ -9,8 +9,9 @@ import pytest
 from django.urls import reverse
 from django.utils import translation
 
-from django_pgjobs.administration import operations
-from django_pgjobs.models import AuditEntry, Breaker
+from django_pgjobs.administration import bulk, operations
+from django_pgjobs.administration.filters import UnsuccessfulFilter
+from django_pgjobs.models import AuditEntry, Breaker, BulkAct
 from tests import factories
 from tests.app.jobs import noop
 
@@ -102,3 +103,22 @@ def test_acts_are_recorded_in_one_language(operator, german):
     )
 
     assert AuditEntry.objects.get().act == "change tenant"
+
+
+@pytest.mark.parametrize(
+    ("stopped", "sentence"),
+    [
+        ({"by": "the system"}, "Angehalten von: "),
+        ({"dead": 1, "of": 5}, "1 der ersten 5"),
+        ({"failed": 2, "of": 20}, "2 von 20"),
+    ],
+)
+def test_the_reason_for_which_a_bulk_act_stopped_is_in_german(operator, german, stopped, sentence):
+    act = bulk.ask(operator.user, "redrive", UnsuccessfulFilter(), total=30)
+    BulkAct.objects.update(stopped=stopped, ended_at=factories.server_now())
+
+    page = operator.get(url("auditentry", "change", act.pk), headers={"Accept-Language": "de"})
+
+    text = NOT_TEXT.sub(" ", page.content.decode())
+    assert sentence in text
+    assert "the system" not in text

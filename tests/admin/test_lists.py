@@ -9,11 +9,12 @@ from datetime import UTC, datetime, timedelta
 import pytest
 from django.contrib import admin
 from django.db import connection
+from django.db.models import Count, F
 
 from django_pgjobs.admin import keysets
 from django_pgjobs.admin.jobs import counts, list_page
 from django_pgjobs.admin.lists import ListPage
-from django_pgjobs.models import CompletedJob, JobAttempt
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import factories
 
 from .conftest import MODELS, url
@@ -440,3 +441,39 @@ def test_ids_that_no_row_can_have_lead_back(operator):
     for model in ("queueconfig", "jobworker"):
         response = operator.get(url(model, "change", 1).replace("/1/", "/a%00b/"))
         assert response.status_code in {302, 404}, model
+
+
+def test_a_list_says_why_it_offers_no_act_on_all_that_match(operator):
+    factories.pending_job(job_name="tests.noop")
+
+    by_part = operator.get(JOBS, {"status": "pending", "q": "noo"}).text
+    by_name = operator.get(JOBS, {"status": "pending", "job": "tests.noop"}).text
+
+    assert ("Cancel all" in by_part, "To act on all" in by_part) == (False, True)
+    assert ("Cancel all" in by_name, "To act on all" in by_name) == (True, False)
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda rows: rows.annotate(total=Count("id")),
+        lambda rows: rows.annotate(total=Count("id")).filter(total=1),
+        lambda rows: rows.annotate(double=F("id") * 2).distinct(),
+    ],
+    ids=["aggregate", "having", "distinct"],
+)
+@pytest.mark.usefixtures("small_pages")
+def test_a_project_may_annotate_the_jobs(operator, monkeypatch, change):
+    pending = factories.pending_job()
+    dead = [factories.dead_job(fingerprint="f").pk for _ in range(3)]
+    for model in (ActiveJob, CompletedJob):
+        page = admin.site.get_model_admin(model)
+        original = page.get_queryset
+        monkeypatch.setattr(page, "get_queryset", lambda request, of=original: change(of(request)))
+
+    assert ids(operator.get(JOBS)) == dead[:0:-1]
+    assert ids(operator.get(JOBS, {"status": "pending"})) == [pending.pk]
+    assert ids(operator.get(JOBS, {"q": dead[0]})) == dead[:1]
+    tabs = operator.get(JOBS, {"status": "dead"}).context["tabs"]
+    assert [tab.count for tab in tabs if tab.is_current] == ["3"]
+    assert operator.get(url("completedjob", "change", dead[0])).context["others"]["count"] == 2

@@ -55,7 +55,7 @@ def test_each_job_is_dealt_with_once_and_none_that_came_later(small_batches):
 
     assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == dead
     assert CompletedJob.objects.get().pk == later
-    assert (ended.done, ended.total, ended.stopped) == (7, 7, "")
+    assert (ended.done, ended.total, ended.stopped) == (7, 7, {})
     assert ended.ended_at is not None
     request, *batches = AuditEntry.objects.order_by("pk")
     assert (request.act, request.jobs, request.reason) == ("redrive jobs", 7, "Mended.")
@@ -131,7 +131,7 @@ def test_it_stops_when_one_of_the_first_dies_again(connection):
     (job, *_) = claim_jobs(connection, limit=5).jobs
     end(connection, job, error_class="E", error_message="e")
 
-    assert work_through(act).stopped == "1 of the first 5 died again."
+    assert work_through(act).stopped == {"dead": 1, "of": 5}
     assert ActiveJob.objects.count() == 4
 
 
@@ -151,7 +151,7 @@ def test_it_stops_when_one_of_the_first_dies_again(connection):
             Ends(completed=9, failed=1),
             99,
             9,
-            Batch(0, stopped="1 of 10 failed again."),
+            Batch(0, stopped={"failed": 1, "of": 10}),
         ),
         (Pace(tolerance=0.1), Ends(completed=8, failed=1), 99, 9, Batch(1_000)),
         (Pace(tolerance=0.1), Ends(completed=99, failed=9), 99, 9, Batch(1_000)),
@@ -173,7 +173,7 @@ def test_somebody_may_stop_it(small_batches):
     stopped = [bulk.stop(None, act.pk), bulk.stop(None, act.pk)]
 
     assert stopped == [True, False]
-    assert work_through(act).stopped == "Stopped by the system."
+    assert work_through(act).stopped == {"by": "the system"}
     assert ActiveJob.objects.count() == 2
     with pytest.raises(OperationError):
         bulk.stop(None, 0)

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import copy
 import pickle
+import re
 from datetime import timedelta
 
+import psycopg
 import pytest
 from asgiref.sync import async_to_sync
 from django.db import connection, connections, transaction
+from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import EnqueuedJob, aget_job, get_job
 from django_pgjobs.administration import operations
@@ -16,6 +19,7 @@ from django_pgjobs.exceptions import JobNotFound
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
 from tests.app import jobs
+from tests.night import Night
 
 HOUR = timedelta(hours=1)
 
@@ -178,3 +182,33 @@ def test_a_handle_can_be_copied_and_pickled():
 
     assert copies == [job, job]
     assert {job} == set(copies)
+
+
+def test_a_job_that_has_just_ended_is_read_from_one_partition(db):
+    Night(days=30).make_partitions(connection.connection)
+    job = factories.completed_job()
+
+    with CaptureQueriesContext(connection) as queries:
+        assert get_job(job.pk).status == "completed"
+
+    with connection.cursor() as cursor:
+        cursor.execute(f"EXPLAIN {queries[1]['sql']}")
+        assert len({*re.findall(r" on (jobs_completed_\d+) ", str(cursor.fetchall()))}) == 1
+
+
+@pytest.mark.parametrize("days", [0, 2, 400])
+def test_a_finished_job_is_found_however_long_ago_it_ended(db, days):
+    job = factories.completed_job(completed_at=factories.server_now() - timedelta(days=days))
+
+    assert get_job(job.pk).status == "completed"
+
+
+def test_a_kept_plan_does_not_keep_the_end_of_a_job(db):
+    old = factories.completed_job(completed_at=factories.server_now() - timedelta(days=9))
+    new = factories.completed_job()
+    query = "SELECT id FROM jobs_completed WHERE completed_at = end_of_job(%s::bigint)"
+    with psycopg.Cursor(connection.connection) as cursor:
+        cursor.execute("SET LOCAL plan_cache_mode = force_generic_plan")
+        found = [cursor.execute(query, [job.pk], prepare=True).fetchall() for job in (old, new)]
+
+    assert found == [[(old.pk,)], [(new.pk,)]]

@@ -12,6 +12,7 @@ from django.db import models
 from django.http import HttpRequest
 
 from ...models import ActiveJob, CompletedJob
+from ...models.jobs import find_among
 from ..base import is_storable
 
 
@@ -28,20 +29,24 @@ def visible_jobs(site: Any, request: HttpRequest) -> dict[Any, models.QuerySet[A
         if site.is_registered(model)
     ]
     return {
-        page.model: page.get_queryset(request)
+        page.model: _ungrouped(page.get_queryset(request))
         for page in pages
         if page.has_view_permission(request)
     }
 
 
+def _ungrouped(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
+    """Return the same rows without GROUP BY.
+
+    Django groups by the id alone, which to PostgreSQL is only a part of the history's key.
+    """
+    if jobs.query.group_by is None:
+        return jobs
+    same = models.Exists(jobs.filter(pk=models.OuterRef("pk")))
+    rows: models.QuerySet[Any] = jobs.model.objects.using(jobs.db).filter(same)
+    return rows
+
+
 def find_visible_job(site: Any, request: HttpRequest, job_id: int) -> Any:
     """Return a job, whichever table it is in; None if the user may not see it."""
-    if not is_storable(job_id):
-        return None
-    jobs = visible_jobs(site, request)
-    # ActiveJob twice: a job may move from one table to the other between two queries.
-    for model in (ActiveJob, CompletedJob, ActiveJob):
-        job = jobs[model].filter(pk=job_id).first() if model in jobs else None
-        if job is not None:
-            return job
-    return None
+    return find_among(visible_jobs(site, request), job_id) if is_storable(job_id) else None

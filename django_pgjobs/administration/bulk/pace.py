@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
@@ -41,12 +41,12 @@ class Batch:
     Attributes:
         size: 0 for waiting.
         credit: time that the next batch has already, because no batch has half a job.
-        stopped: why nothing more is done; empty unless it is so.
+        stopped: the counts for which nothing more is done; empty unless it is so.
     """
 
     size: int
     credit: timedelta = timedelta(0)
-    stopped: str = ""
+    stopped: dict[str, int] = field(default_factory=dict)
 
 
 def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batch:
@@ -60,14 +60,14 @@ def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batc
     """
     is_trial = 0 < done <= pace.trial
     if is_trial and ends.dead:
-        return Batch(0, stopped=f"{ends.dead} of the first {done} died again.")
+        return Batch(0, stopped={"dead": ends.dead, "of": done})
     ended = ends.completed + ends.failed
     if (
         pace.tolerance is not None
         and ended >= _ENDS_AT_LEAST
         and ends.failed >= pace.tolerance * ended
     ):
-        return Batch(0, stopped=f"{ends.failed} of {ended} failed again.")
+        return Batch(0, stopped={"failed": ends.failed, "of": ended})
     if is_trial and ends.unfinished:
         return Batch(0)
     if pace.trial and not done:

@@ -109,7 +109,7 @@ def stop(actor: Any, act_id: int) -> bool:
         require(actor, KINDS[act.act].permission)
         if act.ended_at is not None:
             return False
-        acts.filter(pk=act_id).update(ended_at=Now(), stopped=f"Stopped by {name_of(actor)}.")
+        acts.filter(pk=act_id).update(ended_at=Now(), stopped={"by": name_of(actor)})
         subject = AuditEntry.objects.get(pk=act_id).subject
         record(actor, f"stop to {act.act} jobs", subject, tenants=act.tenants)
     return True

@@ -35,6 +35,7 @@ DROP TABLE tenant_config;
 DROP FUNCTION wait_for_claim;
 DROP TABLE queue_config;
 DROP TABLE muted_errors;
+DROP FUNCTION end_of_job;
 DROP FUNCTION time_ago;
 DROP TABLE job_attempts;
 DROP TABLE jobs_completed;

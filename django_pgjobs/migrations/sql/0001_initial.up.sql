@@ -294,7 +294,7 @@ CREATE INDEX jobs_completed_unsuccessful ON jobs_completed (status, id) WHERE st
 CREATE INDEX jobs_completed_batch ON jobs_completed (batch_id, id) INCLUDE (status, completed_at)
     WHERE batch_id IS NOT NULL;
 -- Likewise the jobs that are dead of one error.
-CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status)
+CREATE INDEX jobs_completed_fingerprint ON jobs_completed (fingerprint, id) INCLUDE (status, completed_at)
     WHERE fingerprint IS NOT NULL;
 
 -- A net: a completion can never fail for want of a partition. Empty in health.
@@ -340,6 +340,24 @@ CREATE TABLE job_attempts_default PARTITION OF job_attempts DEFAULT;
 -- function while it plans. So pass a parameter: of a literal, a plan that is kept would keep the time.
 CREATE FUNCTION time_ago(age interval) RETURNS timestamptz LANGUAGE sql IMMUTABLE AS $$
     SELECT statement_timestamp() - age
+$$;
+
+-- When a finished job has ended; null if there is none. An id tells no partition, so a look for one plans them
+-- all, each time. With completed_at = end_of_job(id) beside it, only one is planned: IMMUTABLE is untrue, as above.
+CREATE FUNCTION end_of_job(job_id bigint) RETURNS timestamptz LANGUAGE plpgsql IMMUTABLE
+SET plan_cache_mode = force_generic_plan AS $$
+DECLARE
+    ended_at timestamptz;
+BEGIN
+    -- Most jobs that are asked for have just ended. For them even a new session opens no old partition.
+    EXECUTE 'SELECT completed_at FROM jobs_completed WHERE id = $1 AND completed_at > $2'
+        INTO ended_at USING job_id, statement_timestamp() - interval '1 day';
+    IF ended_at IS NULL THEN
+        -- The session keeps this plan.
+        SELECT completed_at INTO ended_at FROM jobs_completed WHERE id = job_id;
+    END IF;
+    RETURN ended_at;
+END
 $$;
 
 -- Kinds of errors that are known and raise no problem: in this release, and while no more than ten
@@ -810,7 +828,9 @@ CREATE TABLE bulk_acts (
     stepped_at  timestamptz NOT NULL DEFAULT statement_timestamp(),
     ended_at    timestamptz,
     -- Why it ended before its end; empty if it did not.
-    stopped     text        NOT NULL DEFAULT '',
+    -- Why, as facts, which each reader gets in a sentence of their own language: {"by": "anna"},
+    -- {"dead": 1, "of": 5} in a trial, {"failed": 2, "of": 20} later.
+    stopped     jsonb       NOT NULL DEFAULT '{}',
 
     CONSTRAINT bulk_acts_pkey PRIMARY KEY (id),
     CONSTRAINT bulk_acts_pace CHECK (rate > 0 AND trial >= 0 AND tolerance BETWEEN 0 AND 1)
