@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import MAXYEAR, MINYEAR, datetime, timedelta
 from functools import partial, wraps
@@ -36,6 +37,9 @@ VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 
 #: The range of the type bigint.
 BIGINT: Final = range(-(2**63), 2**63)
+
+#: NUL, and surrogates, which UTF-8 does not have.
+_NO_TEXT: Final = re.compile("[\x00\ud800-\udfff]")
 
 #: Of a time zone, in PostgreSQL.
 _OFFSET_BELOW: Final = timedelta(hours=16)
@@ -245,10 +249,24 @@ class ReadOnlyAdmin(LinkedAdmin):
 class ConfigAdmin(GuardedAdmin):
     """Rows that people edit, in the database of the jobs whatever the routers."""
 
+    def get_form(
+        self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
+    ) -> Any:
+        """Return a form that refuses another tenant before it says what that one has already."""
+        form: Any = super().get_form(request, obj, change, **kwargs)
+
+        class OwnForm(form):  # type: ignore[misc]
+            def clean(self) -> Any:
+                if "tenant_id" in self.cleaned_data:
+                    _require_own(request, self.cleaned_data["tenant_id"])
+                return super().clean()
+
+        return OwnForm
+
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Write only the changed fields: maintenance may have written others meanwhile."""
-        if hasattr(obj, "tenant_id") and not is_own(request.user, obj.tenant_id):
-            raise PermissionDenied(_("You are limited to other tenants."))
+        if hasattr(obj, "tenant_id"):
+            _require_own(request, obj.tenant_id)
         fields = {"update_fields": self.written_fields(form)} if change else {}
         # Not the arguments of a schedule's jobs: more people see the log than may see payloads.
         written = {
@@ -286,6 +304,11 @@ class ConfigAdmin(GuardedAdmin):
             self.delete_model(request, obj)
 
 
+def _require_own(request: HttpRequest, tenant: Any) -> None:
+    if not is_own(request.user, tenant):
+        raise PermissionDenied(_("You are limited to other tenants."))
+
+
 def _with_origin(view: View) -> View:
     """Return a view whose acts are logged with the address of the client."""
 
@@ -309,7 +332,7 @@ def is_storable(value: Any) -> bool:
     if isinstance(value, datetime):
         offset = abs(value.utcoffset() or timedelta(0))
         return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW
-    return value in BIGINT if isinstance(value, int) else "\x00" not in str(value)
+    return value in BIGINT if isinstance(value, int) else not _NO_TEXT.search(str(value))
 
 
 def is_key(model: type[models.Model], text: str) -> bool:

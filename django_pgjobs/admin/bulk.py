@@ -41,6 +41,7 @@ from ..states import JobStatus
 from .addresses import address_of, id_in
 from .base import BIGINT, is_storable, may_see_payloads
 from .jobs.columns import preview
+from .jobs.tables import is_narrowed, ungrouped, visible_ids
 from .shards import PARAMETER, ask_those_up, silence_of, with_shard
 
 #: Jobs that died no longer ago than this may well die again.
@@ -59,14 +60,14 @@ def _check_time(value: datetime) -> None:
 
 
 class FilterForm(forms.Form):
-    """The values of a filter in an address."""
+    """The values of a filter in an address. Not stripped: a blank one would select all jobs."""
 
-    job = forms.CharField(required=False, max_length=255)
-    queue = forms.CharField(required=False, max_length=63)
+    job = forms.CharField(required=False, max_length=255, strip=False)
+    queue = forms.CharField(required=False, max_length=63, strip=False)
     tenant = forms.IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
     batch = forms.IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
-    status = forms.CharField(required=False, max_length=9)
-    fingerprint = forms.CharField(required=False, max_length=255)
+    status = forms.CharField(required=False, max_length=9, strip=False)
+    fingerprint = forms.CharField(required=False, max_length=255, strip=False)
     since = forms.DateTimeField(required=False, validators=[_check_time])
     until = forms.DateTimeField(required=False, validators=[_check_time])
 
@@ -158,20 +159,31 @@ class Confirmation:
             raise PermissionDenied
         query = request.GET.copy()
         # What comes after this question is not meant.
-        query.setdefault("until", local_time().strftime("%Y-%m-%d %H:%M:%S.%f"))
+        query["until"] = query.get("until") or local_time().isoformat()
         try:
             # No job has come later yet; and without a time, an index alone may count them.
             wanted = self._read(query if request.method == "POST" else request.GET)
+            parts, silent = ask_those_up(
+                lambda: bulk.preview(request.user, _in_sight(page, request, wanted))
+            )
         except OperationError as error:
             return self._ask(page, request, problem=str(error))
-        parts, silent = ask_those_up(lambda: bulk.preview(request.user, wanted))
         seen = Preview.sum(parts.values())
         counts = {alias: part.count for alias, part in parts.items() if part.count}
         form = self.form(request.POST if request.method == "POST" else None)
         _tell_of_shards(request, counts, silent)
-        if form.is_valid() and seen.count:
+        has_grown = _has_grown(counts, request.POST)
+        if form.is_valid() and seen.count and not has_grown:
             return self._do(page, request, wanted, form, counts)
-        return self._ask(page, request, form=form, seen=seen, wanted=wanted, query=query)
+        return self._ask(
+            page,
+            request,
+            form=form,
+            seen=seen,
+            query=query,
+            counted=_write_counts(parts),
+            has_grown=has_grown,
+        )
 
     def _read(self, query: QueryDict) -> JobFilter:
         """Return the filter of an address.
@@ -216,9 +228,11 @@ class Confirmation:
     def _do(
         self, page: Any, request: HttpRequest, wanted: JobFilter, form: Any, counts: dict[str, int]
     ) -> HttpResponse:
-        acts = ask_each(
-            lambda: self._begin(request, wanted, form, counts[get_settings().database]), counts
-        )
+        def begin() -> int:
+            total = counts[get_settings().database]
+            return self._begin(request, _in_sight(page, request, wanted), form, total)
+
+        acts = ask_each(begin, counts)
         log = page.admin_site._registry.get(AuditEntry)
         if log is not None and log.has_view_permission(request):
             pages = {
@@ -240,22 +254,19 @@ class Confirmation:
         page: Any,
         request: HttpRequest,
         *,
-        problem: str = "",
-        form: ReasonForm | None = None,
         seen: Preview | None = None,
-        wanted: JobFilter | None = None,
         query: QueryDict | None = None,
+        **context: Any,
     ) -> HttpResponse:
-        title = self.button(seen.count) if seen else str(page.opts.verbose_name_plural)
+        button = self.button(seen.count) if seen else ""
+        title = _("%(act)s?") % {"act": button} if seen and seen.count else _("No job matches")
         samples = self._samples(page, request, seen) if seen else []
         response: HttpResponse = page.render(
             request,
             "pgjobs/confirm.html",
-            title=_("%(act)s?") % {"act": title} if seen and seen.count else _("No job matches"),
-            problem=problem,
-            button=title,
+            title=title if seen else self.title,
+            button=button,
             is_dangerous=self.is_dangerous,
-            form=form,
             seen=seen,
             sentence=self.explain(seen) if seen else "",
             objections=list(self._objections(samples)),
@@ -264,11 +275,13 @@ class Confirmation:
             are_finished=self.filter is UnsuccessfulFilter,
             address=f"{request.path}?{query.urlencode()}" if query else request.path,
             back=address_of(request, page.opts.model_name, status=request.GET.get("status")),
+            **context,
         )
         return response
 
     def _samples(self, page: Any, request: HttpRequest, seen: Preview) -> list[Any]:
-        jobs = list(page.get_queryset(request).filter(pk__in=seen.samples).order_by("-pk"))
+        visible = ungrouped(page.get_queryset(request))
+        jobs = list(visible.filter(pk__in=seen.samples).order_by("-pk"))
         if may_see_payloads(request):
             for job in jobs:
                 job.arguments = preview(job.payload)
@@ -291,6 +304,39 @@ class Confirmation:
             return []
         text = _("One of them ended only %(time)s ago.") % {"time": duration(age)}
         return [(text, _("They may die again of the same error."))]
+
+
+def _in_sight(page: Any, request: HttpRequest, wanted: JobFilter) -> JobFilter:
+    """Return a filter that reaches no job which the admin hides from the user.
+
+    Raises:
+        OperationError: there is no such filter.
+    """
+    if isinstance(wanted, ChosenJobs):
+        return ChosenJobs(visible_ids(page.admin_site, request, wanted.ids))
+    if is_narrowed(page.get_queryset(request), request):
+        raise OperationError(
+            _("It could reach jobs that this site hides from you. Tick the jobs in the list.")
+        )
+    return wanted
+
+
+def _write_counts(parts: dict[str, Preview]) -> list[str]:
+    """Return what the page says of each shard, for its form to send back."""
+    return [
+        f"{alias}:{part.count if part.is_complete else BIGINT.stop - 1}"
+        for alias, part in parts.items()
+    ]
+
+
+def _has_grown(counts: dict[str, int], sent: QueryDict) -> bool:
+    """Return whether more jobs match than were agreed to: older ones may have changed state."""
+    pairs = [text.rpartition(":") for text in sent.getlist("counted")]
+    agreed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
+    return bool(agreed) and any(
+        alias not in agreed or (count > agreed[alias] and "however_many" not in sent)
+        for alias, count in counts.items()
+    )
 
 
 def _conditions_in(query: QueryDict) -> list[str]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin, messages
@@ -13,6 +13,8 @@ from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
 from .base import ConfigAdmin
+
+_NUMBERS: Final = ("max_enqueue_per_minute", "max_pending_jobs")
 
 
 class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -36,10 +38,13 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
         return name
 
     def clean(self) -> Any:
-        """Require one of the two numbers."""
+        """Require one of the two numbers, and none below zero."""
         values = super().clean() or {}
-        numbers = [values.get(name) for name in ("max_enqueue_per_minute", "max_pending_jobs")]
-        if not self.errors and numbers == [None, None]:
+        numbers = {name: values.get(name) for name in _NUMBERS}
+        for name, number in numbers.items():
+            if number is not None and number < 0:
+                self.add_error(name, _("Give 0 or more."))
+        if not self.errors and set(numbers.values()) == {None}:
             raise forms.ValidationError(_("Give one of the two numbers, or both."))
         return values
 

@@ -257,7 +257,7 @@ def with_id(jobs: models.QuerySet[Any], job_id: int) -> models.QuerySet[Any]:
     jobs = jobs.filter(pk=job_id)
     if not issubclass(jobs.model, CompletedJob):
         return jobs
-    return jobs.filter(completed_at=RawSQL("end_of_job(%s::bigint)", [job_id]))
+    return jobs.filter(completed_at=RawSQL("end_of_job(CAST(%s AS bigint))", [job_id]))
 
 
 def find_error(job: Any) -> str | None:

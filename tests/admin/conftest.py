@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from django.contrib.auth.models import Permission, User
 from django.test import Client
@@ -36,6 +38,14 @@ def url(model, page="changelist", *args):
 def messages_of(response):
     """Return the texts of the messages that a page shows."""
     return [str(message) for message in response.context["messages"]]
+
+
+def agree(client, asked, **given):
+    """Send the form of a page that has asked before a bulk act, as a browser does."""
+    counted = re.findall(r'name="counted" value="(.*?)"', asked.text)
+    values = {"reason": "Test.", "counted": counted, **given}
+    headers = {"Referer": asked.wsgi_request.build_absolute_uri()}
+    return client.post(asked.context["address"], values, headers=headers, follow=True)
 
 
 def change_schedule(client, schedule, **changes):

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from datetime import UTC, datetime
+
 import pytest
+import time_machine
+from django.contrib import admin
 from django.db import connections
 
-from django_pgjobs.administration import bulk, filters
+from django_pgjobs.administration import bulk, filters, operations
 from django_pgjobs.administration.bulk import previews
 from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob, JobAttempt
 from tests import factories
 
-from .conftest import VIEW_ALL, url
+from .conftest import VIEW_ALL, agree, url
 
 pytestmark = pytest.mark.django_db
 
@@ -26,8 +30,7 @@ PAGES = [
 
 def answer(client, page, query, **given):
     """Send the form of a page, as a browser does."""
-    asked = client.get(page, query)
-    return client.post(asked.context["address"], {"reason": "Test.", **given}, follow=True)
+    return agree(client, client.get(page, query), **given)
 
 
 def test_the_page_says_what_will_happen_and_does_nothing(operator):
@@ -267,3 +270,93 @@ def test_a_search_that_contradicts_a_field_offers_no_act(operator):
 
     assert operator.get(url("activejob"), query | {"tenant": 2}).context["acts"]
     assert not operator.get(url("activejob"), query | {"tenant": 1}).context["acts"]
+
+
+def test_it_asks_again_when_more_jobs_match_than_it_has_said(admin_client):
+    factories.pending_job()
+    dead = [factories.dead_job().pk for _ in range(4)]
+    asked = admin_client.get(url("activejob", "purge"), {"status": "pending"})
+    operations.redrive(None, dead[:2])
+
+    again = agree(admin_client, asked)
+
+    assert "Nothing was done" in again.text
+    assert "Delete 3 jobs?" in again.text
+    assert ActiveJob.objects.count() == 3
+
+    operations.redrive(None, dead[2:])
+    agree(admin_client, again, however_many="on")
+
+    assert not ActiveJob.objects.exists()
+
+
+def test_it_goes_on_when_fewer_jobs_match_than_it_has_said(admin_client):
+    first, _second = factories.pending_jobs(2)
+    asked = admin_client.get(url("activejob", "purge"), {"status": "pending"})
+    operations.cancel(None, [first.pk])
+
+    agree(admin_client, asked)
+
+    assert (ActiveJob.objects.count(), CompletedJob.objects.count()) == (0, 1)
+
+
+def test_a_count_that_was_cut_short_is_no_promise(admin_client, monkeypatch):
+    factories.pending_jobs(3)
+    with monkeypatch.context() as short:
+        short.setattr(previews, "COUNT_AT_MOST", 2)
+        asked = admin_client.get(url("activejob", "purge"), {"status": "pending"})
+
+    agree(admin_client, asked)
+
+    assert not ActiveJob.objects.exists()
+
+
+def test_an_empty_time_does_not_take_in_later_jobs(admin_client):
+    factories.pending_job()
+    asked = admin_client.get(url("activejob", "purge"), {"until": ""})
+    later = factories.pending_job()
+
+    agree(admin_client, asked)
+
+    assert ActiveJob.objects.get() == later
+
+
+@pytest.mark.parametrize("name", ["job", "queue", "status", "tenant", "since"])
+def test_a_blank_condition_selects_nothing(admin_client, name):
+    factories.pending_job()
+
+    admin_client.post(url("activejob", "purge") + f"?{name}=%20", {"reason": "Test."})
+
+    assert ActiveJob.objects.exists()
+
+
+def test_an_act_can_be_confirmed_in_the_hour_that_comes_twice(admin_client, settings):
+    settings.TIME_ZONE = "Europe/Vienna"
+    factories.pending_job(created_at=datetime(2025, 1, 1, tzinfo=UTC))
+    with time_machine.travel(datetime(2025, 10, 26, 0, 30, tzinfo=UTC).timestamp()):
+        asked = admin_client.get(url("activejob", "cancel"))
+
+    agree(admin_client, asked)
+
+    assert CompletedJob.objects.get().status == "cancelled"
+
+
+def test_an_id_does_not_reach_into_a_table_that_the_user_may_not_see(client_of):
+    ids = [factories.completed_job().pk, factories.pending_job().pk]
+
+    answer(client_of("view_activejob", "purge_job"), url("activejob", "purge"), {"id": ids})
+
+    assert (ActiveJob.objects.count(), CompletedJob.objects.count()) == (0, 1)
+
+
+def test_no_act_reaches_jobs_that_the_project_hides(admin_client, monkeypatch):
+    shown, hidden = factories.dead_job(), factories.dead_job(queue_name="payroll")
+    page = admin.site.get_model_admin(CompletedJob)
+    usual = page.get_queryset
+    monkeypatch.setattr(page, "get_queryset", lambda one: usual(one).exclude(queue_name="payroll"))
+
+    refused = admin_client.post(url("completedjob", "purge"), {"reason": "Test."})
+    answer(admin_client, url("completedjob", "purge"), {"id": [shown.pk, hidden.pk]})
+
+    assert "Tick the jobs in the list." in refused.text
+    assert CompletedJob.objects.get() == hidden

@@ -283,3 +283,10 @@ def test_a_limit_below_zero_is_refused(operator):
     response = operator.post(url("limit", "change", "bank"), {"at_a_time_override": "-1"})
 
     assert "at_a_time_override" in errors_of(response)
+
+
+@pytest.mark.parametrize("name", ["max_enqueue_per_minute", "max_pending_jobs"])
+def test_a_quota_below_zero_is_refused(operator, name):
+    page = operator.post(url("quota", "add"), {name: -1})
+
+    assert page.context["adminform"].form.errors == {name: ["Give 0 or more."]}

@@ -477,3 +477,12 @@ def test_a_project_may_annotate_the_jobs(operator, monkeypatch, change):
     tabs = operator.get(JOBS, {"status": "dead"}).context["tabs"]
     assert [tab.count for tab in tabs if tab.is_current] == ["3"]
     assert operator.get(url("completedjob", "change", dead[0])).context["others"]["count"] == 2
+    assert operator.get(url("completedjob", "history", dead[0])).status_code == 200
+    assert len(operator.get(url("completedjob", "redrive"), {"id": dead}).context["samples"]) == 3
+
+
+def test_a_position_that_is_no_text_leads_to_the_first_page(operator):
+    job = factories.pending_job()
+    after = r'{"activejob":[1,"\ud800",0,0,1]}'
+
+    assert ids(operator.get(JOBS, {"status": "pending", "after": after})) == [job.pk]

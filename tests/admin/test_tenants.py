@@ -285,3 +285,12 @@ def test_who_does_not_see_the_problems_is_not_told_that_all_is_well(client, limi
     page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
 
     assert "<title>Overview: " in page.content.decode()
+
+
+@pytest.mark.parametrize("exists", [True, False])
+def test_a_form_does_not_tell_whether_another_tenant_has_settings(client, exists):
+    if exists:
+        factories.TenantConfigFactory(tenant_id=987)
+    values = {"tenant_id": 987, "quota_weight": 10, "priority_boost": 0}
+
+    assert client.post(url("tenantconfig", "add"), values).status_code == 403

@@ -212,3 +212,8 @@ def test_a_kept_plan_does_not_keep_the_end_of_a_job(db):
         found = [cursor.execute(query, [job.pk], prepare=True).fetchall() for job in (old, new)]
 
     assert found == [[(old.pk,)], [(new.pk,)]]
+
+
+def test_the_lowest_number_is_no_job(db):
+    with pytest.raises(JobNotFound):
+        get_job(-(2**63))

@@ -27,6 +27,7 @@ from django_pgjobs.observability.metrics import register
 from django_pgjobs.shards import ask_each, on_shard
 from django_pgjobs.testing import run_jobs
 from tests import factories
+from tests.admin.conftest import agree
 from tests.fix_database import database
 
 from .conftest import ABROAD, AT_HOME, alias_for, down, layout
@@ -285,3 +286,14 @@ def test_a_file_is_of_the_shard_of_its_page(admin_client, ids, page, word):
     for shard in ("home", "eu"):
         text = admin_client.get(f"{ADMIN}{page}/?csv=1&shard={shard}").getvalue().decode()
         assert (word in text) == (shard == "eu")
+
+
+@pytest.mark.parametrize("given", [{}, {"however_many": "on"}])
+def test_a_shard_that_was_left_out_of_the_question_is_not_acted_on(admin_client, ids, given):
+    with down("eu"):
+        asked = admin_client.get(f"{ADMIN}activejob/purge/?shard=home")
+
+    again = agree(admin_client, asked, **given)
+
+    assert "Nothing was done" in again.text
+    assert statuses(ids) == ["pending", "pending"]

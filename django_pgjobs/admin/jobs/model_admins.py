@@ -12,11 +12,13 @@ from django.http import HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 
 from ...models import ActiveJob, CompletedJob
-from ..base import ReadOnlyAdmin, may_see_payloads
+from ...models.jobs import find_among
+from ..base import ReadOnlyAdmin, is_key, may_see_payloads
 from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE, pages
 from .acts import ACTS, act_on_job
 from .detail_page import show_job
 from .list_page import show_jobs
+from .tables import ungrouped
 
 
 class JobAdmin(ReadOnlyAdmin):
@@ -29,6 +31,13 @@ class JobAdmin(ReadOnlyAdmin):
         """Return the jobs that the user may see."""
         queryset = super().get_queryset(request)
         return queryset if may_see_payloads(request) else queryset.defer(*self.private_fields)
+
+    def get_object(
+        self, request: HttpRequest, object_id: str, from_field: str | None = None
+    ) -> Any:
+        """Return a job of this table, for those pages that are Django's own."""
+        jobs = {self.model: ungrouped(self.get_queryset(request))}
+        return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
 
     def get_urls(self) -> list[URLPattern]:
         """Return the addresses of the list, of each job, and of each act on one."""

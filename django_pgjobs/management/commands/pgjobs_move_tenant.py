@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from datetime import timedelta
 from typing import Any
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 from django.db import Error
 
 from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
@@ -15,10 +15,11 @@ from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
 from ..arguments import positive
 from ..preflight import first_line, require_usable_schema
+from ..shard_command import PrintingCommand
 from ..shell_user import shell_user
 
 
-class Command(BaseCommand):
+class Command(PrintingCommand):
     """Hold a tenant, move its jobs, release it."""
 
     help = "Move the jobs and schedules of a tenant to the shard that gets its new jobs."
