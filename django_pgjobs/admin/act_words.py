@@ -75,5 +75,5 @@ def reason_to_stop(stopped: Mapping[str, Any]) -> str:
     if "by" in stopped:
         return _("Stopped by %(actor)s.") % {"actor": shown(stopped["by"])}
     if "dead" in stopped:
-        return _("It has stopped: %(dead)d of the first %(of)d died again.") % stopped
-    return _("It has stopped: %(failed)d of %(of)d failed again.") % stopped if stopped else ""
+        return _("It stopped when %(dead)d of the first %(of)d had died again.") % stopped
+    return _("It stopped when %(failed)d of %(of)d had failed again.") % stopped if stopped else ""

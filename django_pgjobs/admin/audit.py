@@ -46,6 +46,12 @@ _PERIODS: Final = {
     "week": (timedelta(days=7), gettext_lazy("Last 7 days")),
 }
 
+_PACE: Final = {
+    "rate": gettext_lazy("Jobs a second"),
+    "trial": gettext_lazy("Jobs to try first"),
+    "tolerance": gettext_lazy("Share that may fail again"),
+}
+
 
 class LogForm(forms.Form):
     """The fields above the log."""
@@ -238,7 +244,9 @@ def _details_of(entry: Any) -> dict[str, Any]:
     """Flatten the details of an audit entry by one level, and leave out its job ids."""
     flat: dict[str, Any] = {}
     for name, value in entry.details.items():
-        if name != "ids":
+        if name == "pace":
+            flat |= {str(_PACE.get(part, part)): number for part, number in value.items()}
+        elif name != "ids":
             flat |= value if isinstance(value, dict) else {name: value}
     return flat
 

@@ -19,6 +19,7 @@ from typing import Any, Final
 from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
+from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils import timezone
 from django.utils.formats import number_format
@@ -34,12 +35,14 @@ from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, Un
 from ..administration.operations import wanted_ids
 from ..conf import get_settings
 from ..exceptions import OperationError
-from ..models import AuditEntry, JobAttempt
+from ..models import AuditEntry
 from ..observability.durations import duration, local_time
+from ..observability.obstacles import attempts_of
 from ..shards import ask_each
 from ..states import JobStatus
 from .addresses import address_of, id_in
 from .base import BIGINT, is_storable, may_see_payloads
+from .hosts import workers_with_silence
 from .jobs.columns import preview
 from .jobs.tables import is_narrowed, ungrouped, visible_ids
 from .shards import PARAMETER, ask_those_up, silence_of, with_shard
@@ -293,9 +296,12 @@ class Confirmation:
             return [(_("Nothing brings them back."), _("Their ids stay in the log."))]
         if self.name != "redrive":
             return []
-        release = get_settings().current_release
-        if release and _has_died_in(release, samples):
-            text = _("There was no release since they died: it is still %(release)s.")
+        if release := _find_fatal_release(samples):
+            text = (
+                _("There was no release since they died: it is still %(release)s.")
+                if release == get_settings().current_release
+                else _("A worker still runs the release in which they died: %(release)s.")
+            )
             short = Truncator(release).chars(13)
             return [(text % {"release": short}, _("They may die again of the same error."))]
         ends = [job.completed_at for job in samples if job.status == JobStatus.DEAD]
@@ -354,9 +360,14 @@ def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[s
         messages.warning(request, silence_of(alias) + " " + _("Its jobs are left out."))
 
 
-def _has_died_in(release: str, jobs: list[Any]) -> bool:
-    dead = [job.pk for job in jobs if job.status == JobStatus.DEAD]
-    return JobAttempt.objects.filter(job_id__in=dead, release=release).exists()
+def _find_fatal_release(jobs: list[Any]) -> str | None:
+    """Return a release in which one of the jobs failed, and which the site or a worker runs."""
+    dead = [job for job in jobs if job.status == JobStatus.DEAD]
+    of_workers = workers_with_silence().filter(is_silent=False).values("release")
+    is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
+    attempts = attempts_of(dead).filter(is_in_use).exclude(release="").order_by("-finished_at")
+    release: str | None = attempts.values_list("release", flat=True).first()
+    return release
 
 
 def _count(jobs: int) -> str:

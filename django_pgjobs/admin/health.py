@@ -44,6 +44,7 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
             crumb=_("Health"),
             parents=(),
             checks=checks,
+            age=state and state.age,
             findings=findings,
             may_see_payloads=may_see_payloads(request),
         )

@@ -25,14 +25,16 @@ class Host:
         name: of the host.
         workers: how many.
         silent: how many of them have missed two heartbeats.
+        draining: how many of the others claim nothing more.
         running: jobs that they have.
-        slots: jobs that the others can run at a time.
+        slots: jobs that the rest can run at a time.
         heard_at: the last heartbeat of the one that is silent longest.
     """
 
     name: str
     workers: int
     silent: int
+    draining: int
     running: int
     slots: int
     heard_at: datetime
@@ -65,11 +67,13 @@ def read_hosts() -> Hosts:
 
 
 def _host_of(name: str, workers: list[Any]) -> Host:
+    alive = [worker for worker in workers if not worker.is_silent]
     return Host(
         name,
         len(workers),
         sum(worker.is_silent for worker in workers),
+        sum(worker.is_draining for worker in alive),
         sum(worker.running for worker in workers),
-        sum(worker.concurrency for worker in workers if not worker.is_silent),
+        sum(worker.concurrency for worker in alive if not worker.is_draining),
         min(worker.heartbeat_at for worker in workers),
     )

@@ -16,9 +16,11 @@ from ..administration.actors import may
 from ..administration.operations import PAUSE_QUEUE
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
-from ..observability.health import DEAD_WITHIN, Symptoms, read_symptoms
+from ..observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tenants, read_symptoms
 from ..observability.problems import Problem
+from ..observability.site_problems import problems_of_locks
 from ..store.bundles import Bundle
+from ..store.database_state import ServerState, inspect_server
 from .errors import read_errors
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules
@@ -71,17 +73,21 @@ def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
 
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
-    sees_all = tenants_of(request.user) is None
-    health = shared(request, _read_health, "health") if sees_all else None
-    problems = [
-        (problem, remedy_of(problem, request))
-        for problem in (health.problems if health else [])
-        if is_visible(problem, request)
-    ]
+    tenants = tenants_of(request.user)
+    if tenants is None:
+        health = shared(request, _read_health, "health")
+        found = health.problems if health else None
+    else:
+        health = None
+        found = shared(request, lambda: _read_own_problems(tenants), "own", sorted(tenants))
+    shown = [(problem, remedy_of(problem, request)) for problem in found or ()]
+    if found is None and tenants is None:
+        # Without a button: the page of findings knows of a lock only when maintenance has looked.
+        shown = [(problem, None) for problem in in_time(_read_locks) or ()]
     return {
         "health": health,
-        "problems": problems,
-        "is_late": sees_all and health is None,
+        "problems": [one for one in shown if is_visible(one[0], request)],
+        "is_late": found is None,
         # Not the same as no problems: the user may not see all of them.
         "is_well": health is not None and not health.problems,
     }
@@ -127,6 +133,16 @@ def _read_health() -> Symptoms:
     wrapper = connections[settings.database]
     with wrapper.wrap_database_errors:
         return read_symptoms(wrapper.connection, settings)
+
+
+def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:
+    settings = get_settings()
+    return read_problems_of_tenants(connections[settings.database], settings, tenants)
+
+
+def _read_locks() -> list[Problem]:
+    facts = inspect_server(connections[get_settings().database])
+    return list(problems_of_locks(ServerState.from_facts(facts)))
 
 
 def _read_figures() -> QueueFigures:

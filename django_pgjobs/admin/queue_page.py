@@ -20,7 +20,7 @@ from ..administration.actors import may, shown
 from ..administration.operations import PAUSE_QUEUE
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
-from ..models import ActiveJob, AuditEntry, JobWorker, QueueConfig
+from ..models import ActiveJob, AuditEntry, QueueConfig
 from ..observability.health import add_queue_states
 from ..store.bundles import Bundle
 from ..store.minutes import QueueHistory
@@ -28,6 +28,7 @@ from ..store.observe import QueueState
 from ..store.pending import PendingJobs, read_pending
 from .addresses import address_of
 from .charts import Sparkline, sparkline
+from .hosts import workers_with_silence
 from .queue_rows import QueueRow, failures_of, read_figures, row_of
 from .timeouts import in_time
 from .usual_times import add_usual_times
@@ -191,7 +192,7 @@ def _read_servers(name: str) -> list[Server]:
     running = ActiveJob.objects.running().of_queue(name).filter(locked_at__isnull=False)
     bundle = Bundle()
     owned = bundle.rows(running.only("locked_by"))
-    workers = bundle.rows(JobWorker.objects.order_by("hostname", "pid")[:_WORKERS_AT_MOST])
+    workers = bundle.rows(workers_with_silence().order_by("hostname", "pid")[:_WORKERS_AT_MOST])
     jobs = Counter(job.locked_by for job in owned())
     return [
         Server(

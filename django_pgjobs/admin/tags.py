@@ -9,6 +9,7 @@ from django import template
 
 from ..administration.actors import shown
 from ..observability.durations import duration
+from ..observability.holds import reason_of
 from . import markup
 from .act_words import sentence_of
 from .addresses import overview_address
@@ -27,6 +28,7 @@ register.filter("duration", duration)
 register.filter("exact", markup.exact)
 register.filter("figure", markup.figure)
 register.filter("sentence", sentence_of)
+register.filter("why", reason_of)
 
 _OVERVIEW: Final = "pgjobs_overview"
 

@@ -20,6 +20,7 @@ from ..store.lists import WorkerRow, list_workers
 from ..store.observe import read_vitals
 from .base import ReadOnlyAdmin
 from .columns import moment
+from .hosts import workers_with_silence
 from .lists import ListPage
 from .questions import Asked, Question
 from .timeouts import in_time
@@ -29,6 +30,11 @@ _WORKERS_AT_MOST: Final = 500
 
 def _ask_drain(worker: JobWorker) -> Asked:
     interval = duration(get_settings().heartbeat_interval)
+    others = (
+        workers_with_silence().filter(is_silent=False, is_draining=False).exclude(pk=worker.pk)
+    )
+    left = set(worker.queues).difference(*others.values_list("queues", flat=True))
+    alone = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
     return Asked(
         title=_("Drain %(worker)s?") % {"worker": name_of(worker)},
         sentences=(
@@ -38,6 +44,7 @@ def _ask_drain(worker: JobWorker) -> Asked:
             )
             % {"time": interval},
             _("It goes on living: stop it when it has no jobs, or let it claim again."),
+            *([alone % {"queues": ", ".join(sorted(left))}] if left else []),
         ),
         button=_("Drain it"),
     )
@@ -45,7 +52,7 @@ def _ask_drain(worker: JobWorker) -> Asked:
 
 def _drain(user: Any, worker: JobWorker, reason: str) -> str:
     workers.drain_worker(user, worker.pk, reason=reason)
-    return _("%(worker)s is draining.") % {"worker": name_of(worker)}
+    return _("Worker %(worker)s is draining.") % {"worker": name_of(worker)}
 
 
 def _ask_run(worker: JobWorker) -> Asked:
@@ -119,7 +126,10 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
         found = in_time(_read_workers)
         silent = [worker for worker in found or () if worker.is_silent]
         return {
-            "heading": _heading(len(found or ()) - len(silent), len(silent)),
+            "heading": _("Workers")
+            if found is None
+            else _heading(len(found) - len(silent), len(silent)),
+            "release": get_settings().current_release,
             "workers": found,
             "silent": [worker for worker in silent if worker.running],
             "leader": in_time(_read_leader),
@@ -137,7 +147,7 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
         """Let draining workers claim jobs again."""
         for worker in queryset:
             workers.resume_worker(request.user, worker.pk)
-            text = _("%(worker)s claims jobs again.") % {"worker": name_of(worker)}
+            text = _("Worker %(worker)s claims jobs again.") % {"worker": name_of(worker)}
             self.message_user(request, text, messages.SUCCESS)
 
     @admin.display(description=gettext_lazy("queues"))

@@ -14,6 +14,7 @@ import psycopg
 from .. import signals
 from ..states import JobStatus
 from ..store.maintain import ReapedAttempt, grant_grace, read_clock, reap_leases
+from ..store.minutes import MinuteCount, count_minute
 from ..store.statistics import DEAD, LOST, Statistic, add_statistics
 from .service import Report
 
@@ -78,7 +79,7 @@ class Reaper:
 
 
 def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt]) -> None:
-    """Add lost attempts, and jobs that died of it, to the statistics."""
+    """Add lost attempts, and jobs that died of it, to the statistics and the charts."""
     counts = Counter((LOST, attempt.queue_name, attempt.job_name) for attempt in reaped)
     counts.update(
         (DEAD, attempt.queue_name, attempt.job_name)
@@ -87,6 +88,13 @@ def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt])
     )
     if counts:
         add_statistics(connection, [Statistic(*key, 0.0, n, 0) for key, n in counts.items()])
+    ends = Counter((attempt.queue_name, attempt.status) for attempt in reaped)
+    minutes = [
+        MinuteCount(queue, failed=ends[queue, JobStatus.FAILED], dead=ends[queue, JobStatus.DEAD])
+        for queue in sorted({queue for queue, _status in ends})
+    ]
+    if minutes:
+        count_minute(connection, minutes)
 
 
 def _has_gap(

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
@@ -39,7 +39,8 @@ from ..store.observe import (
 from ..store.partitions import PARTITIONED, count_default_rows, measure_defaults
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards import list_held_tenants
-from .job_problems import deaths_of, problems_of_queues, refusals_of
+from .durations import age_of
+from .job_problems import deaths_of, problems_of_queues, refusals_of, wait_of
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem
 from .site_problems import (
@@ -51,6 +52,7 @@ from .site_problems import (
     silence_of,
     strays_of,
 )
+from .tenants import read_tenants
 
 #: Most late schedules to report.
 LATE_AT_MOST: Final = 10
@@ -176,8 +178,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
     late = bundle.add(list_late_schedules, late_after=ON_TIME, limit=LATE_AT_MOST)
     breakers = bundle.add(read_breakers)
     held = bundle.add(count_held, limit=COUNT_AT_MOST)
-    muted = bundle.add(list_muted_errors, release=settings.current_release)
-    dead = bundle.add(list_dead_jobs, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST)
+    dead = _add_dead_jobs(bundle, settings)
     refused = bundle.add(
         list_refused_jobs,
         fingerprint=NEEDS_NEWER_CODE,
@@ -190,7 +191,6 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
     )
     database = bundle.add(read_database_state)
     moving = bundle.add(list_held_tenants)
-    alarming = [jobs for jobs in dead() if not is_muted(jobs.fingerprint, jobs.jobs, muted())]
     return Symptoms(
         queues=queues(),
         vitals=vitals(),
@@ -203,12 +203,44 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         # Of keys only those that hold jobs: others may be many.
         breakers=[one for one in breakers() if one.keyed_by is None or one.state != "closed"],
         held={row.name: row for row in held()},
-        dead=alarming[:GROUPS_AT_MOST],
+        dead=dead(),
         refused=refused(),
         silent=silent(),
         database=database(),
         moving=moving(),
     )
+
+
+def read_problems_of_tenants(
+    connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
+) -> list[Problem]:
+    """Return the late and dead jobs of some tenants, and nothing of what all tenants share."""
+    bundle = Bundle(connection)
+    rows = bundle.add(read_tenants, settings, tenants)
+    dead = _add_dead_jobs(bundle, settings, tenants)
+    ages = [(row, age_of(row.oldest_at)) for row in rows()]
+    late = [wait_of(row, age) for row, age in ages if age > row.target]
+    return [*late[:GROUPS_AT_MOST], *map(deaths_of, dead())]
+
+
+def _add_dead_jobs(
+    bundle: Bundle, settings: PgJobsSettings, tenants: Collection[int] | None = None
+) -> Callable[[], list[DeadJobs]]:
+    """Add the read of jobs that died lately; return a getter of those that are not muted."""
+    muted = bundle.add(list_muted_errors, release=settings.current_release)
+    dead = bundle.add(
+        list_dead_jobs,
+        within=DEAD_WITHIN,
+        most=COUNT_AT_MOST,
+        limit=COUNT_AT_MOST,
+        tenants=tenants,
+    )
+
+    def result() -> list[DeadJobs]:
+        alarming = [jobs for jobs in dead() if not is_muted(jobs.fingerprint, jobs.jobs, muted())]
+        return alarming[:GROUPS_AT_MOST]
+
+    return result
 
 
 def read_queue_states(connection: Executor, *, silent_after: timedelta) -> list[QueueState]:

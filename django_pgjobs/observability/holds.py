@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
@@ -18,6 +19,10 @@ from .findings import grouped
 
 #: Jobs are counted no further.
 COUNT_AT_MOST: Final = 10_000
+
+_TOO_MANY_FAILURES: Final = re.compile(
+    r"(?P<failures>\d+) of (?P<seen>\d+) attempts failed in (?P<seconds>\S+) s\."
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,6 +52,17 @@ def find_hold(connection: Executor, job: Any, now: datetime) -> Hold:
     return _FINDERS[kind](connection, job, name, now)
 
 
+def reason_of(breaker: Any) -> str:
+    """Translate why a breaker has changed. It is stored in English, or as an operator put it."""
+    if counts := _TOO_MANY_FAILURES.fullmatch(breaker.reason):
+        return _("%(failures)s of %(seen)s attempts failed in %(seconds)s s.") % counts.groupdict()
+    known = {
+        "It lets probes through.": _("It lets probes through."),
+        "A probe failed.": _("A probe failed."),
+    }
+    return known.get(breaker.reason, str(breaker.reason))
+
+
 def explain_breaker(job: Any, breaker: Any, now: datetime) -> Hold:
     """Return why a job waits for an open or half-open circuit breaker."""
     text = _("Job %(job)d waits for the breaker '%(breaker)s', which is %(state)s.")
@@ -55,7 +71,7 @@ def explain_breaker(job: Any, breaker: Any, now: datetime) -> Hold:
     if breaker.retry_at is not None:
         then = _("The next probes run in %(time)s. Close it sooner in the admin, under Limits.")
         values["time"] = span(max(breaker.retry_at - now, timedelta(0)))
-    return Hold(text % values, f"{breaker.reason} {then % values}".lstrip())
+    return Hold(text % values, f"{reason_of(breaker)} {then % values}".lstrip())
 
 
 def _find_breaker(connection: Executor, job: Any, name: str, now: datetime) -> Hold:

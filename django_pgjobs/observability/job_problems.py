@@ -11,6 +11,7 @@ from django.utils.translation import ngettext
 
 from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
+from ..store.lists import TenantRow
 from ..store.observe import DeadJobs, QueueState, RefusedJobs, Vitals
 from .durations import duration
 from .problems import Problem, Subject, counted, describe
@@ -38,8 +39,8 @@ def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator
         )
         return
     for queue, age in open_ones:
-        if not queue.workers and age > UNSERVED_AFTER:
-            yield _absence_from(queue, age)
+        if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
+            yield _drain_of(queue, age) if queue.draining else _absence_from(queue, age)
         elif age > queue.target:
             yield _wait_in(queue, age)
 
@@ -80,6 +81,37 @@ def _absence_from(queue: QueueState, age: timedelta) -> Problem:
         name=queue.queue_name,
         is_error=True,
         tenants=queue.tenants,
+        age=age,
+    )
+
+
+def _drain_of(queue: QueueState, age: timedelta) -> Problem:
+    text = ngettext(
+        "Every worker of queue '%(queue)s' is draining, and %(jobs)s job is pending.",
+        "Every worker of queue '%(queue)s' is draining, and %(jobs)s jobs are pending.",
+        queue.pending,
+    )
+    return describe(
+        text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        _("Let one claim again, or start another."),
+        subject=Subject.DRAINS,
+        name=queue.queue_name,
+        is_error=True,
+        tenants=queue.tenants,
+        age=age,
+    )
+
+
+def wait_of(tenant: TenantRow, age: timedelta) -> Problem:
+    """Return the problem of a tenant whose oldest job is late, for an operator of that tenant."""
+    text = _("Jobs of tenant %(tenant)s have been waiting for %(time)s; the target is %(target)s.")
+    values = {"tenant": tenant.tenant_id, "time": duration(age), "target": duration(tenant.target)}
+    return describe(
+        text % values,
+        _("The page of each says what it waits for."),
+        subject=Subject.TENANT,
+        name=str(tenant.tenant_id),
+        is_error=True,
         age=age,
     )
 

@@ -68,8 +68,8 @@ class Site:
         return "…" if self.is_limited else worker_id
 
     def workers_of(self, queue: str) -> list[Any]:
-        """Return the workers that serve a queue."""
-        return [worker for worker in self.workers if queue in worker.queues]
+        """Return the workers that serve a queue, without those that are draining."""
+        return [one for one in self.workers if queue in one.queues and not one.is_draining]
 
 
 def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
@@ -177,7 +177,13 @@ def find_lack_of_workers(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
     if not site.vitals.workers:
         yield _("No worker runs. Start manage.py pgjobs_worker.")
-    elif not site.workers_of(job.queue_name):
+    elif site.workers_of(job.queue_name):
+        return
+    elif any(job.queue_name in worker.queues for worker in site.workers):
+        text = _("Every worker of the queue '%(queue)s' is draining.") % {"queue": job.queue_name}
+        then = _("Let one claim again, or start another.")
+        yield f"{text} {then}"
+    else:
         text = _(
             "No worker serves the queue '%(queue)s'. Start one: manage.py pgjobs_worker --queues "
             "%(queue)s"

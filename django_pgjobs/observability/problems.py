@@ -35,8 +35,10 @@ class Subject(StrEnum):
     OPEN_BREAKER = "open breaker"
     BREAKER = "breaker"
     WORKER = "worker"
+    DRAINS = "drains"
     SCHEDULE = "schedule"
     DATABASE = "database"
+    TENANT = "tenant"
     TENANT_MOVE = "tenant move"
     SITE = "site"
 

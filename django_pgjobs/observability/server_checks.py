@@ -48,7 +48,7 @@ def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[C
     """
     return [
         _check_vacuum(state),
-        _check_locks(state, names_all=names_all_locks),
+        check_locks(state, names_all=names_all_locks),
         _check_slots(state),
         _check_connections(state),
         _check_ids(state),
@@ -131,27 +131,27 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
             yield Step(end, undone, f"SELECT pg_cancel_backend({found.name});")
 
 
-def _check_locks(state: ServerState, *, names_all: bool) -> Check:
+def check_locks(state: ServerState, *, names_all: bool) -> Check:
+    """Return who blocks the tables of jobs; for ``names_all`` see ``check_server``."""
     waiting = sum(found.waiting for found in state.blockers)
+    sessions = ngettext("%(count)s session waits", "%(count)s sessions wait", waiting)
+    # As of the look: a lock that was young then has probably gone, not grown old.
+    ages = [
+        (found, max(age_of(found.since) - state.age, timedelta(0))) for found in state.blockers
+    ]
     return Check(
         "locks",
         _("Locks on the tables of jobs"),
-        _("%(count)s sessions wait") % {"count": grouped(waiting)}
-        if waiting
-        else _("nobody waits"),
+        sessions % {"count": grouped(waiting)} if waiting else _("nobody waits"),
         _("others have waited for 10 s, or a whole table has been locked for so long"),
-        tuple(
-            _blocker(found)
-            for found in state.blockers
-            if names_all or age_of(found.since) >= LONGEST_BLOCK
-        ),
+        tuple(_blocker(found, age) for found, age in ages if names_all or age >= LONGEST_BLOCK),
     )
 
 
-def _blocker(found: Blocker) -> Finding:
+def _blocker(found: Blocker, age: timedelta) -> Finding:
     values = {
         "name": found.pid,
-        "time": duration(age_of(found.since)),
+        "time": duration(age),
         "table": found.table_name,
         "application": found.application or _("A session"),
         "owner": found.owner,
@@ -163,7 +163,7 @@ def _blocker(found: Blocker) -> Finding:
         if found.table_name
         else _("Sessions have waited for %(time)s for rows that another one has locked.")
     )
-    if found.table_name and age_of(found.since) < LONGEST_BLOCK:
+    if found.table_name and age < LONGEST_BLOCK:
         text = _("The table %(table)s is locked.")
     detail = _("%(application)s of %(owner)s on %(client)s, process %(name)s.")
     steps = (
@@ -173,7 +173,8 @@ def _blocker(found: Blocker) -> Finding:
             f"SELECT pg_terminate_backend({found.pid});",
         ),
     )
-    waiting = _("%(waiting)s wait for it.") % values if found.waiting else ""
+    others = ngettext("%(waiting)s waits for it.", "%(waiting)s wait for it.", found.waiting)
+    waiting = others % values if found.waiting else ""
     return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, found.query)
 
 

@@ -11,13 +11,14 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..store.breakers import BreakerState
-from ..store.database_state import DatabaseState
+from ..store.database_state import DatabaseState, ServerState
 from ..store.observe import HeldJobs, SilentWorker, Vitals
 from ..store.schedules import LateSchedule
 from .durations import duration
 from .findings import grouped
+from .holds import reason_of
 from .problems import Problem, Subject, counted, describe
-from .server_checks import OLDEST_LOOK, check_server
+from .server_checks import OLDEST_LOOK, check_locks, check_server
 from .table_checks import check_tables
 
 #: Keys of a breaker that a problem names.
@@ -127,7 +128,7 @@ def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Probl
     probes = _("It lets a job through again in %(time)s.")
     return describe(
         text % values,
-        breaker.reason,
+        reason_of(breaker),
         probes % {"time": duration(breaker.retry_in)}
         if breaker.retry_in and breaker.state == "open"
         else "",
@@ -157,9 +158,18 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     """Yield the urgent findings, unless they are so old that they may not be true any more."""
     if state is None or state.age > OLDEST_LOOK:
         return
+    then = _("So it was %(time)s ago; manage.py pgjobs_doctor looks now, and says how to end it.")
+    then %= {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
         for finding in check.findings:
-            yield Problem(finding.text, finding.detail, Subject.DATABASE)
+            yield Problem(finding.text, f"{finding.detail} {then}", Subject.DATABASE)
+
+
+def problems_of_locks(state: ServerState) -> Iterator[Problem]:
+    """Yield who blocks the tables at this moment, each with the SQL that ends it."""
+    for finding in check_locks(state, names_all=True).findings:
+        steps = " ".join(f"{step.title}: {step.sql}" for step in finding.steps)
+        yield Problem(finding.text, f"{finding.detail} {steps}", Subject.DATABASE, is_error=True)
 
 
 def hold_of(tenant: int, age: timedelta) -> Problem:

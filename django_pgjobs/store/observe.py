@@ -33,7 +33,8 @@ class QueueState:
         oldest_pending_age: since the oldest pending job was due; None when there is none.
         tenants: that have pending jobs; 0 where the site has no tenants.
         workers: that serve it.
-        slots: how many jobs these can run at a time, of all queues that they serve.
+        draining: further ones that would, but are told to claim nothing.
+        slots: how many jobs its workers can run at a time, of all queues that they serve.
         target: how long a job may be pending.
         paused_by: who has paused it.
         pause_reason: as that person has put it.
@@ -47,6 +48,7 @@ class QueueState:
     oldest_pending_age: timedelta | None = None
     tenants: int = 0
     workers: int = 0
+    draining: int = 0
     slots: int = 0
     target: timedelta = TARGET
     paused_by: str = ""
@@ -363,10 +365,16 @@ def read_waits(connection: Executor, *, walked: int, queue: str | None = None) -
 
 
 def list_dead_jobs(
-    connection: Executor, *, within: timedelta, most: int, limit: int
+    connection: Executor,
+    *,
+    within: timedelta,
+    most: int,
+    limit: int,
+    tenants: Collection[int] | None = None,
 ) -> list[DeadJobs]:
     """Return the jobs that have died lately, by error. See sql/observe/list_dead_jobs.sql."""
-    params = {"within": within, "most": most, "limit": limit}
+    only = None if tenants is None else list(tenants)
+    params = {"within": within, "tenants": only, "most": most, "limit": limit}
     return fetch_rows(connection, "observe/list_dead_jobs", params, DeadJobs)
 
 

@@ -58,7 +58,8 @@ class Outage:
     def end(self) -> None:
         """Reset the count after a success; log it if the outage was logged."""
         if self._is_logged:
-            logger.info("%s: it works again, failures=%s", self.complaint, self.failures)
+            what = self.complaint.removesuffix(", will retry")
+            logger.info("%s, but it works again: failures=%s", what, self.failures)
         self.failures = 0
         self._is_logged = False
 

@@ -73,7 +73,7 @@ def test_what_was_asked_about_is_done_and_shown(operator):
         asked.context["address"], {"reason": "Mended.", "pace": "all"}, follow=True
     )
 
-    assert "2 of 2 jobs are done." in shown.content.decode()
+    assert "2 of 2 jobs were redriven." in shown.content.decode()
     assert "Mended." in shown.content.decode()
     assert sorted(ActiveJob.objects.values_list("pk", flat=True)) == dead
     assert CompletedJob.objects.get() == later
@@ -360,3 +360,17 @@ def test_no_act_reaches_jobs_that_the_project_hides(admin_client, monkeypatch):
 
     assert "Tick the jobs in the list." in refused.text
     assert CompletedJob.objects.get() == hidden
+
+
+@pytest.mark.parametrize(("running", "objects"), [("v2", True), ("v4", False)])
+def test_a_worker_on_the_release_in_which_they_died_is_an_objection(
+    operator, settings, running, objects
+):
+    settings.PGJOBS = {"RELEASE": "v4"}
+    factories.dead_job()
+    assert JobAttempt.objects.update(release="v2")
+    factories.JobWorkerFactory(release=running)
+
+    page = operator.get(url("completedjob", "redrive")).text
+
+    assert ("A worker still runs the release in which they died: v2." in page) == objects

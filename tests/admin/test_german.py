@@ -3,15 +3,20 @@
 from __future__ import annotations
 
 import re
+from dataclasses import replace
 from datetime import timedelta
 
 import pytest
+from django.db import connection
 from django.urls import reverse
 from django.utils import translation
 
 from django_pgjobs.administration import bulk, operations
 from django_pgjobs.administration.filters import UnsuccessfulFilter
+from django_pgjobs.definitions.breaker_states import due_change
 from django_pgjobs.models import AuditEntry, Breaker, BulkAct
+from django_pgjobs.observability.holds import reason_of
+from django_pgjobs.store.breakers import read_breakers
 from tests import factories
 from tests.app.jobs import noop
 
@@ -122,3 +127,13 @@ def test_the_reason_for_which_a_bulk_act_stopped_is_in_german(operator, german, 
     text = NOT_TEXT.sub(" ", page.content.decode())
     assert sentence in text
     assert "the system" not in text
+
+
+@pytest.mark.parametrize("state", ["closed", "open", "half_open"])
+def test_the_reasons_that_breakers_give_themselves_are_in_german(german, state):
+    breaker = factories.BreakerFactory(state=state)
+    (found,) = read_breakers(connection)
+    change = due_change(replace(found, failures=breaker.minimum, is_due=True))
+
+    assert reason_of(change) != change.reason
+    assert not ENGLISH.search(reason_of(change))

@@ -58,12 +58,12 @@ def test_a_worker_is_drained_after_a_question_and_claims_again_at_once(operator)
     assert "It finishes the jobs that it has" in words_of(operator.get(ask))
     assert not JobWorker.objects.get().is_draining
     done = operator.post(ask, {"reason": "new disk"}, follow=True)
-    assert messages_of(done) == ["a:1 is draining."]
+    assert messages_of(done) == ["Worker a:1 is draining."]
     assert JobWorker.objects.get().is_draining
     assert "draining" in words_of(done)
     data = {"action": "resume_workers", "_selected_action": worker.pk}
     assert messages_of(operator.post(url("jobworker"), data, follow=True)) == [
-        "a:1 claims jobs again."
+        "Worker a:1 claims jobs again."
     ]
     assert not JobWorker.objects.get().is_draining
 

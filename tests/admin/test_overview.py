@@ -190,3 +190,58 @@ def test_a_running_job_says_when_its_worker_is_silent(operator, heard, is_said):
     page = operator.get(url("activejob", "change", job.pk)).content.decode()
 
     assert ("Its worker is silent" in page) is is_said
+
+
+class TestAForgottenDrain:
+    @pytest.fixture
+    def job(self, db):
+        factories.JobWorkerFactory(queues=["default"], is_draining=True)
+        return factories.pending_job(scheduled_at=factories.server_now() - timedelta(minutes=2))
+
+    def test_is_a_problem_that_leads_to_the_workers(self, operator, address, job):
+        page = operator.get(address)
+
+        (problem, remedy), *_rest = page.context["problems"]
+        assert problem.text == "Every worker of queue 'default' is draining, and 1 job is pending."
+        assert remedy.address == url("jobworker")
+        assert [(host.draining, host.slots) for host in page.context["hosts"].hosts] == [(1, 0)]
+
+    def test_is_none_while_another_worker_claims(self, operator, address, job):
+        factories.JobWorkerFactory(queues=["default"])
+
+        assert texts_of(operator.get(address)) == ["No maintenance runs."]
+
+    def test_is_named_wherever_one_asks_why_jobs_wait(self, operator, job):
+        detail = operator.get(url("activejob", "change", job.pk)).text
+
+        assert "is draining. Let one claim again" in detail
+        assert "workers are draining" in operator.get(url("activejob"), {"status": "pending"}).text
+        assert ">draining<" in operator.get(url("queueconfig", "change", "default")).text
+
+
+def test_a_drain_names_the_queues_that_it_leaves_without_a_worker(operator):
+    worker = factories.JobWorkerFactory(queues=["default", "email", "hooks"])
+    factories.JobWorkerFactory(queues=["default"])
+    factories.JobWorkerFactory(queues=["email"], is_draining=True)
+
+    page = operator.get(url("jobworker", "drain"), {"id": worker.pk})
+
+    assert "their jobs will wait: email, hooks." in page.text
+
+
+def test_a_worker_of_another_release_is_marked(operator, settings):
+    settings.PGJOBS = {"RELEASE": "v4"}
+    for release in ("v2", "v4"):
+        factories.JobWorkerFactory(release=release)
+
+    assert operator.get(url("jobworker")).text.count("not the site's release") == 1
+
+
+def test_a_locked_table_is_named_before_maintenance_has_looked(admin_client, address, connection):
+    with connection.transaction():
+        connection.execute("LOCK jobs_active")
+        page = admin_client.get(address)
+
+    ((problem, _remedy),) = page.context["problems"]
+    assert problem.text.startswith("The table jobs_active ")
+    assert f"SELECT pg_terminate_backend({connection.info.backend_pid});" in problem.detail

@@ -294,3 +294,18 @@ def test_a_form_does_not_tell_whether_another_tenant_has_settings(client, exists
     values = {"tenant_id": 987, "quota_weight": 10, "priority_boost": 0}
 
     assert client.post(url("tenantconfig", "add"), values).status_code == 403
+
+
+def test_the_overview_has_the_late_and_dead_jobs_of_the_own_tenants(client):
+    long_ago = factories.server_now() - timedelta(hours=1)
+    for tenant, name in ((OWN, "own"), (OTHER, "other")):
+        factories.pending_job(tenant_id=tenant, scheduled_at=long_ago)
+        factories.dead_job(tenant_id=tenant, job_name=name, fingerprint=name, error_class="E")
+
+    page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
+
+    (late, to_jobs), (dead, redrive) = page.context["problems"]
+    assert late.text.startswith(f"Jobs of tenant {OWN} have been waiting for 1 h")
+    assert dead.text == "1 job of own is dead: E."
+    assert len(client.get(to_jobs.address).context["rows"]) == 1
+    assert client.get(redrive.address).context["seen"].count == 1

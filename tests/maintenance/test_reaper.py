@@ -9,6 +9,7 @@ import pytest
 from django_pgjobs import signals
 from django_pgjobs.maintenance.reaper import Reaper, _has_gap
 from django_pgjobs.states import JobStatus
+from django_pgjobs.store.minutes import read_history
 from django_pgjobs.store.statistics import read_statistics
 from tests import factories
 
@@ -59,6 +60,8 @@ def test_lost_attempts_are_counted(connection, reaper):
         ("lost", 2),
         ("dead", 1),
     }
+    (hour,) = read_history(connection)
+    assert (sum(hour.failed), sum(hour.dead)) == (1, 1)
 
 
 def test_reporters_of_errors_hear_of_lost_attempts(connection, reaper):

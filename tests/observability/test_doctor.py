@@ -6,7 +6,8 @@ import io
 import json
 import secrets
 from contextlib import closing, contextmanager, suppress
-from datetime import timedelta
+from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 
 import psycopg
 import pytest
@@ -18,7 +19,7 @@ from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.management.role_script import role_script
 from django_pgjobs.observability import live_checks, server_checks, table_checks
-from django_pgjobs.store.database_state import read_database_state
+from django_pgjobs.store.database_state import Blocker, read_database_state
 from django_pgjobs.store.observe import read_connection_limits
 from django_pgjobs.store.schema import find_drift
 from tests import factories
@@ -165,7 +166,7 @@ def test_who_waits_for_whom(connection, connect, background, impatient):
     (finding,) = findings()["locks"]
 
     assert finding["text"].startswith("Sessions have waited for")
-    assert finding["detail"].endswith("1 wait for it.")
+    assert finding["detail"].endswith("1 waits for it.")
     connection.execute(finding["steps"][0]["sql"])
     waiting.result()
     careless.close()
@@ -274,6 +275,18 @@ def test_maintenance_writes_down_a_lock_that_keeps_it_from_the_tables(connection
         Inspector().run_once(connection, batch_size=1)
 
     assert read_database_state(connection).blockers[0].table_name == "jobs_active"
+
+
+@pytest.mark.parametrize(("looked_ago", "is_found"), [(5, True), (55, False)])
+def test_a_lock_is_as_old_as_it_was_when_maintenance_looked(connection, looked_ago, is_found):
+    Inspector().run_once(connection, batch_size=1)
+    since = datetime.now(UTC) - timedelta(seconds=56)
+    blocker = Blocker(7, "shop", "", "", "jobs_active", 1, since, "")
+    state = read_database_state(connection)
+    state = replace(state, age=timedelta(seconds=looked_ago), blockers=[blocker])
+
+    with time_machine.travel(since + timedelta(seconds=56), tick=False):
+        assert bool(server_checks.check_locks(state, names_all=False).findings) == is_found
 
 
 def test_facts_of_newer_maintenance_are_ignored(connection):

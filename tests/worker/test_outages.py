@@ -26,7 +26,7 @@ def test_it_says_the_first_of_many_failures_and_the_end(caplog):
     assert counts[-1] == 50
     assert caplog.messages == [
         "Claiming failed, will retry: connection refused (OperationalError) failures=1",
-        "Claiming failed, will retry: it works again, failures=50",
+        "Claiming failed, but it works again: failures=50",
     ]
 
 

@@ -67,7 +67,7 @@ def read_facts(jobs: Sequence[Any], *, shows_payloads: bool, is_limited: bool) -
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
     bundle = Bundle()
-    workers = bundle.rows(workers_with_silence().only("queues"))
+    workers = bundle.rows(workers_with_silence().only("queues", "is_draining"))
     queues = bundle.rows(QueueConfig.objects.only("paused"))
     caps = bundle.add(list_caps, {job.tenant_id for job in pending})
     attempts = bundle.rows(_last_attempts(failed, shows_payloads=shows_payloads))
@@ -101,6 +101,7 @@ def _find_obstacles(
     pending: Sequence[Any], workers: Sequence[Any], queues: Sequence[Any], caps: list[TenantCap]
 ) -> dict[int, str]:
     served = {queue for worker in workers for queue in worker.queues}
+    claimed = {queue for worker in workers if not worker.is_draining for queue in worker.queues}
     paused = {queue.pk for queue in queues if queue.paused}
     full = {tenant.tenant_id for tenant in caps if tenant.running >= tenant.cap}
     obstacles = {}
@@ -109,6 +110,8 @@ def _find_obstacles(
             obstacles[job.pk] = _("its queue is paused")
         elif job.queue_name not in served:
             obstacles[job.pk] = _("no worker serves its queue")
+        elif job.queue_name not in claimed:
+            obstacles[job.pk] = _("its workers are draining")
         elif job.tenant_id in full:
             obstacles[job.pk] = _("its tenant is at its cap")
     return obstacles

@@ -133,7 +133,7 @@ def describe(wanted: JobFilter) -> str:
     """Return a filter in words, for the audit log."""
     if isinstance(wanted, ChosenJobs):
         return ", ".join(map(str, wanted.ids[:_IDS])) + (" …" if len(wanted.ids) > _IDS else "")
-    values = _values(wanted)
+    values = _values(wanted, timespec="seconds")
     return " ".join(f"{name}:{value}" for name, value in values.items()) or "all"
 
 
@@ -155,9 +155,9 @@ def from_json(stored: Mapping[str, Any]) -> JobFilter:
     return wanted
 
 
-def _values(wanted: Any) -> dict[str, Any]:
+def _values(wanted: Any, *, timespec: str = "auto") -> dict[str, Any]:
     given = {name: value for name, value in asdict(wanted).items() if value is not None}
     return {
-        name: value.isoformat() if isinstance(value, datetime) else value
+        name: value.isoformat(timespec=timespec) if isinstance(value, datetime) else value
         for name, value in given.items()
     }

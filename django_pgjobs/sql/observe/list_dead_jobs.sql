@@ -1,8 +1,9 @@
 -- list_dead_jobs: group the jobs that have died lately by their error, the largest group first.
 --
--- within  interval  that have ended in this time until now
--- most    int       dead jobs to look at, the newest
--- limit   int       groups at most
+-- within   interval  that have ended in this time until now
+-- tenants  bigint[]  only of these; null for all
+-- most     int       dead jobs to look at, the newest
+-- limit    int       groups at most
 --
 -- Returns for each group `fingerprint` (null where an error has none), `job_name`, `error_class`,
 -- `jobs`, `tenants` (0 where tenants are not used), `first_age` and `last_age` (since the first and the
@@ -24,6 +25,7 @@ FROM (
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
         AND jobs_completed.completed_at > time_ago(%(within)s::interval)
+        AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY jobs_completed.id DESC
     LIMIT %(most)s::integer
 ) AS dead

@@ -6,8 +6,9 @@
 -- only          text      this queue; null for all
 --
 -- Returns for each queue that has pending jobs, runs some, is paused or served by a worker: `queue_name`,
--- `is_paused`, `pending` (at most `limit`), `running`, `workers` (that serve it), `slots` (how many jobs these
--- can run at a time, of all their queues), `target`, `paused_by`, `pause_reason` and `paused_for` (null where it
+-- `is_paused`, `pending` (at most `limit`), `running`, `workers` (that serve it), `draining` (that would, and
+-- are not among them), `slots` (how many jobs the former can run at a time, of all their queues),
+-- `target`, `paused_by`, `pause_reason` and `paused_for` (null where it
 -- is not paused). How long jobs have waited: read_waits.
 -- Index   jobs_active_claim, jobs_active_running
 
@@ -104,8 +105,10 @@ owned AS (
 ),
 served AS (
     SELECT queue.queue_name,
-        count(*) AS workers,
-        sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency)) AS slots
+        count(*) FILTER (WHERE NOT job_workers.is_draining) AS workers,
+        count(*) FILTER (WHERE job_workers.is_draining) AS draining,
+        sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency))
+            FILTER (WHERE NOT job_workers.is_draining) AS slots
     FROM job_workers
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queue (queue_name)
     WHERE job_workers.heartbeat_at > clock_timestamp() - %(silent_after)s::interval
@@ -125,6 +128,7 @@ SELECT names.queue_name,
     least(coalesce(waiting.pending, 0), %(limit)s::integer)::integer AS pending,
     coalesce(owned.running, 0)::integer AS running,
     coalesce(served.workers, 0)::integer AS workers,
+    coalesce(served.draining, 0)::integer AS draining,
     coalesce(served.slots, 0)::integer AS slots,
     coalesce(queue_config.target, %(target)s::interval) AS target,
     coalesce(queue_config.paused_by, '') AS paused_by,
