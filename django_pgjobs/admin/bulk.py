@@ -175,7 +175,7 @@ class Confirmation:
         counts = {alias: part.count for alias, part in parts.items() if part.count}
         form = self.form(request.POST if request.method == "POST" else None)
         _tell_of_shards(request, counts, silent)
-        has_grown = _has_grown(counts, request.POST)
+        has_grown = _has_grown(_at_most(parts), request.POST)
         if form.is_valid() and seen.count and not has_grown:
             return self._do(page, request, wanted, form, counts)
         return self._ask(
@@ -184,7 +184,7 @@ class Confirmation:
             form=form,
             seen=seen,
             query=query,
-            counted=_write_counts(parts),
+            counted=_at_most(parts),
             has_grown=has_grown,
         )
 
@@ -327,21 +327,21 @@ def _in_sight(page: Any, request: HttpRequest, wanted: JobFilter) -> JobFilter:
     return wanted
 
 
-def _write_counts(parts: dict[str, Preview]) -> list[str]:
-    """Return what the page says of each shard, for its form to send back."""
-    return [
-        f"{alias}:{part.count if part.is_complete else BIGINT.stop - 1}"
-        for alias, part in parts.items()
-    ]
+def _at_most(parts: dict[str, Preview]) -> dict[str, int]:
+    """Return how many jobs may match on each shard: any number, where the count was cut."""
+    return {
+        alias: part.count if part.is_complete else BIGINT.stop - 1 for alias, part in parts.items()
+    }
 
 
-def _has_grown(counts: dict[str, int], sent: QueryDict) -> bool:
-    """Return whether more jobs match than were agreed to: older ones may have changed state."""
+def _has_grown(most: dict[str, int], sent: QueryDict) -> bool:
+    """Return whether more jobs may match than were agreed to: older ones change their state."""
     pairs = [text.rpartition(":") for text in sent.getlist("counted")]
     agreed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
+    is_open = "however_many" in sent
     return bool(agreed) and any(
-        alias not in agreed or (count > agreed[alias] and "however_many" not in sent)
-        for alias, count in counts.items()
+        count > agreed.get(alias, 0) and not (is_open and alias in agreed)
+        for alias, count in most.items()
     )
 
 
@@ -361,12 +361,15 @@ def _tell_of_shards(request: HttpRequest, counts: dict[str, int], silent: list[s
 
 
 def _find_fatal_release(jobs: list[Any]) -> str | None:
-    """Return a release in which one of the jobs failed, and which the site or a worker runs."""
+    """Return a release in which one of the jobs died, and which the site or a worker runs."""
     dead = [job for job in jobs if job.status == JobStatus.DEAD]
-    of_workers = workers_with_silence().filter(is_silent=False).values("release")
-    is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
-    attempts = attempts_of(dead).filter(is_in_use).exclude(release="").order_by("-finished_at")
-    release: str | None = attempts.values_list("release", flat=True).first()
+    is_last = Q(*(Q(job_id=job.pk, claim=job.claims) for job in dead), _connector=Q.OR)
+    claiming = workers_with_silence().filter(is_silent=False, is_draining=False)
+    is_in_use = Q(release=get_settings().current_release) | Q(
+        release__in=claiming.values("release")
+    )
+    attempts = attempts_of(dead).filter(is_last, is_in_use).exclude(release="")
+    release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
     return release
 
 

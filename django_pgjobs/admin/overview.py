@@ -9,8 +9,8 @@ from typing import Any, Final
 from django.db import connections
 from django.http import HttpRequest
 from django.utils.formats import number_format
+from django.utils.translation import get_language, ngettext
 from django.utils.translation import gettext as _
-from django.utils.translation import ngettext
 
 from ..administration.actors import may
 from ..administration.operations import PAUSE_QUEUE
@@ -79,7 +79,8 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         found = health.problems if health else None
     else:
         health = None
-        found = shared(request, lambda: _read_own_problems(tenants), "own", sorted(tenants))
+        key = (sorted(tenants), get_language())
+        found = shared(request, lambda: _read_own_problems(tenants), "own", key)
     shown = [(problem, remedy_of(problem, request)) for problem in found or ()]
     if found is None and tenants is None:
         # Without a button: the page of findings knows of a lock only when maintenance has looked.

@@ -29,8 +29,8 @@ _RIGHTS: Final[Mapping[Subject, str]] = {
     Subject.OPEN_BREAKER: "django_pgjobs.view_breaker",
     Subject.BREAKER: "django_pgjobs.view_breaker",
     Subject.WORKER: "django_pgjobs.view_jobworker",
-    Subject.DRAINS: "django_pgjobs.view_jobworker",
-    Subject.TENANT: "django_pgjobs.view_activejob",
+    Subject.DRAINS: "django_pgjobs.view_activejob",
+    Subject.PENDING_JOBS: "django_pgjobs.view_activejob",
     Subject.SCHEDULE: "django_pgjobs.view_cronschedule",
     Subject.DATABASE: "django_pgjobs.view_databasestate",
     Subject.TENANT_MOVE: "django_pgjobs.view_databasestate",
@@ -46,7 +46,7 @@ _PLACES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.BREAKER: (gettext_lazy("See the breakers"), "breaker", "changelist"),
     Subject.WORKER: (gettext_lazy("See the workers"), "jobworker", "changelist"),
     Subject.DRAINS: (gettext_lazy("See the workers"), "jobworker", "changelist"),
-    Subject.TENANT: (gettext_lazy("See the jobs"), "activejob", "changelist"),
+    Subject.PENDING_JOBS: (gettext_lazy("See the jobs"), "activejob", "changelist"),
     Subject.SCHEDULE: (gettext_lazy("See the schedules"), "cronschedule", "changelist"),
     Subject.DATABASE: (gettext_lazy("See how to end it"), "databasestate", "changelist"),
 }
@@ -120,10 +120,12 @@ def _look(problem: Problem, request: HttpRequest) -> Remedy | None:
     if problem.subject not in _PLACES:
         return None
     label, model, page = _PLACES[problem.subject]
+    if model == "jobworker" and not may(request.user, _RIGHTS[Subject.WORKER]):
+        return None
     args = [problem.name] if page == "change" else []
     query = {
         Subject.JOB: {"job": problem.name},
-        Subject.TENANT: {"status": "pending", "tenant": problem.name},
+        Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
         Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
     }.get(problem.subject, {})
     return Remedy(str(label), address_of(request, model, page, *args, **query))

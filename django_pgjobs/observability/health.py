@@ -39,8 +39,7 @@ from ..store.observe import (
 from ..store.partitions import PARTITIONED, count_default_rows, measure_defaults
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards import list_held_tenants
-from .durations import age_of
-from .job_problems import deaths_of, problems_of_queues, refusals_of, wait_of
+from .job_problems import deaths_of, own_wait_of, problems_of_queues, refusals_of
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem
 from .site_problems import (
@@ -52,7 +51,6 @@ from .site_problems import (
     silence_of,
     strays_of,
 )
-from .tenants import read_tenants
 
 #: Most late schedules to report.
 LATE_AT_MOST: Final = 10
@@ -216,11 +214,16 @@ def read_problems_of_tenants(
 ) -> list[Problem]:
     """Return the late and dead jobs of some tenants, and nothing of what all tenants share."""
     bundle = Bundle(connection)
-    rows = bundle.add(read_tenants, settings, tenants)
+    queues = bundle.add(read_queues, limit=1, silent_after=settings.silent_after)
+    waits = bundle.add(read_waits, walked=COUNT_AT_MOST, tenants=tenants)
     dead = _add_dead_jobs(bundle, settings, tenants)
-    ages = [(row, age_of(row.oldest_at)) for row in rows()]
-    late = [wait_of(row, age) for row, age in ages if age > row.target]
-    return [*late[:GROUPS_AT_MOST], *map(deaths_of, dead())]
+    by_queue = {wait.queue_name: wait for wait in waits()}
+    late = [
+        own_wait_of(wait, queue.target)
+        for queue in queues()
+        if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
+    ]
+    return [*late, *map(deaths_of, dead())]
 
 
 def _add_dead_jobs(

@@ -11,8 +11,7 @@ from django.utils.translation import ngettext
 
 from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
-from ..store.lists import TenantRow
-from ..store.observe import DeadJobs, QueueState, RefusedJobs, Vitals
+from ..store.observe import DeadJobs, QueueState, QueueWait, RefusedJobs, Vitals
 from .durations import duration
 from .problems import Problem, Subject, counted, describe
 
@@ -102,31 +101,29 @@ def _drain_of(queue: QueueState, age: timedelta) -> Problem:
     )
 
 
-def wait_of(tenant: TenantRow, age: timedelta) -> Problem:
-    """Return the problem of a tenant whose oldest job is late, for an operator of that tenant."""
-    text = _("Jobs of tenant %(tenant)s have been waiting for %(time)s; the target is %(target)s.")
-    values = {"tenant": tenant.tenant_id, "time": duration(age), "target": duration(tenant.target)}
+def own_wait_of(wait: QueueWait, target: timedelta) -> Problem:
+    """Return the problem of late jobs for an operator of their tenants, who sees no workers."""
     return describe(
-        text % values,
+        _waiting(wait.queue_name, wait.age, target),
         _("The page of each says what it waits for."),
-        subject=Subject.TENANT,
-        name=str(tenant.tenant_id),
+        subject=Subject.PENDING_JOBS,
+        name=wait.queue_name,
         is_error=True,
-        age=age,
+        tenants=wait.tenants,
+        age=wait.age,
     )
 
 
-def _wait_in(queue: QueueState, age: timedelta) -> Problem:
+def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
     text = _("Jobs of queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
-    values = {
-        "queue": queue.queue_name,
-        "time": duration(age),
-        "target": duration(queue.target),
-    }
+    return text % {"queue": queue, "time": duration(age), "target": duration(target)}
+
+
+def _wait_in(queue: QueueState, age: timedelta) -> Problem:
     full = _("All %(slots)s slots of its workers are taken: start more workers.")
     free = _("Its workers have free slots: see whether a tenant is at its cap, or a worker hangs.")
     return describe(
-        text % values,
+        _waiting(queue.queue_name, age, queue.target),
         full % {"slots": queue.slots} if queue.running >= queue.slots else free,
         subject=Subject.QUEUE,
         name=queue.queue_name,

@@ -31,6 +31,7 @@ class Subject(StrEnum):
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"
     JOB = "job"
+    PENDING_JOBS = "pending jobs"
     DEAD_JOBS = "dead jobs"
     OPEN_BREAKER = "open breaker"
     BREAKER = "breaker"
@@ -38,7 +39,6 @@ class Subject(StrEnum):
     DRAINS = "drains"
     SCHEDULE = "schedule"
     DATABASE = "database"
-    TENANT = "tenant"
     TENANT_MOVE = "tenant move"
     SITE = "site"
 

@@ -161,7 +161,7 @@ def _blocker(found: Blocker, age: timedelta) -> Finding:
     text = (
         _("The table %(table)s has been locked for %(time)s.")
         if found.table_name
-        else _("Sessions have waited for %(time)s for rows that another one has locked.")
+        else _("Sessions have waited for %(time)s for a lock that another one has or awaits.")
     )
     if found.table_name and age < LONGEST_BLOCK:
         text = _("The table %(table)s is locked.")

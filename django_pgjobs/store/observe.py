@@ -33,8 +33,8 @@ class QueueState:
         oldest_pending_age: since the oldest pending job was due; None when there is none.
         tenants: that have pending jobs; 0 where the site has no tenants.
         workers: that serve it.
-        draining: further ones that would, but are told to claim nothing.
-        slots: how many jobs its workers can run at a time, of all queues that they serve.
+        draining: further ones that would, but claim nothing; their slots are all taken.
+        slots: how many jobs these can run at a time, of all queues that they serve.
         target: how long a job may be pending.
         paused_by: who has paused it.
         pause_reason: as that person has put it.
@@ -357,11 +357,17 @@ def read_queues(
     return fetch_rows(connection, "observe/read_queues", params, QueueState)
 
 
-def read_waits(connection: Executor, *, walked: int, queue: str | None = None) -> list[QueueWait]:
+def read_waits(
+    connection: Executor,
+    *,
+    walked: int,
+    queue: str | None = None,
+    tenants: Collection[int] | None = None,
+) -> list[QueueWait]:
     """Return since when jobs of each queue wait. See sql/observe/read_waits.sql."""
-    return fetch_rows(
-        connection, "observe/read_waits", {"walked": walked, "only": queue}, QueueWait
-    )
+    asked = None if tenants is None else list(tenants)
+    params = {"walked": walked, "only": queue, "tenants": asked}
+    return fetch_rows(connection, "observe/read_waits", params, QueueWait)
 
 
 def list_dead_jobs(

@@ -148,6 +148,7 @@ def test_a_bulk_act_can_be_stopped(operator, viewer):
 
     assert refused.status_code == 403
     assert f"Stopped by {operator.user.username}." in stopped
+    assert "stopped before its end" in operator.get(url("auditentry")).text
     assert ActiveJob.objects.count() == 2
 
 
@@ -282,6 +283,7 @@ def test_it_asks_again_when_more_jobs_match_than_it_has_said(admin_client):
 
     assert "Nothing was done" in again.text
     assert "Delete 3 jobs?" in again.text
+    assert 'name="however_many"' in again.text
     assert ActiveJob.objects.count() == 3
 
     operations.redrive(None, dead[2:])
@@ -309,6 +311,17 @@ def test_a_count_that_was_cut_short_is_no_promise(admin_client, monkeypatch):
     agree(admin_client, asked)
 
     assert not ActiveJob.objects.exists()
+
+
+def test_it_asks_again_when_it_can_no_longer_count_to_the_end(admin_client, monkeypatch):
+    factories.pending_jobs(2)
+    dead = factories.dead_job()
+    asked = admin_client.get(url("activejob", "purge"), {"status": "pending"})
+    operations.redrive(None, [dead.pk])
+    monkeypatch.setattr(previews, "COUNT_AT_MOST", 2)
+
+    assert "Nothing was done" in agree(admin_client, asked).text
+    assert ActiveJob.objects.count() == 3
 
 
 def test_an_empty_time_does_not_take_in_later_jobs(admin_client):
@@ -362,15 +375,34 @@ def test_no_act_reaches_jobs_that_the_project_hides(admin_client, monkeypatch):
     assert CompletedJob.objects.get() == hidden
 
 
-@pytest.mark.parametrize(("running", "objects"), [("v2", True), ("v4", False)])
+@pytest.mark.parametrize(
+    ("running", "objects"),
+    [
+        ({"release": "v2"}, True),
+        ({"release": "v4"}, False),
+        ({"release": "v2", "is_draining": True}, False),
+        ({"release": "v2", "heartbeat_at": datetime(2025, 1, 1, tzinfo=UTC)}, False),
+    ],
+)
 def test_a_worker_on_the_release_in_which_they_died_is_an_objection(
     operator, settings, running, objects
 ):
     settings.PGJOBS = {"RELEASE": "v4"}
     factories.dead_job()
     assert JobAttempt.objects.update(release="v2")
-    factories.JobWorkerFactory(release=running)
+    factories.JobWorkerFactory(**running)
 
     page = operator.get(url("completedjob", "redrive")).text
 
     assert ("A worker still runs the release in which they died: v2." in page) == objects
+
+
+def test_a_redrive_whose_jobs_fail_again_does_not_read_like_a_success(operator):
+    job = factories.dead_job()
+    answer(operator, url("completedjob", "redrive"), {}, pace="all")
+    ActiveJob.objects.filter(pk=job.pk).update(status="failed", attempt=1)
+
+    page = operator.get(url("auditentry", "change", BulkAct.objects.get().pk)).text
+
+    assert "1 has failed again." in page
+    assert '<li class="pg-failed">' in page

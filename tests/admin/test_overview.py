@@ -206,6 +206,14 @@ class TestAForgottenDrain:
         assert remedy.address == url("jobworker")
         assert [(host.draining, host.slots) for host in page.context["hosts"].hosts] == [(1, 0)]
 
+    @pytest.mark.parametrize(("right", "seen"), [("view_activejob", 1), ("view_breaker", 0)])
+    def test_is_told_to_who_sees_jobs_without_a_way_to_workers(
+        self, client_of, address, job, right, seen
+    ):
+        problems = client_of(right).get(address).context["problems"]
+
+        assert [remedy for problem, remedy in problems if problem.is_error] == [None] * seen
+
     def test_is_none_while_another_worker_claims(self, operator, address, job):
         factories.JobWorkerFactory(queues=["default"])
 

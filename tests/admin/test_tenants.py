@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import re
+import sys
 from datetime import timedelta
 
 import pytest
 from django.contrib import admin
 from django.contrib.auth.models import Permission, User
+from django.core.exceptions import PermissionDenied
 from django.test import Client
 from django.urls import reverse
+from django.utils import translation
 
+from django_pgjobs.admin import timeouts
 from django_pgjobs.administration import bulk, operations, schedules
 from django_pgjobs.administration.audit import acting_from, record
 from django_pgjobs.administration.deputies import Deputy
@@ -302,10 +306,52 @@ def test_the_overview_has_the_late_and_dead_jobs_of_the_own_tenants(client):
         factories.pending_job(tenant_id=tenant, scheduled_at=long_ago)
         factories.dead_job(tenant_id=tenant, job_name=name, fingerprint=name, error_class="E")
 
+    factories.pending_job(tenant_id=OWN, queue_name="fresh")
+    factories.pending_job(tenant_id=OTHER, queue_name="fresh", scheduled_at=long_ago)
+    factories.QueueConfigFactory(queue_name="lax", target=timedelta(days=1))
+    factories.pending_job(
+        tenant_id=OWN, queue_name="lax", scheduled_at=long_ago - timedelta(hours=1)
+    )
+
     page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
 
     (late, to_jobs), (dead, redrive) = page.context["problems"]
-    assert late.text.startswith(f"Jobs of tenant {OWN} have been waiting for 1 h")
+    assert late.text.startswith("Jobs of queue 'default' have been waiting for 1 h")
     assert dead.text == "1 job of own is dead: E."
     assert len(client.get(to_jobs.address).context["rows"]) == 1
     assert client.get(redrive.address).context["seen"].count == 1
+
+
+def problems_of(client, **headers):
+    """Return the problems of a live refresh of the overview."""
+    address = reverse("admin:app_list", args=["django_pgjobs"])
+    page = client.get(address, headers={"X-Pgjobs-Live": "1", **headers})
+    return [problem.text for problem, _remedy in page.context["problems"]]
+
+
+def test_cached_problems_are_those_of_the_same_tenants_and_language(client, monkeypatch):
+    factories.dead_job(tenant_id=OWN, job_name="a", error_class="E")
+    timeouts._FIGURES.clear()
+    with translation.override("de"):
+        assert problems_of(client) == ["1 Job von a ist tot: E."]
+
+    assert problems_of(client) == ["1 job of a is dead: E."]
+    monkeypatch.setattr(sys.modules[__name__], "OWN", OTHER)
+    assert problems_of(client) == []
+
+
+def test_late_jobs_are_a_problem_only_for_who_may_see_jobs(client, limited):
+    factories.pending_job(tenant_id=OWN, scheduled_at=factories.server_now() - timedelta(hours=1))
+    limited.user_permissions.set(Permission.objects.filter(codename="view_cronschedule"))
+    timeouts._FIGURES.clear()
+
+    assert problems_of(client) == []
+
+
+def test_no_row_of_another_tenant_is_saved_whatever_the_form(limited, rf):
+    request = rf.post("/")
+    request.user = limited
+    page = admin.site.get_model_admin(TenantConfig)
+
+    with pytest.raises(PermissionDenied):
+        page.save_model(request, TenantConfig(tenant_id=OTHER), None, change=False)

@@ -12,6 +12,7 @@ import sys
 import pytest
 
 from django_pgjobs.admin.jobs import list_page
+from tests import factories
 from tests.fix_browser import check_accessibility, has_overflow
 
 IS_COMPLETE = bool(os.environ.get("PGJOBS_ALL_VIEWS"))
@@ -49,6 +50,18 @@ def test_everybody_can_read_every_page(
             assert page.locator("#pgjobs").count() == 1
             assert not has_overflow(page)
             check_accessibility(page)
+
+
+@pytest.mark.parametrize("is_draining", [False, True])
+def test_a_pod_fits_a_german_phone(visitor, settings, is_draining):
+    settings.LANGUAGE_CODE = "de"
+    name = "worker-default-7d9f8b6c5d-x2k9p"
+    factories.JobWorkerFactory(worker_id=f"{name}:12345:a1b2", is_draining=is_draining)
+
+    page = visitor.open("/admin/django_pgjobs/jobworker/", width=390)
+
+    assert page.get_by_text(name).count() == 1
+    assert not has_overflow(page)
 
 
 def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):

@@ -7,7 +7,7 @@
 --
 -- Returns for each queue that has pending jobs, runs some, is paused or served by a worker: `queue_name`,
 -- `is_paused`, `pending` (at most `limit`), `running`, `workers` (that serve it), `draining` (that would, and
--- are not among them), `slots` (how many jobs the former can run at a time, of all their queues),
+-- are not among them), `slots` (what all of these run, and could begin, in the pools of the queue),
 -- `target`, `paused_by`, `pause_reason` and `paused_for` (null where it
 -- is not paused). How long jobs have waited: read_waits.
 -- Index   jobs_active_claim, jobs_active_running
@@ -107,8 +107,7 @@ served AS (
     SELECT queue.queue_name,
         count(*) FILTER (WHERE NOT job_workers.is_draining) AS workers,
         count(*) FILTER (WHERE job_workers.is_draining) AS draining,
-        sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency))
-            FILTER (WHERE NOT job_workers.is_draining) AS slots
+        sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency)) AS slots
     FROM job_workers
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queue (queue_name)
     WHERE job_workers.heartbeat_at > clock_timestamp() - %(silent_after)s::interval

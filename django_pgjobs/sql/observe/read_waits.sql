@@ -1,7 +1,8 @@
 -- read_waits: find the oldest pending job of each queue, wherever it is in the backlog.
 --
--- walked  int   pairs of a tenant and a priority to look at, of each queue
--- only    text  this queue; null for all
+-- walked   int       pairs of a tenant and a priority to look at, of each queue
+-- only     text      this queue; null for all
+-- tenants  bigint[]  only jobs of these; null for all
 --
 -- Where priorities age, the oldest is that of the jobs that are claimed next: an older one can be behind
 -- them only by what its lower priority is worth.
@@ -30,10 +31,11 @@ WITH RECURSIVE live AS (
 starts AS (
     SELECT live.epoch,
         live.queue_name,
-        '-9223372036854775808'::bigint AS tenant_id,
+        coalesce(asked.tenant_id, '-9223372036854775808'::bigint) AS tenant_id,
         '-9223372036854775808'::bigint AS claim_order,
-        9223372036854775807 AS last_tenant
+        coalesce(asked.tenant_id, 9223372036854775807) AS last_tenant
     FROM live
+    CROSS JOIN unnest(coalesce(%(tenants)s::bigint[], '{NULL}')) AS asked (tenant_id)
     WHERE live.queue_name <> ''
     UNION ALL
     SELECT floor.epoch,
@@ -44,6 +46,7 @@ starts AS (
     FROM claim_floors AS floor
     WHERE floor.generation = (SELECT jobs_floors.last_value FROM jobs_floors)
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
+        AND (%(tenants)s::bigint[] IS NULL OR floor.tenant_id = ANY (%(tenants)s::bigint[]))
 ),
 -- Of each tenant's jobs, the first of each priority: a single probe each, however many jobs lie between.
 -- It is the oldest of them, since a step of priority is worth 2^46 in claim_order.
