@@ -25,7 +25,7 @@ EVENTS ?= 10000
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets browser chaos kills brokers bench docs messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills brokers bench docs messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,6 +69,9 @@ explore: $(READY) ## interleave the statements: make explore SCHEDULES=400 SEED=
 
 budgets: $(READY) ## count what the admin's pages cost with 11 million jobs; needs 6 GB of disk
 	$(BIN)/python -m pytest tests/admin/at_scale.py --capture no --quiet --timeout 3600
+
+mutants: $(READY) ## take out each guard of the admin, and see its test fail
+	$(BIN)/python -m pytest tests/admin/mutants.py $(PYTEST_OPTIONS)
 
 browser: $(READY) ## look at every page in every view, with Django's theme and with django-unfold
 	for settings in tests.settings tests.browser.unfold_settings; do \

@@ -1,0 +1,140 @@
+"""Mutation testing of the admin's guards in Python: ``make mutants``.
+
+Each is taken out of a copy of the project, in which its test must then fail. The guards in SQL are
+in ``tests/protocol/mutants.py``.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tools.postgres_binaries import home
+
+ROOT = Path(__file__).parents[2]
+
+
+class Mutant(NamedTuple):
+    """A file of the package with ``guard`` replaced, and the test that must notice."""
+
+    file: str
+    guard: str
+    without: str
+    killer: str
+
+
+BULK = "admin/test_bulk.py::test_"
+TENANTS = "admin/test_tenants.py::test_"
+
+MUTANTS = {
+    "more jobs than were agreed to": Mutant(
+        "admin/bulk.py",
+        " and not has_grown:",
+        ":",
+        BULK + "it_asks_again_when_more_jobs_match_than_it_has_said",
+    ),
+    "a recount that is cut short": Mutant(
+        "admin/bulk.py",
+        "_has_grown(_at_most(parts),",
+        "_has_grown(counts,",
+        BULK + "it_asks_again_when_it_can_no_longer_count_to_the_end",
+    ),
+    "a shard that was left out": Mutant(
+        "admin/bulk.py",
+        "(is_open and alias in agreed)",
+        "is_open",
+        "shards/test_operating.py::test_a_shard_that_was_left_out_of_the_question_is_not_acted_on",
+    ),
+    "jobs that come after the question": Mutant(
+        "admin/bulk.py",
+        'query.get("until") or local_time().isoformat()',
+        'query.get("until", local_time().isoformat())',
+        BULK + "an_empty_time_does_not_take_in_later_jobs",
+    ),
+    "a blank condition": Mutant(
+        "admin/bulk.py", ", strip=False", "", BULK + "a_blank_condition_selects_nothing"
+    ),
+    "ids of a table without the right to see it": Mutant(
+        "admin/bulk.py",
+        "self._begin(request, _in_sight(page, request, wanted),",
+        "self._begin(request, wanted,",
+        BULK + "an_id_does_not_reach_into_a_table_that_the_user_may_not_see",
+    ),
+    "a filter that reaches hidden jobs": Mutant(
+        "admin/bulk.py",
+        "if is_narrowed(page.get_queryset(request), request):",
+        "if False:",
+        BULK + "no_act_reaches_jobs_that_the_project_hides",
+    ),
+    "a form that tells of other tenants": Mutant(
+        "admin/base.py",
+        "return OwnForm",
+        "return form",
+        TENANTS + "a_form_does_not_tell_whether_another_tenant_has_settings",
+    ),
+    "a row of another tenant": Mutant(
+        "admin/base.py",
+        "_require_own(request, obj.tenant_id)",
+        "pass",
+        TENANTS + "no_row_of_another_tenant_is_saved_whatever_the_form",
+    ),
+    "cached problems of other tenants": Mutant(
+        "admin/overview.py",
+        "(sorted(tenants), get_language())",
+        "get_language()",
+        TENANTS + "cached_problems_are_those_of_the_same_tenants_and_language",
+    ),
+    "late jobs of other tenants": Mutant(
+        "observability/health.py",
+        "walked=COUNT_AT_MOST, tenants=tenants",
+        "walked=COUNT_AT_MOST",
+        TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
+    ),
+    "dead jobs of other tenants": Mutant(
+        "observability/health.py",
+        "_add_dead_jobs(bundle, settings, tenants)",
+        "_add_dead_jobs(bundle, settings)",
+        TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
+    ),
+    "problems without the right to see their subject": Mutant(
+        "admin/overview.py",
+        " if is_visible(one[0], request)",
+        "",
+        TENANTS + "late_jobs_are_a_problem_only_for_who_may_see_jobs",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_the_mutant_is_killed(name, tmp_path):
+    mutant = MUTANTS[name]
+    for folder in ("django_pgjobs", "tests", "tools"):
+        shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("*.pyc"))
+    shutil.copy(ROOT / "pyproject.toml", tmp_path)
+    # Each run starts a server of its own.
+    environment = {
+        key: value
+        for key, value in os.environ.items()
+        if not key.startswith(("PYTEST_", "DATABASE_URL"))
+    } | {"PGJOBS_POSTGRES_HOME": str(home())}
+
+    def run() -> subprocess.CompletedProcess[str]:
+        command = [sys.executable, "-m", "pytest", "-n0", f"tests/{mutant.killer}"]
+        return subprocess.run(
+            command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
+        )
+
+    intact = run()
+    file = tmp_path / "django_pgjobs" / mutant.file
+    file.write_text(file.read_text().replace(mutant.guard, mutant.without))
+    mutated = run()
+
+    assert intact.returncode == pytest.ExitCode.OK, intact.stdout
+    assert mutated.returncode == pytest.ExitCode.TESTS_FAILED, mutated.stdout
+    assert "\nFAILED " in mutated.stdout, mutated.stdout

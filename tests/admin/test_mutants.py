@@ -1,0 +1,12 @@
+"""The list of the admin's mutants fits the code. ``make mutants`` runs them."""
+
+from __future__ import annotations
+
+from .mutants import MUTANTS, ROOT
+
+
+def test_each_guard_and_its_test_exist():
+    for name, mutant in MUTANTS.items():
+        file, test = mutant.killer.split("::")
+        assert mutant.guard in (ROOT / "django_pgjobs" / mutant.file).read_text(), name
+        assert f"def {test}(" in (ROOT / "tests" / file).read_text(), name
