@@ -67,6 +67,8 @@ BUDGETS = {
     "batches": Budget(2, 10, 25_000, RECENT + 3),
     "batch": Budget(2, 10, 5_000, RECENT),
     "confirm": Budget(4, 200, 110_000, ALL),
+    # And the attempts of its samples, for the release in which they died.
+    "confirm redrive": Budget(4, 200, 110_000, ALL + RECENT),
     # No index has the names of unfinished jobs: each enqueue would pay for it.
     "confirm cancel by name": Budget(4, 200, 1_000_100, scanned=1_000_000),
     "progress": Budget(1, 2, 10),
