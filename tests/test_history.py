@@ -96,15 +96,16 @@ def test_of_an_unknown_job_there_is_none():
     assert ActiveJob.objects.history_of(2**62) is None
 
 
-def test_a_job_that_moves_between_two_looks_is_found(monkeypatch):
+def test_a_job_that_moves_between_two_looks_is_found():
     """Redriven after the first look at the unfinished jobs."""
     job = factories.dead_job(attempt=1)
-    look = CompletedJob.objects.filter
 
-    def redrive_first(**conditions):
-        redrive_jobs(connection, [job.id])
-        return look(**conditions)
+    def redrive_first(execute, sql, *args):
+        if 'FROM "jobs_completed"' in sql:
+            redrive_jobs(connection, [job.id])
+        return execute(sql, *args)
 
-    monkeypatch.setattr(CompletedJob.objects, "filter", redrive_first)
+    with connection.execute_wrapper(redrive_first):
+        found = ActiveJob.objects.history_of(job.id).job
 
-    assert ActiveJob.objects.history_of(job.id).job == ActiveJob.objects.get()
+    assert found == ActiveJob.objects.get()
