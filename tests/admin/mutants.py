@@ -15,9 +15,13 @@ from typing import NamedTuple
 
 import pytest
 
+import django_pgjobs
 from tools.postgres_binaries import home
 
 ROOT = Path(__file__).parents[2]
+
+#: Not below the root where the tests run against the wheel.
+PACKAGE = Path(django_pgjobs.__file__).parent
 
 
 class Mutant(NamedTuple):
@@ -114,8 +118,8 @@ MUTANTS = {
 @pytest.mark.parametrize("name", MUTANTS)
 def test_the_mutant_is_killed(name, tmp_path):
     mutant = MUTANTS[name]
-    for folder in ("django_pgjobs", "tests", "tools"):
-        shutil.copytree(ROOT / folder, tmp_path / folder, ignore=shutil.ignore_patterns("*.pyc"))
+    for folder in (PACKAGE, ROOT / "tests", ROOT / "tools"):
+        shutil.copytree(folder, tmp_path / folder.name, ignore=shutil.ignore_patterns("*.pyc"))
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     # Each run starts a server of its own.
     environment = {
