@@ -58,7 +58,7 @@ class Outage:
     def end(self) -> None:
         """Reset the count after a success; log it if the outage was logged."""
         if self._is_logged:
-            what = self.complaint.removesuffix(", will retry")
+            what = self.complaint.replace(", will retry", "")
             logger.info("%s, but it works again: failures=%s", what, self.failures)
         self.failures = 0
         self._is_logged = False

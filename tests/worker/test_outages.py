@@ -45,3 +45,12 @@ def test_what_comes_and_goes_all_the_time_is_not_said_each_time(caplog):
         outage.end()
 
     assert len(caplog.messages) == 2
+
+
+def test_the_end_of_an_outage_names_its_shard_and_promises_no_retry(caplog):
+    outage = Outage("Claiming failed, will retry (shard eu)")
+    outage.note(ERROR)
+
+    outage.end()
+
+    assert caplog.messages[-1] == "Claiming failed (shard eu), but it works again: failures=1"
