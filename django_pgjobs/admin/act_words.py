@@ -71,9 +71,9 @@ def sentence_of(entry: Any) -> str:
 
 
 def reason_to_stop(stopped: Mapping[str, Any]) -> str:
-    """Return why a bulk act was stopped; empty if it was not."""
+    """Translate why a bulk act was stopped."""
     if "by" in stopped:
         return _("Stopped by %(actor)s.") % {"actor": shown(stopped["by"])}
     if "dead" in stopped:
         return _("It stopped when %(dead)d of the first %(of)d had died again.") % stopped
-    return _("It stopped when %(failed)d of %(of)d had failed again.") % stopped if stopped else ""
+    return _("It stopped when %(failed)d of %(of)d had failed again.") % stopped

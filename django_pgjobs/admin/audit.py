@@ -27,7 +27,7 @@ from ..exceptions import OperationError
 from ..models import AuditEntry, BulkAct
 from ..store.administer import Ends, count_ends
 from ..store.bundles import Bundle
-from .act_words import in_words, reason_to_stop, sentence_of
+from .act_words import in_words, sentence_of
 from .addresses import address_of, id_in
 from .base import BIGINT, ReadOnlyAdmin, is_key
 from .csv_export import export_log
@@ -105,11 +105,6 @@ class Progress:
     act: BulkAct
     ends: Ends
     time_left: timedelta | None
-
-    @property
-    def reason_to_stop(self) -> str:
-        """Return why it was stopped; empty if it was not."""
-        return reason_to_stop(self.act.stopped)
 
     @property
     def left(self) -> int:

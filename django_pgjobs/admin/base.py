@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-import re
+import sys
 from collections.abc import Callable
 from datetime import MAXYEAR, MINYEAR, datetime, timedelta
 from functools import partial, wraps
@@ -23,6 +23,7 @@ from ..administration.actors import is_in_reach, may
 from ..administration.audit import acting_from, record
 from ..administration.tenants import is_own, tenants_of, within
 from ..conf import get_settings
+from ..definitions.definition import is_text
 from ..shards import shard_of_tenant
 from ..store.hidden_values import bound_on_server
 from .addresses import address_of
@@ -37,9 +38,6 @@ VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 
 #: The range of the type bigint.
 BIGINT: Final = range(-(2**63), 2**63)
-
-#: NUL, and surrogates, which UTF-8 does not have.
-_NO_TEXT: Final = re.compile("[\x00\ud800-\udfff]")
 
 #: Of a time zone, in PostgreSQL.
 _OFFSET_BELOW: Final = timedelta(hours=16)
@@ -252,7 +250,7 @@ class ConfigAdmin(GuardedAdmin):
     def get_form(
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
     ) -> Any:
-        """Return a form that refuses another tenant before it says what that one has already."""
+        """Return a form that checks the tenant before uniqueness, which would leak other rows."""
         form: Any = super().get_form(request, obj, change, **kwargs)
 
         class OwnForm(form):  # type: ignore[misc]
@@ -332,7 +330,9 @@ def is_storable(value: Any) -> bool:
     if isinstance(value, datetime):
         offset = abs(value.utcoffset() or timedelta(0))
         return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW
-    return value in BIGINT if isinstance(value, int) else not _NO_TEXT.search(str(value))
+    if isinstance(value, int):
+        return value in BIGINT
+    return value == "" or is_text(str(value), sys.maxsize)
 
 
 def is_key(model: type[models.Model], text: str) -> bool:

@@ -42,7 +42,7 @@ from ..shards import ask_each
 from ..states import JobStatus
 from .addresses import address_of, id_in
 from .base import BIGINT, is_storable, may_see_payloads
-from .hosts import workers_with_silence
+from .hosts import claiming_workers
 from .jobs.columns import preview
 from .jobs.tables import is_narrowed, ungrouped, visible_ids
 from .shards import PARAMETER, ask_those_up, silence_of, with_shard
@@ -63,7 +63,7 @@ def _check_time(value: datetime) -> None:
 
 
 class FilterForm(forms.Form):
-    """The values of a filter in an address. Not stripped: a blank one would select all jobs."""
+    """The filter in a query string. Values are not stripped: a blank would select all jobs."""
 
     job = forms.CharField(required=False, max_length=255, strip=False)
     queue = forms.CharField(required=False, max_length=63, strip=False)
@@ -175,7 +175,8 @@ class Confirmation:
         counts = {alias: part.count for alias, part in parts.items() if part.count}
         form = self.form(request.POST if request.method == "POST" else None)
         _tell_of_shards(request, counts, silent)
-        has_grown = _has_grown(_at_most(parts), request.POST)
+        counted = _at_most(parts)
+        has_grown = _has_grown(counted, request.POST)
         if form.is_valid() and seen.count and not has_grown:
             return self._do(page, request, wanted, form, counts)
         return self._ask(
@@ -184,7 +185,7 @@ class Confirmation:
             form=form,
             seen=seen,
             query=query,
-            counted=_at_most(parts),
+            counted=counted,
             has_grown=has_grown,
         )
 
@@ -313,7 +314,7 @@ class Confirmation:
 
 
 def _in_sight(page: Any, request: HttpRequest, wanted: JobFilter) -> JobFilter:
-    """Return a filter that reaches no job which the admin hides from the user.
+    """Restrict a filter to the jobs that the user may see.
 
     Raises:
         OperationError: there is no such filter.
@@ -328,14 +329,14 @@ def _in_sight(page: Any, request: HttpRequest, wanted: JobFilter) -> JobFilter:
 
 
 def _at_most(parts: dict[str, Preview]) -> dict[str, int]:
-    """Return how many jobs may match on each shard: any number, where the count was cut."""
+    """Return an upper bound of the matching jobs on each shard; a cut count bounds nothing."""
     return {
         alias: part.count if part.is_complete else BIGINT.stop - 1 for alias, part in parts.items()
     }
 
 
 def _has_grown(most: dict[str, int], sent: QueryDict) -> bool:
-    """Return whether more jobs may match than were agreed to: older ones change their state."""
+    """Return whether a count exceeds the one that the user has confirmed."""
     pairs = [text.rpartition(":") for text in sent.getlist("counted")]
     agreed = {alias: id_in(count) or 0 for alias, _colon, count in pairs}
     is_open = "however_many" in sent
@@ -364,10 +365,8 @@ def _find_fatal_release(jobs: list[Any]) -> str | None:
     """Return a release in which one of the jobs died, and which the site or a worker runs."""
     dead = [job for job in jobs if job.status == JobStatus.DEAD]
     is_last = Q(*(Q(job_id=job.pk, claim=job.claims) for job in dead), _connector=Q.OR)
-    claiming = workers_with_silence().filter(is_silent=False, is_draining=False)
-    is_in_use = Q(release=get_settings().current_release) | Q(
-        release__in=claiming.values("release")
-    )
+    of_workers = claiming_workers().values("release")
+    is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
     attempts = attempts_of(dead).filter(is_last, is_in_use).exclude(release="")
     release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
     return release

@@ -56,6 +56,11 @@ def workers_with_silence() -> QuerySet[Any]:
     return workers
 
 
+def claiming_workers() -> QuerySet[Any]:
+    """Return the workers that are neither silent nor draining."""
+    return workers_with_silence().filter(is_silent=False, is_draining=False)
+
+
 def read_hosts() -> Hosts:
     """Return the workers by host."""
     workers = workers_with_silence().order_by("hostname")[:_WORKERS_AT_MOST]

@@ -11,7 +11,7 @@ from ..administration.actors import shown
 from ..observability.durations import duration
 from ..observability.holds import reason_of
 from . import markup
-from .act_words import sentence_of
+from .act_words import reason_to_stop, sentence_of
 from .addresses import overview_address
 from .overview import overview
 from .shards import switches_of
@@ -27,6 +27,7 @@ register.filter("distance", markup.distance)
 register.filter("duration", duration)
 register.filter("exact", markup.exact)
 register.filter("figure", markup.figure)
+register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", sentence_of)
 register.filter("why", reason_of)
 

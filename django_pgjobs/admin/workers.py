@@ -20,7 +20,7 @@ from ..store.lists import WorkerRow, list_workers
 from ..store.observe import read_vitals
 from .base import ReadOnlyAdmin
 from .columns import moment
-from .hosts import workers_with_silence
+from .hosts import claiming_workers
 from .lists import ListPage
 from .questions import Asked, Question
 from .timeouts import in_time
@@ -30,9 +30,7 @@ _WORKERS_AT_MOST: Final = 500
 
 def _ask_drain(worker: JobWorker) -> Asked:
     interval = duration(get_settings().heartbeat_interval)
-    others = (
-        workers_with_silence().filter(is_silent=False, is_draining=False).exclude(pk=worker.pk)
-    )
+    others = claiming_workers().exclude(pk=worker.pk)
     left = set(worker.queues).difference(*others.values_list("queues", flat=True))
     alone = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
     return Asked(

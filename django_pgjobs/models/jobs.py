@@ -243,7 +243,7 @@ def find_job(job_id: int, *, without: Iterable[str] = ()) -> Any:
 
 
 def find_among(tables: Mapping[Any, models.QuerySet[Any]], job_id: int) -> Any:
-    """As ``find_job``, among some rows of one table or both, by the model of each."""
+    """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""
     # ActiveJob twice: a job may move from one table to the other between two queries.
     for model in (ActiveJob, CompletedJob, ActiveJob):
         job = with_id(tables[model], job_id).first() if model in tables else None

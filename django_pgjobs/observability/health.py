@@ -212,7 +212,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
 def read_problems_of_tenants(
     connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
 ) -> list[Problem]:
-    """Return the late and dead jobs of some tenants, and nothing of what all tenants share."""
+    """Return the problems that an operator of some tenants sees: their late and dead jobs."""
     bundle = Bundle(connection)
     queues = bundle.add(read_queues, limit=1, silent_after=settings.silent_after)
     waits = bundle.add(read_waits, walked=COUNT_AT_MOST, tenants=tenants)

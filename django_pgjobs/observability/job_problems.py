@@ -44,6 +44,14 @@ def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator
             yield _wait_in(queue, age)
 
 
+def _of_queue(queue: QueueState, age: timedelta, *sentences: str, subject: Subject) -> Problem:
+    """Return an error about a queue whose oldest job has waited for ``age``."""
+    name, tenants = queue.queue_name, queue.tenants
+    return describe(
+        *sentences, subject=subject, name=name, is_error=True, tenants=tenants, age=age
+    )
+
+
 def _pause_of(queue: QueueState, age: timedelta) -> Problem:
     text = ngettext(
         "Queue '%(queue)s' is paused, and %(jobs)s job is pending.",
@@ -53,16 +61,14 @@ def _pause_of(queue: QueueState, age: timedelta) -> Problem:
     by = _("Paused by %(actor)s %(time)s ago.")
     paused = by if queue.paused_by else _("Paused %(time)s ago.")
     time = duration(queue.paused_for or timedelta(0))
-    return describe(
+    return _of_queue(
+        queue,
+        age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         paused % {"actor": shown(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
         _("Resume it when the reason is gone."),
         subject=Subject.PAUSED_QUEUE,
-        name=queue.queue_name,
-        is_error=True,
-        tenants=queue.tenants,
-        age=age,
     )
 
 
@@ -72,15 +78,13 @@ def _absence_from(queue: QueueState, age: timedelta) -> Problem:
         "No worker serves queue '%(queue)s', and %(jobs)s jobs are pending.",
         queue.pending,
     )
-    return describe(
+    return _of_queue(
+        queue,
+        age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Start one with --queues %(queue)s, or without that option.")
         % {"queue": queue.queue_name},
         subject=Subject.QUEUE,
-        name=queue.queue_name,
-        is_error=True,
-        tenants=queue.tenants,
-        age=age,
     )
 
 
@@ -90,19 +94,17 @@ def _drain_of(queue: QueueState, age: timedelta) -> Problem:
         "Every worker of queue '%(queue)s' is draining, and %(jobs)s jobs are pending.",
         queue.pending,
     )
-    return describe(
+    return _of_queue(
+        queue,
+        age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Let one claim again, or start another."),
         subject=Subject.DRAINS,
-        name=queue.queue_name,
-        is_error=True,
-        tenants=queue.tenants,
-        age=age,
     )
 
 
 def own_wait_of(wait: QueueWait, target: timedelta) -> Problem:
-    """Return the problem of late jobs for an operator of their tenants, who sees no workers."""
+    """Return the problem of late jobs for an operator of some tenants; it names no workers."""
     return describe(
         _waiting(wait.queue_name, wait.age, target),
         _("The page of each says what it waits for."),
@@ -122,14 +124,12 @@ def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
 def _wait_in(queue: QueueState, age: timedelta) -> Problem:
     full = _("All %(slots)s slots of its workers are taken: start more workers.")
     free = _("Its workers have free slots: see whether a tenant is at its cap, or a worker hangs.")
-    return describe(
+    return _of_queue(
+        queue,
+        age,
         _waiting(queue.queue_name, age, queue.target),
         full % {"slots": queue.slots} if queue.running >= queue.slots else free,
         subject=Subject.QUEUE,
-        name=queue.queue_name,
-        is_error=True,
-        tenants=queue.tenants,
-        age=age,
     )
 
 

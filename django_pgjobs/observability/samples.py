@@ -96,7 +96,9 @@ METRICS: Final[dict[str, Metric]] = {
     ),
     "pgjobs_queue_target_seconds": Metric("How long a job may be pending.", ("queue",)),
     "pgjobs_queue_tenants": Metric("Tenants that have pending jobs.", ("queue",)),
-    "pgjobs_queue_workers": Metric("Workers that serve the queue.", ("queue",)),
+    "pgjobs_queue_workers": Metric(
+        "Workers that serve the queue and are not draining.", ("queue",)
+    ),
     "pgjobs_queue_slots": Metric(
         "How many jobs those workers can run at a time, of all their queues.", ("queue",)
     ),

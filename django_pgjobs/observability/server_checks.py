@@ -132,7 +132,7 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
 
 
 def check_locks(state: ServerState, *, names_all: bool) -> Check:
-    """Return who blocks the tables of jobs; for ``names_all`` see ``check_server``."""
+    """Check for sessions that block the tables of jobs; with ``names_all``, young locks too."""
     waiting = sum(found.waiting for found in state.blockers)
     sessions = ngettext("%(count)s session waits", "%(count)s sessions wait", waiting)
     # As of the look: a lock that was young then has probably gone, not grown old.

@@ -166,7 +166,7 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
 
 
 def problems_of_locks(state: ServerState) -> Iterator[Problem]:
-    """Yield who blocks the tables at this moment, each with the SQL that ends it."""
+    """Yield a problem for each blocking session, with the SQL that terminates it."""
     for finding in check_locks(state, names_all=True).findings:
         steps = " ".join(f"{step.title}: {step.sql}" for step in finding.steps)
         yield Problem(finding.text, f"{finding.detail} {steps}", Subject.DATABASE, is_error=True)

@@ -45,7 +45,7 @@ MUTANTS = {
     ),
     "a recount that is cut short": Mutant(
         "admin/bulk.py",
-        "_has_grown(_at_most(parts),",
+        "_has_grown(counted,",
         "_has_grown(counts,",
         BULK + "it_asks_again_when_it_can_no_longer_count_to_the_end",
     ),

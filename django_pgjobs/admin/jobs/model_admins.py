@@ -35,7 +35,7 @@ class JobAdmin(ReadOnlyAdmin):
     def get_object(
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
-        """Return a job of this table, for those pages that are Django's own."""
+        """Return a job of this table, for Django's history and delete views."""
         jobs = {self.model: ungrouped(self.get_queryset(request))}
         return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
 

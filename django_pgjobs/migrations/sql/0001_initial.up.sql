@@ -827,8 +827,7 @@ CREATE TABLE bulk_acts (
     watched     bigint[]    NOT NULL DEFAULT '{}',
     stepped_at  timestamptz NOT NULL DEFAULT statement_timestamp(),
     ended_at    timestamptz,
-    -- Why it ended before its end; empty if it did not.
-    -- Why, as facts, which each reader gets in a sentence of their own language: {"by": "anna"},
+    -- Why it was stopped early; empty if it was not. As facts, so that it can be translated: {"by": "anna"},
     -- {"dead": 1, "of": 5} in a trial, {"failed": 2, "of": 20} later.
     stopped     jsonb       NOT NULL DEFAULT '{}',
 
