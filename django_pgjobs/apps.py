@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Any
 
 from django.apps import AppConfig
-from django.apps import apps as current_apps
-from django.apps.registry import Apps
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connections, router
 from django.db.models.signals import post_migrate, pre_migrate
@@ -26,7 +25,7 @@ class PgJobsConfig(AppConfig):
 
     def ready(self) -> None:
         # These need the app registry.
-        from . import checks  # noqa: F401, PLC0415
+        from . import checks, deserialization  # noqa: F401, PLC0415
         from .observability import logs  # noqa: F401, PLC0415
 
         if compat.HAS_TASKS:
@@ -36,12 +35,8 @@ class PgJobsConfig(AppConfig):
         autodiscover_modules("jobs")
         if _has_outbox():
             from .outbox import jobs  # noqa: F401, PLC0415
-        pre_migrate.connect(
-            _make_tables, sender=self, dispatch_uid="django_pgjobs.apps._make_tables"
-        )
-        post_migrate.connect(
-            _write_declarations, sender=self, dispatch_uid="django_pgjobs.apps._write_declarations"
-        )
+        pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
+        post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
 
 
 def _has_outbox() -> bool:
@@ -54,53 +49,57 @@ def _has_outbox() -> bool:
         return False
 
 
-def _make_tables(*, using: str, **kwargs: Any) -> None:
-    """Make the tables where the project's tests run without migrations.
+def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> None:
+    """Refuse a model that has one of our table names; create our tables without migrations.
 
-    Django would then make them of the models, which know nothing of the type, the sequences and
-    the partitions. It leaves alone what is there.
+    Where a project's tests run without migrations, Django would create the tables from the models,
+    which know nothing of the type, the sequences and the partitions. It skips tables that exist.
     """
-    # Only who migrates needs them.
+    # Only a process that migrates needs these.
     from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
 
-    from .migrations._sql import make_tables  # noqa: PLC0415
+    from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
+    from .migrations._sql import created_names, make_tables  # noqa: PLC0415
 
+    if not router.allow_migrate(using, "django_pgjobs"):
+        return
+    is_forwards = any(not backwards for _, backwards in plan)
+    if is_forwards and (clashes := find_clashing_models(using, created_names())):
+        raise clash_error(clashes)
     module, _ = MigrationLoader.migrations_module("django_pgjobs")
-    if module is None and router.allow_migrate(using, "django_pgjobs"):
+    if module is None:
         make_tables(connections[using])
 
 
-def _write_declarations(
-    *, using: str, apps: Apps = current_apps, verbosity: int = 1, **kwargs: Any
-) -> None:
-    """Write a shard's number, and the declared schedules and hooks, after each ``migrate``."""
-    # As ready(): these need the app registry.
+def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
+    """Number a shard, advance lagging sequences, and write the declared schedules and hooks.
+
+    ``flush`` sends the signal too, without a plan.
+    """
+    # As in ready(): these need the app registry.
     from .administration.declared_schedules import synchronise  # noqa: PLC0415
     from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
+    from .observability.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.hooks import declare_hooks  # noqa: PLC0415
+    from .store.sequences import advance_sequences  # noqa: PLC0415
     from .store.shards import number_shard, read_shard_number  # noqa: PLC0415
 
-    # Not after a backwards migration, nor after one of another database.
-    settings = get_settings()
-    if using not in get_shards() or not _has_schedules(apps):
+    settings, connection = get_settings(), connections[using]
+    # Another database was migrated, or only another app, or ours backwards.
+    if using not in get_shards() or ("plan" in kwargs and list_unapplied(connection)):
         return
-    if settings.shards and read_shard_number(connections[using]) is None:
-        number_shard(connections[using], get_shards()[using].number)
+    if settings.shards and read_shard_number(connection) is None:
+        number_shard(connection, get_shards()[using].number)
+    advanced = advance_sequences(connection)
+    if verbosity and advanced:
+        print(f"  Sequences advanced past the existing rows: {', '.join(advanced)}")
     hooks = registry.hooks(
         queue=settings.default_queue, max_attempts=settings.default_max_attempts
     )
-    declare_hooks(connections[using], hooks)
+    declare_hooks(connection, hooks)
     with on_shard(using):
         changes = synchronise(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")
-
-
-def _has_schedules(apps: Apps) -> bool:
-    try:
-        model = apps.get_model("django_pgjobs", "CronSchedule")
-    except LookupError:
-        return False
-    return any(field.name == "owner" for field in model._meta.get_fields())

@@ -178,6 +178,9 @@ class PgJobsSettings:
     current_tenant: str | None = None
     #: Days for which history partitions are created ahead.
     partitions_ahead: int = 7
+    #: Whether maintenance creates and drops partitions and rebuilds indexes. None leaves the
+    #: partitions alone while a new one would stop a logical replication.
+    maintenance_ddl: bool | None = None
 
     @property
     def keeps_state(self) -> bool:

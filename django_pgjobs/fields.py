@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import ast
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
@@ -13,14 +14,12 @@ from .states import JobStatus
 
 if TYPE_CHECKING:
     # Generic for the type checker only.
-    TextField = models.CharField[str, str]
-    ListField = models.Field[list[str], list[str]]
-    IdsField = models.Field[Any, Any]
+    TextField = models.CharField[Any, Any]
+    ListField = models.Field[Any, Any]
     InstantBase = models.DateTimeField[Any, Any]
 else:
     TextField = models.CharField
     ListField = models.Field
-    IdsField = models.Field
     InstantBase = models.DateTimeField
 
 
@@ -62,18 +61,26 @@ class InstantField(InstantBase):
         return name, "django.db.models.DateTimeField", args, kwargs
 
 
-class TextListField(ListField):
-    """A field of the type ``text[]``, as a list of strings.
+class ArrayColumn(ListField):
+    """A PostgreSQL array, as a list.
 
     Django's own ArrayField needs django.contrib.postgres in INSTALLED_APPS.
     """
+
+    def to_python(self, value: Any) -> Any:
+        """Return the list, also from the ``str()`` of it that ``dumpdata`` writes."""
+        return ast.literal_eval(value) if isinstance(value, str) else value
+
+
+class TextListField(ArrayColumn):
+    """A field of the type ``text[]``, as a list of strings."""
 
     def db_type(self, connection: BaseDatabaseWrapper) -> str:
         """Return the type of the column."""
         return "text[]"
 
 
-class IdListField(IdsField):
+class IdListField(ArrayColumn):
     """A field of the type ``bigint[]``, as a list of whole numbers.
 
     The lookup ``within`` finds the lists that have no other elements than those given.

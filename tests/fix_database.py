@@ -209,7 +209,7 @@ def _extra_partitions(connection: psycopg.Connection[Any]) -> list[str]:
 @contextmanager
 def database(conninfo: str, name: str, *, empty: bool = False) -> Iterator[str]:
     """Make a database with our tables, or an empty one; yield its connection string."""
-    from django_pgjobs.migrations._sql import _FOLDER
+    from django_pgjobs.migrations._sql import read_migrations
 
     with psycopg.connect(conninfo, autocommit=True) as connection:
         quoted = sql.Identifier(f"{connection.info.dbname}_{name}")
@@ -221,8 +221,8 @@ def database(conninfo: str, name: str, *, empty: bool = False) -> Iterator[str]:
         )
         try:
             with psycopg.connect(address, autocommit=True) as made:
-                if not empty:
-                    made.execute((_FOLDER / "0001_initial.up.sql").read_text(encoding="utf-8"))
+                for text in [] if empty else read_migrations():
+                    made.execute(text)
             yield address
         finally:
             connection.execute(drop)

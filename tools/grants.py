@@ -53,6 +53,7 @@ BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDA
 #: Calls that run every statement of the functions written in PL/pgSQL, in a transaction that is
 #: rolled back. Triggers run with what fires them.
 CALLS: Final[Mapping[str, tuple[str, ...]]] = {
+    "pgjobs_lagging_sequences": ("SELECT pgjobs_lagging_sequences()",),
     "room_under_cap": ("SELECT room_under_cap(1)",),
     "pgjobs_enqueue": (
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
@@ -199,7 +200,9 @@ class Planner:
             "array(SELECT attname::text FROM pg_attribute "
             "WHERE attrelid = class.oid AND attnum > 0 ORDER BY attnum), "
             "array(SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = class.oid) "
-            "FROM pg_class AS class WHERE class.oid = ANY (%s::regclass[]::oid[])",
+            "FROM pg_class AS class "
+            # With the sequences of identity columns.
+            "WHERE regexp_replace(class.relname, '_id_seq$', '') = ANY (%s)",
             [our_relations()],
         ).fetchall()
         self.tables = {
@@ -312,9 +315,10 @@ _HEADER: Final = """\
 
 def our_relations() -> list[str]:
     """Return the names of our tables and sequences, and of Django's record of migrations."""
-    text = (PACKAGE / "migrations" / "sql" / "0001_initial.up.sql").read_text()
-    tables = re.findall(r"^CREATE (?:UNLOGGED )?TABLE (\w+) \(", text, re.MULTILINE)
-    return [*tables, *re.findall(r"^CREATE SEQUENCE (\w+)", text, re.MULTILINE), _MIGRATIONS]
+    from django_pgjobs.migrations._sql import created_names  # noqa: PLC0415
+
+    names = created_names(kinds=["TABLE", "SEQUENCE"])
+    return [*sorted(name for name in names if not name.endswith("_default")), _MIGRATIONS]
 
 
 def _numbered(name: str) -> str:

@@ -36,6 +36,13 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
         min_value=0,
         max_value=2**31 - 1,
     )
+    max_enqueue_per_minute = forms.IntegerField(
+        label=gettext_lazy("Max enqueue per minute"),
+        help_text=gettext_lazy("Empty for no limit. Enforced only if quotas are turned on."),
+        required=False,
+        min_value=0,
+        max_value=2**31 - 1,
+    )
     quota_weight = forms.IntegerField(
         label=gettext_lazy("Quota weight"),
         help_text=gettext_lazy("Share of the workers, 1 to 1000."),

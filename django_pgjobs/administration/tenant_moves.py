@@ -28,6 +28,7 @@ from ..models import ActiveJob, AuditEntry, CronSchedule
 from ..shards import on_shard, shard_of_tenant
 from ..store import moves
 from ..store.administer import limit_lock_wait
+from ..store.sequences import advance_sequence
 from ..store.shards import find_known_ids
 from .actors import require
 from .audit import record
@@ -250,7 +251,8 @@ class TenantMove:
             moved.unfinished += len(jobs.active)
             moved.finished += len(jobs.completed)
         moves.put_belongings(target, moves.take_belongings(source, self.tenant, ids, schedule_ids))
-        moves.pass_id(target, max(ids, default=0))
+        # A job can depend only on lower ids, and bulk actions end at the last id.
+        advance_sequence(target, "jobs_id", past=max(ids, default=0))
         return moved
 
     def _choose_jobs(self, source: Any) -> tuple[list[int], list[int]]:

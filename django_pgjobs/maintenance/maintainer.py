@@ -34,6 +34,7 @@ from .quotas import QuotaKeeper
 from .reaper import Reaper
 from .reindexer import STATEMENT_TIMEOUT, Reindexer
 from .scheduler import Scheduler, SlotPruner
+from .sequences import SequenceKeeper
 from .service import MaintenanceService
 from .stager import Expirer, Stager
 from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
@@ -94,8 +95,12 @@ class Maintainer:
         """Return a maintainer of every service, with the project's settings."""
         read_statements()
         services: list[MaintenanceService] = [
+            # First: other services enqueue jobs.
+            SequenceKeeper(),
             Partitioner(
-                days_ahead=settings.partitions_ahead, retention=settings.history_retention
+                days_ahead=settings.partitions_ahead,
+                retention=settings.history_retention,
+                ddl=settings.maintenance_ddl,
             ),
             Reaper(
                 lease=settings.lease_duration,
@@ -132,9 +137,10 @@ class Maintainer:
             *([QuotaKeeper()] if settings.quotas else []),
             EpochKeeper(),
             PresenceKeeper(lease=settings.lease_duration),
-            # A pooler would lend its session, and the time that it may take, to others.
-            *([_new_reindexer(settings)] if settings.keeps_state else []),
         ]
+        # A pooler would lend its session, and the time that it may take, to others.
+        if settings.keeps_state and settings.maintenance_ddl is not False:
+            services.append(_new_reindexer(settings))
         session = Session(
             settings.database, "pgjobs maintenance", SessionOptions.from_settings(settings)
         )

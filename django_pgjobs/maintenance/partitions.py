@@ -14,7 +14,12 @@ from psycopg import errors
 from ..store.administer import purge_jobs
 from ..store.cursors import forget_cursors
 from ..store.dependencies import forget_batches, forget_dependencies, keep_parents
-from ..store.maintain import lock_old_history_of_job, lock_old_history_of_queue, read_clock
+from ..store.maintain import (
+    lock_old_history,
+    lock_old_history_of_job,
+    lock_old_history_of_queue,
+    read_clock,
+)
 from ..store.partitions import (
     PARTITIONED,
     Partition,
@@ -24,6 +29,7 @@ from ..store.partitions import (
     find_default,
     list_default_days,
     list_partitions,
+    list_publications,
 )
 from .service import Report
 
@@ -40,16 +46,26 @@ class Partitioner:
     Args:
         days_ahead: partitions to have beyond today's.
         retention: how long to keep history; None for ever.
+        ddl: whether to create and drop partitions; None for unless that would stop a logical
+            replication. Without, new rows go to the DEFAULT partition, and old ones are deleted.
         interval: between two runs.
     """
 
     days_ahead: int
     retention: timedelta | None
+    ddl: bool | None = None
     interval: timedelta = timedelta(minutes=10)
     name: str = "partitioner"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Create and drop the partitions that are due. Locked ones are left for the next run."""
+        if self.retention is not None:
+            forget_batches(connection, retention=self.retention, limit=batch_size)
+        if self._may_run_ddl(connection):
+            return self._change_partitions(connection)
+        return self._delete_old_rows(connection, batch_size)
+
+    def _change_partitions(self, connection: psycopg.Connection[Any]) -> Report:
         now = read_clock(connection).now
         today = now.astimezone(UTC).date()
         changed: list[str] = []
@@ -63,12 +79,29 @@ class Partitioner:
                 if table == "jobs_completed":
                     _keep_dependencies(connection, partition)
                 changed += _drop(connection, partition)
-        if self.retention is not None:
-            forget_batches(connection, retention=self.retention, limit=batch_size)
         # Last: with many rows to move it may meet the statement timeout.
         for table in PARTITIONED:
             changed += _create_past(connection, table, today)
         return Report(touched=changed)
+
+    def _may_run_ddl(self, connection: psycopg.Connection[Any]) -> bool:
+        if self.ddl is not None:
+            return self.ddl
+        if publications := list_publications(connection):
+            logger.warning(
+                "No partitions are created, because that would stop the subscribers of the "
+                "publication %s. manage.py pgjobs_doctor shows what to do.",
+                ", ".join(publications),
+            )
+        return not publications
+
+    def _delete_old_rows(self, connection: psycopg.Connection[Any], batch_size: int) -> Report:
+        if self.retention is None:
+            return Report()
+        with connection.transaction():
+            ids = lock_old_history(connection, retention=self.retention, limit=batch_size)
+            deleted = [job.id for job in purge_jobs(connection, ids)]
+        return Report(touched=deleted, is_full=len(deleted) >= batch_size)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

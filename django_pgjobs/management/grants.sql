@@ -11,6 +11,7 @@ GRANT SELECT (heartbeat_at, channel, idle_queues) ON job_workers TO :"producer";
 GRANT SELECT (id, tenant_id, epoch, created_at, scheduled_at, expires_at, status, claims, priority, job_name, queue_name, idempotency_key, group_key, batch_id, held_by, meta), INSERT (id, tenant_id, epoch, created_at, scheduled_at, expires_at, status, max_attempts, priority_worth, priority, payload_version, job_name, queue_name, idempotency_key, group_key, payload, meta), UPDATE (epoch, scheduled_at, expires_at, status, priority, payload_version, group_key, batch_id, held_by, held_cost, payload, meta) ON jobs_active TO :"producer";
 GRANT SELECT (id, completed_at, status, batch_id) ON jobs_completed TO :"producer";
 GRANT SELECT (queue_name, priority_aging) ON queue_config TO :"producer";
+GRANT SELECT (tenant_id, max_enqueue_per_minute) ON tenant_config TO :"producer";
 GRANT SELECT ON SEQUENCE jobs_epoch TO :"producer";
 GRANT USAGE ON SEQUENCE jobs_id, jobs_place TO :"producer";
 
@@ -75,9 +76,8 @@ GRANT SELECT, INSERT, UPDATE, DELETE ON queue_config TO :"admin";
 GRANT SELECT ON queue_minutes TO :"admin";
 GRANT SELECT, INSERT, UPDATE, DELETE ON tenant_config TO :"admin";
 GRANT SELECT ON tenant_holds TO :"admin";
-GRANT SELECT ON SEQUENCE jobs_epoch, jobs_epoch_low, jobs_fence, jobs_floors, jobs_running_epoch, jobs_running_epoch_low, jobs_waiting_floor TO :"admin";
-GRANT SELECT, USAGE ON SEQUENCE jobs_id TO :"admin";
-GRANT USAGE ON SEQUENCE jobs_place TO :"admin";
+GRANT SELECT ON SEQUENCE admin_audit_log_id_seq, cron_schedules_id_seq, enqueue_quotas_id_seq, job_statistics_id_seq, jobs_epoch, jobs_epoch_low, jobs_fence, jobs_floors, jobs_running_epoch, jobs_running_epoch_low, jobs_waiting_floor TO :"admin";
+GRANT SELECT, USAGE ON SEQUENCE jobs_id, jobs_place TO :"admin";
 
 -- reader: dashboards, without the arguments, results and errors of jobs.
 GRANT SELECT (id, acted_at, actor, act, jobs, tenants, part_of) ON admin_audit_log TO :"reader";

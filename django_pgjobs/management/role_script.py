@@ -29,7 +29,7 @@ _OF_A_TENANT: Final = ("producer", "reader")
 #: A server may have taken their execution from PUBLIC. They run with the rights of the caller.
 _FUNCTIONS: Final = (
     "check_job, end_of_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, "
-    "tenants_with_jobs, time_ago"
+    "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags"
 )
 
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"

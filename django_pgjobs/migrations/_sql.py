@@ -1,31 +1,144 @@
-"""A migration operation that runs named SQL files."""
+"""Migration operations that run SQL files, safely beside running workers and other tables."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
+from collections.abc import Collection, Sequence
 from pathlib import Path
+from time import sleep
+from typing import Final
 
-from django.db import migrations
+from django.core.management.base import CommandError
+from django.db import DatabaseError, migrations, router, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.base.schema import BaseDatabaseSchemaEditor
 from django.db.migrations.operations.base import Operation
+from django.db.migrations.state import ProjectState
+from psycopg import errors
 
-_FOLDER = Path(__file__).parent / "sql"
+from ._names import clash_error, find_clashes, find_own_schema
+
+FOLDER: Final = Path(__file__).parent / "sql"
+
+#: The ``lock_timeout`` of each try, in seconds. Enqueues and workers queue up behind a migration
+#: that waits for a lock, so it starts with short waits. Only a wait longer than
+#: ``deadlock_timeout`` makes autovacuum give way.
+LOCK_TIMEOUTS: Final = (0.1, 0.1, 0.2, 0.2, 0.4, 0.4, 0.8, 0.8, *[1.5] * 18)
 
 
-def make_tables(connection: BaseDatabaseWrapper) -> None:
-    """Make all tables, unless they are there."""
-    with connection.cursor() as cursor:
-        if "jobs_active" not in connection.introspection.table_names(cursor):
-            for text in read_migrations():
-                cursor.execute(text)
+def read_sql(name: str) -> str:
+    """Return the text of ``sql/<name>.sql``."""
+    return (FOLDER / f"{name}.sql").read_text(encoding="utf-8")
 
 
 def read_migrations() -> list[str]:
-    """Return the SQL of all migrations, in order."""
-    return [path.read_text(encoding="utf-8") for path in sorted(_FOLDER.glob("*.up.sql"))]
+    """Return the SQL that creates the current schema in an empty database, in order."""
+    return [path.read_text(encoding="utf-8") for path in sorted(FOLDER.glob("*.up.sql"))]
 
 
-class RunNamedSQL(migrations.RunSQL):
+def created_names(*texts: str, kinds: Collection[str] = ("TABLE", "SEQUENCE", "TYPE")) -> set[str]:
+    """Return the names of the objects that some SQL creates; by default, all migrations."""
+    pattern = rf"^CREATE (?:UNLOGGED )?(?:{'|'.join(kinds)}) (\w+)"
+    return set(re.findall(pattern, "\n".join(texts or read_migrations()), re.MULTILINE))
+
+
+def make_tables(connection: BaseDatabaseWrapper) -> None:
+    """Create all tables, unless they exist."""
+    if find_own_schema(connection) is None:
+        for text in read_migrations():
+            run_script(connection, text)
+
+
+def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
+    """Run the SQL of a migration, all or nothing, in the schema that has our tables.
+
+    If a lock is not granted quickly, all locks are released and the script starts again after a
+    pause. So it neither stalls the site behind a long transaction nor deadlocks with workers.
+
+    Raises:
+        CommandError: a name is taken, or the tables stayed locked. Nothing was changed.
+    """
+    if clashes := find_clashes(connection, created_names(text)):
+        raise clash_error(clashes)
+    for lock_timeout in LOCK_TIMEOUTS:
+        try:
+            _try_script(connection, text, lock_timeout)
+            return
+        except DatabaseError as error:
+            match error.__cause__:
+                case errors.LockNotAvailable() | errors.DeadlockDetected():
+                    sleep(lock_timeout)
+                case errors.DuplicateFunction() | errors.DuplicateTable():
+                    raise clash_error([str(error).partition("\n")[0]]) from error
+                case _:
+                    raise
+    raise CommandError(
+        "django_pgjobs could not lock its tables to migrate them, because another transaction "
+        "keeps using them. This migration changed nothing. End that transaction (see "
+        "pg_stat_activity), and run migrate again."
+    )
+
+
+def _try_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float) -> None:
+    with transaction.atomic(using=connection.alias), connection.cursor() as cursor:
+        cursor.execute("SELECT set_config('lock_timeout', %s, true)", [f"{lock_timeout}s"])
+        # New objects go to the first schema of the path, which need not be ours.
+        cursor.execute(
+            "SELECT set_config("
+            "'search_path', quote_ident(%(own)s) || ', ' || current_setting('search_path'), true"
+            ") WHERE %(own)s::text <> current_schema()",
+            {"own": find_own_schema(connection)},
+        )
+        cursor.execute(text)
+
+
+class RunScript(migrations.RunSQL):
+    """``RunSQL`` through ``run_script``.
+
+    Args:
+        forwards: the SQL to apply.
+        backwards: the SQL to unapply; empty if there is nothing to do.
+        state_operations: what the SQL means to Django's models.
+    """
+
+    def __init__(
+        self, forwards: str, backwards: str = "", *, state_operations: Sequence[Operation] = ()
+    ) -> None:
+        super().__init__([forwards], [backwards], state_operations=list(state_operations))
+        self._forwards, self._backwards = forwards, backwards
+
+    def is_needed(self, connection: BaseDatabaseWrapper) -> bool:
+        """Return whether the forward SQL has to run on this database."""
+        return True
+
+    def database_forwards(
+        self,
+        app_label: str,
+        schema_editor: BaseDatabaseSchemaEditor,
+        from_state: ProjectState,
+        to_state: ProjectState,
+    ) -> None:
+        connection = schema_editor.connection
+        if schema_editor.collect_sql:
+            super().database_forwards(app_label, schema_editor, from_state, to_state)
+        elif router.allow_migrate(connection.alias, app_label) and self.is_needed(connection):
+            run_script(connection, self._forwards)
+
+    def database_backwards(
+        self,
+        app_label: str,
+        schema_editor: BaseDatabaseSchemaEditor,
+        from_state: ProjectState,
+        to_state: ProjectState,
+    ) -> None:
+        connection = schema_editor.connection
+        if schema_editor.collect_sql:
+            super().database_backwards(app_label, schema_editor, from_state, to_state)
+        elif router.allow_migrate(connection.alias, app_label) and self._backwards:
+            run_script(connection, self._backwards)
+
+
+class RunNamedSQL(RunScript):
     """Run ``sql/<name>.up.sql`` forwards and ``sql/<name>.down.sql`` backwards.
 
     Args:
@@ -35,7 +148,5 @@ class RunNamedSQL(migrations.RunSQL):
 
     def __init__(self, name: str, *, state_operations: Sequence[Operation]) -> None:
         super().__init__(
-            sql=[(_FOLDER / f"{name}.up.sql").read_text(encoding="utf-8")],
-            reverse_sql=[(_FOLDER / f"{name}.down.sql").read_text(encoding="utf-8")],
-            state_operations=list(state_operations),
+            read_sql(f"{name}.up"), read_sql(f"{name}.down"), state_operations=state_operations
         )

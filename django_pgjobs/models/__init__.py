@@ -7,6 +7,7 @@ named constraints of the migrations; nothing here overrides ``save``.
 
 from __future__ import annotations
 
+from . import internal  # noqa: F401 - registers its models
 from .audit import AuditEntry
 from .batches import JobBatch
 from .breakers import Breaker

@@ -54,6 +54,12 @@ class TenantConfig(models.Model):
     max_concurrent_jobs = models.IntegerField(
         _("max concurrent jobs"), null=True, blank=True, help_text=_("Empty for no cap.")
     )
+    max_enqueue_per_minute = models.IntegerField(
+        _("max enqueue per minute"),
+        null=True,
+        blank=True,
+        help_text=_("Empty for no limit. Enforced only if quotas are turned on."),
+    )
     quota_weight = models.IntegerField(
         _("quota weight"), default=10, help_text=_("Share of the workers, 1 to 1000.")
     )

@@ -48,8 +48,8 @@ from .site_problems import (
     problems_of_breakers,
     problems_of_database,
     problems_of_maintenance,
+    problems_of_partitions,
     silence_of,
-    strays_of,
 )
 
 #: Most late schedules to report.
@@ -111,7 +111,7 @@ class Symptoms:
             *map(silence_of, self.silent),
             *map(lateness_of, self.late),
             *problems_of_breakers(self.breakers, self.held),
-            *(strays_of(table, rows) for table, rows in self.strays.items() if rows != 0),
+            *problems_of_partitions(self.strays),
             *(hold_of(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
         ]

@@ -12,7 +12,9 @@ from psycopg import errors, sql
 
 from ..conf import PgJobsSettings
 from ..store.maintain import read_clock
+from ..store.partitions import list_publications
 from ..store.schema import Drift, find_drift
+from ..store.sequences import list_lagging_sequences
 from ..store.sessions import Session, SessionOptions
 from .durations import duration
 from .findings import Check, Finding, Step
@@ -34,6 +36,8 @@ def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) ->
         _check_wake_ups(connection, settings),
         _check_clock(connection),
         _check_schema(connection),
+        _check_sequences(connection),
+        _check_publications(connection, settings),
     ]
 
 
@@ -125,3 +129,52 @@ def _correction(drift: Drift) -> list[Step]:
         drop = f"DROP INDEX CONCURRENTLY {wanted.name};\n" if drift.found else ""
         return [Step(title, text, f"{drop}{create};")]
     return []
+
+
+def _check_sequences(connection: psycopg.Connection[Any]) -> Check:
+    lagging = ", ".join(list_lagging_sequences(connection))
+    step = Step(
+        _("Advance them"),
+        _("migrate and maintenance do the same."),
+        "SELECT pgjobs_advance_sequences();",
+    )
+    finding = Finding(
+        _("Sequences are behind the rows: %(names)s.") % {"names": lagging},
+        _("The rows were copied without them. New jobs can get the ids of existing ones."),
+        (step,),
+    )
+    return Check(
+        "sequences",
+        _("Sequences"),
+        lagging or _("ahead of the rows"),
+        _("one is behind the rows"),
+        (finding,) if lagging else (),
+    )
+
+
+def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Check:
+    names = list_publications(connection)
+    findings = [
+        Finding(
+            _("The publication %(name)s replicates each partition by itself.") % {"name": name},
+            _(
+                "A new partition would stop its subscribers, so maintenance creates none. Publish "
+                "the parent tables instead, or choose a value for PGJOBS['MAINTENANCE_DDL']."
+            ),
+            (
+                Step(
+                    _("Publish the parent tables"),
+                    _("Only before the first subscription; it applies to all partitioned tables."),
+                    f"ALTER PUBLICATION {name} SET (publish_via_partition_root = true);",
+                ),
+            ),
+        )
+        for name in names
+    ]
+    return Check(
+        "publications",
+        _("Publications with partitions"),
+        ", ".join(names) or "0",
+        _("there is one, and PGJOBS['MAINTENANCE_DDL'] is not set"),
+        tuple(findings) if settings.maintenance_ddl is None else (),
+    )

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
 
 from ..administration.visibility import hidden_tables
 from ..conf import get_settings, get_shards
+from ..migrations._names import REMEDY, find_hiding
+from ..migrations._sql import created_names
 from ..store.shards import read_shard_number
 
 _APP = "django_pgjobs"
@@ -25,6 +28,11 @@ def explain_unusable(alias: str) -> str | None:
     try:
         if problem := explain_misnumbered(alias):
             return problem
+        if hiding := find_hiding(connection, created_names()):
+            return (
+                f"The search_path finds {', '.join(hiding)} instead of what django_pgjobs has "
+                f"under the same name. {REMEDY}"
+            )
         hidden = hidden_tables(connection)
     finally:
         connection.close()
@@ -70,9 +78,14 @@ def missing_migrations(alias: str) -> list[str]:
     """
     connection = connections[alias]
     try:
-        executor = MigrationExecutor(connection)
-        ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
-        plan = executor.migration_plan(ours)
-        return [migration.name for migration, _ in plan if migration.app_label == _APP]
+        return list_unapplied(connection)
     finally:
         connection.close()
+
+
+def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
+    """As ``missing_migrations``, but leave the connection open."""
+    executor = MigrationExecutor(connection)
+    ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
+    plan = executor.migration_plan(ours)
+    return [migration.name for migration, _ in plan if migration.app_label == _APP]

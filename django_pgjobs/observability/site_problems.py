@@ -10,6 +10,7 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ..conf import get_settings
 from ..store.breakers import BreakerState
 from ..store.database_state import DatabaseState, ServerState
 from ..store.observe import HeldJobs, SilentWorker, Vitals
@@ -139,7 +140,14 @@ def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Probl
     )
 
 
-def strays_of(table: str, rows: int | None) -> Problem:
+def problems_of_partitions(strays: Mapping[str, int | None]) -> Iterator[Problem]:
+    """Yield a problem for each table whose DEFAULT partition is missing or should be empty."""
+    for table, rows in strays.items():
+        if rows is None or (rows and get_settings().maintenance_ddl is not False):
+            yield _strays_of(table, rows)
+
+
+def _strays_of(table: str, rows: int | None) -> Problem:
     if rows is None:
         text = _(
             "%(table)s has no DEFAULT partition: on a day without a partition no job could end."

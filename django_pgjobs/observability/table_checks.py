@@ -10,6 +10,7 @@ from typing import Final
 from django.template.defaultfilters import filesizeformat
 from django.utils.translation import gettext as _
 
+from ..conf import get_settings
 from ..store.database_state import DatabaseState
 from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
@@ -71,10 +72,11 @@ def _check_partitions(state: DatabaseState) -> Check:
         else _("The partitions of the history end within two days."),
         _("Maintenance creates them; its log shows what prevents that."),
     )
+    is_short = state.days_ahead < _FEWEST_DAYS
     return Check(
         "partitions",
         _("Partitions ahead"),
         _("%(days)d days or more") % days,
         _("under 2 days"),
-        (finding,) if state.days_ahead < _FEWEST_DAYS else (),
+        (finding,) if is_short and get_settings().maintenance_ddl is not False else (),
     )

@@ -144,3 +144,9 @@ def lock_old_history_of_job(
     """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_job.sql."""
     params = {"job_name": job_name, "retention": retention, "limit": limit}
     return fetch_values(connection, "maintain/lock_old_history_of_job", params)
+
+
+def lock_old_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_old_history.sql."""
+    params = {"retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_history", params)

@@ -8,7 +8,6 @@ from typing import Any, Final
 
 from psycopg import sql
 
-from ..conf import MOST_SHARDS
 from .execute import Executor, execute, fetch_rows, fetch_values
 
 #: With this begins the name of the prepared transaction of each move.
@@ -27,7 +26,7 @@ class Link:
 # Without repr(): the rows hold arguments.
 @dataclass(frozen=True, slots=True, repr=False)
 class JobRows:
-    """Rows of some jobs on their way, as text."""
+    """Rows of some jobs on their way, as JSON text."""
 
     active: list[str]
     completed: list[str]
@@ -39,7 +38,7 @@ class JobRows:
 
 @dataclass(frozen=True, slots=True, repr=False)
 class Belongings:
-    """The other rows of a tenant on their way, as text."""
+    """The other rows of a tenant on their way, as JSON text."""
 
     places: list[str]
     keys: list[str]
@@ -99,11 +98,6 @@ def take_belongings(
 def put_belongings(connection: Executor, rows: Belongings) -> None:
     """Write the other rows of a tenant. See sql/move/put_belongings.sql."""
     execute(connection, "move/put_belongings", asdict(rows))
-
-
-def pass_id(connection: Executor, moved_id: int) -> None:
-    """Make only higher ids than that from now on. See sql/move/pass_id.sql."""
-    execute(connection, "move/pass_id", {"id": moved_id, "step": MOST_SHARDS})
 
 
 def list_prepared(connection: Executor, prefix: str) -> list[str]:

@@ -62,6 +62,11 @@ def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | No
     return names[0] if names else None
 
 
+def list_publications(connection: Executor) -> list[str]:
+    """Return those that a new partition would break. See sql/observe/list_publications.sql."""
+    return fetch_values(connection, "observe/list_publications", {})
+
+
 def measure_defaults(connection: Executor) -> dict[str, int | None]:
     """Return the bytes of each table's DEFAULT partition; None where it has none.
 
@@ -139,8 +144,8 @@ def create_partition(
 ) -> str:
     """Make and attach the partition of one UTC day of ``table``; return its name.
 
-    A table like the parent is filled with the rows of that day that the DEFAULT
-    partition holds, and attached: unlike ``CREATE TABLE … PARTITION OF`` that takes no
+    A table like the parent is attached, and gets the rows of that day that the DEFAULT
+    partition held: unlike ``CREATE TABLE … PARTITION OF`` that takes no
     ACCESS EXCLUSIVE lock on the parent, so completions go on. One partition a
     transaction, so that no two of them ever wait for each other.
 
@@ -160,6 +165,7 @@ def create_partition(
         "parent": sql.Identifier(schema, table),
         "default": sql.SQL(default or ""),
         "partition": sql.Identifier(schema, name),
+        "staging": sql.Identifier(schema, f"{name}_staging"),
         "check": sql.Identifier(f"{name}_bounds"),
         "column": sql.Identifier(PARTITIONED[table]),
         "starts_at": sql.Literal(starts_at.isoformat()),
@@ -168,7 +174,8 @@ def create_partition(
     with connection.transaction(), connection.cursor() as cursor:
         _limit_lock_wait(cursor, lock_timeout)
         hold = (_HOLD,) if is_today else ()
-        for command in (*_CREATE, *hold, *(_MOVE if default else ()), *_ATTACH):
+        attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
+        for command in (*_CREATE, *hold, *attach):
             cursor.execute(sql.SQL(command).format(**names))
         _give_to_owner(connection, names["partition"])
     return name
@@ -197,12 +204,16 @@ _CREATE: Final = (
     "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
 )
 _HOLD: Final = "LOCK TABLE {parent} IN SHARE ROW EXCLUSIVE MODE"
-_MOVE: Final = (
+# The rows are inserted after ATTACH: before, logical replication would send them as rows of a
+# table that the subscriber does not have, even with publish_via_partition_root.
+_TAKE_OUT: Final = (
+    "CREATE UNLOGGED TABLE {staging} (LIKE {parent})",
     "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE",
     "WITH moved AS (DELETE FROM {default} WHERE {column} >= {starts_at}::timestamptz "
-    "AND {column} < {ends_at}::timestamptz RETURNING *) INSERT INTO {partition} "
+    "AND {column} < {ends_at}::timestamptz RETURNING *) INSERT INTO {staging} "
     "SELECT * FROM moved",
 )
+_PUT_BACK: Final = ("INSERT INTO {partition} SELECT * FROM {staging}", "DROP TABLE {staging}")
 _ATTACH: Final = (
     "ALTER TABLE {parent} ATTACH PARTITION {partition} "
     "FOR VALUES FROM ({starts_at}) TO ({ends_at})",

@@ -8,6 +8,7 @@ from typing import Final
 
 from ..conf import MOST_SHARDS
 from .execute import Executor, fetch_values, open_transaction, run
+from .sequences import advance_sequence
 
 #: Shards make ids from here on, far beyond those that a site has made before it had shards.
 FIRST_ID: Final = 10**12
@@ -53,3 +54,10 @@ def number_shard(connection: Executor, number: int) -> None:
             )
         if number:
             cursor.execute(f"ALTER SEQUENCE jobs_fence RESTART {number * _FENCES:d}")
+
+
+def advance_fence(connection: Executor, *, past_token: int) -> None:
+    """Produce only higher fencing tokens from now on, unless that one is of another shard."""
+    claim = past_token >> 16
+    if claim // _FENCES == (read_shard_number(connection) or 0):
+        advance_sequence(connection, "jobs_fence", past=claim)

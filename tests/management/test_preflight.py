@@ -20,7 +20,7 @@ MISSING = (
 
 @pytest.fixture
 def unmigrated(tables):
-    """Make the last migration look as if it had not been applied."""
+    """Make a migration look as if it had not been applied."""
     recorder = MigrationRecorder(connections["default"])
     recorder.record_unapplied("django_pgjobs", "0001_initial")
     yield

@@ -7,6 +7,7 @@ from functools import cache
 import pytest
 
 from tests.releases.catalog import RELEASES, extract
+from tests.releases.sites import new_site
 
 
 @pytest.fixture(scope="session")
@@ -19,3 +20,17 @@ def code_of(tmp_path_factory):
 def release(request):
     """Run the test once for each released commit."""
     return request.param
+
+
+@pytest.fixture
+def site(db, conninfo):
+    """Return the test project with an empty database."""
+    with new_site(conninfo, "site") as site:
+        yield site
+
+
+@pytest.fixture
+def copy(db, conninfo):
+    """Return a second one."""
+    with new_site(conninfo, "copy") as site:
+        yield site

@@ -126,9 +126,9 @@ def test_models_and_migrations_agree(db, capsys):
 
 
 def test_the_files_of_a_migration_come_in_pairs():
-    from django_pgjobs.migrations._sql import _FOLDER
+    from django_pgjobs.migrations._sql import FOLDER
 
-    names = [path.name.removesuffix(".up.sql") for path in _FOLDER.glob("*.up.sql")]
+    names = [path.name.removesuffix(".up.sql") for path in FOLDER.glob("*.up.sql")]
 
     assert names
-    assert all((_FOLDER / f"{name}.down.sql").exists() for name in names)
+    assert all((FOLDER / f"{name}.down.sql").exists() for name in names)

@@ -14,26 +14,6 @@ MODELS = sorted(
     apps.get_app_config("django_pgjobs").get_models(), key=lambda model: model.__name__
 )
 
-# Part of the protocol only: no screen shows them and nothing in Python reads them as rows.
-WITHOUT_A_MODEL = {
-    "claim_floors",
-    "cron_runs",
-    "tenant_holds",
-    "enqueue_counts",
-    "job_dependencies",
-    "job_keys",
-    "job_hooks",
-    "job_places",
-    "job_seats",
-    "job_statistics",
-    "kept_epochs",
-    "limit_uses",
-    "maintenance_leader",
-    "muted_errors",
-    "outcome_counts",
-    "queue_minutes",
-}
-
 COLUMNS = """
     SELECT attname, format_type(atttypid, atttypmod), NOT attnotnull
     FROM pg_attribute
@@ -90,7 +70,8 @@ def default_values(table):
         return values
 
 
-def test_every_table_has_a_model_or_is_known_to_have_none():
+def test_every_table_has_a_model():
+    """Or dumpdata and flush would skip it."""
     with connection.cursor() as cursor:
         cursor.execute(
             "SELECT relname FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition "
@@ -104,7 +85,7 @@ def test_every_table_has_a_model_or_is_known_to_have_none():
     }
     ours = {model._meta.db_table for model in MODELS}
 
-    assert tables - of_others - {"django_migrations"} == ours | WITHOUT_A_MODEL
+    assert tables - of_others - {"django_migrations"} == ours
 
 
 def test_the_enum_has_the_states_in_their_order():

@@ -11,6 +11,7 @@ from django.db import connections
 from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.migrations._sql import make_tables
+from django_pgjobs.observability.schema import list_unapplied
 from django_pgjobs.store.shards import number_shard
 from tests.fix_database import database, empty_tables
 from tools.machine import free_port
@@ -63,7 +64,8 @@ def make_shard(address: str, alias: str, number: int) -> None:
     """Make a shard of a database as ``migrate`` does, but faster."""
     with alias_for(alias, address):
         make_tables(connections[alias])
-        MigrationRecorder(connections[alias]).record_applied("django_pgjobs", "0001_initial")
+        for name in list_unapplied(connections[alias]):
+            MigrationRecorder(connections[alias]).record_applied("django_pgjobs", name)
         number_shard(connections[alias], number)
 
 

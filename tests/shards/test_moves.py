@@ -416,15 +416,21 @@ MUTANTS = {
         "AND false AS",
         test_what_is_linked_with_a_job_that_stays_stays_too,
     ),
-    "ids": ("pass_id", "WHERE", "WHERE false AND", test_a_new_job_can_wait_for_a_moved_one),
+    "ids": (
+        "maintain/advance_sequence",
+        "AS is_moved",
+        "AS is_moved WHERE false",
+        test_a_new_job_can_wait_for_a_moved_one,
+    ),
 }
 
 
 @pytest.mark.parametrize("guard", MUTANTS)
 def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
     name, old, new, test = MUTANTS[guard]
-    assert old in statement(f"move/{name}")
-    changed = {f"move/{name}": statement(f"move/{name}").replace(old, new)}
+    name = name if "/" in name else f"move/{name}"
+    assert old in statement(name)
+    changed = {name: statement(name).replace(old, new)}
     monkeypatch.setattr(
         "django_pgjobs.store.execute.statement", lambda one: changed.get(one, statement(one))
     )

@@ -10,7 +10,8 @@
 -- Returns nothing.
 -- Locks   the tenant's rows of job_places, cron_schedules and tenant_config, until commit.
 WITH moved AS MATERIALIZED (
-    SELECT kept.gate, kept.place, kept.job_id FROM unnest(%(places)s::text[]::job_places[]) AS kept
+    SELECT kept.gate, kept.place, kept.job_id
+    FROM unnest(%(places)s::text[]) AS given, jsonb_populate_record(NULL::job_places, given::jsonb) AS kept
 ),
 fronts AS MATERIALIZED (
     SELECT moved.gate,
@@ -49,13 +50,15 @@ places AS (
     )
 ),
 keys AS (
-    INSERT INTO job_keys SELECT (kept).* FROM unnest(%(keys)s::text[]::job_keys[]) AS kept
+    INSERT INTO job_keys SELECT (kept).*
+    FROM unnest(%(keys)s::text[]) AS given, jsonb_populate_record(NULL::job_keys, given::jsonb) AS kept
     ON CONFLICT DO NOTHING
 ),
 -- A deploy may have declared it here already. It stays paused, and fires no slot again.
 schedules AS (
     INSERT INTO cron_schedules AS here
-    SELECT (kept).* FROM unnest(%(schedules)s::text[]::cron_schedules[]) AS kept
+    SELECT (kept).*
+    FROM unnest(%(schedules)s::text[]) AS given, jsonb_populate_record(NULL::cron_schedules, given::jsonb) AS kept
     ON CONFLICT (name, tenant_id) DO UPDATE
     SET enabled = here.enabled AND excluded.enabled,
         last_slot_at = greatest(here.last_slot_at, excluded.last_slot_at),
@@ -64,13 +67,14 @@ schedules AS (
     RETURNING here.id
 ),
 runs AS (
-    INSERT INTO cron_runs SELECT (kept).* FROM unnest(%(runs)s::text[]::cron_runs[]) AS kept
+    INSERT INTO cron_runs SELECT (kept).*
+    FROM unnest(%(runs)s::text[]) AS given, jsonb_populate_record(NULL::cron_runs, given::jsonb) AS kept
     WHERE kept.schedule_id IN (SELECT schedules.id FROM schedules)
 ),
 quotas AS (
     INSERT INTO enqueue_quotas (tenant_id, queue_name, below_priority, max_enqueue_per_minute, max_pending_jobs)
     SELECT kept.tenant_id, kept.queue_name, kept.below_priority, kept.max_enqueue_per_minute, kept.max_pending_jobs
-    FROM unnest(%(quotas)s::text[]::enqueue_quotas[]) AS kept
+    FROM unnest(%(quotas)s::text[]) AS given, jsonb_populate_record(NULL::enqueue_quotas, given::jsonb) AS kept
     WHERE NOT EXISTS (SELECT FROM enqueue_quotas AS here WHERE here.tenant_id = kept.tenant_id)
 ),
 -- The cap takes effect with release_tenant.
@@ -78,15 +82,17 @@ inherited AS (
     UPDATE tenant_holds AS hold
     SET had_config = true,
         max_concurrent_jobs = kept.max_concurrent_jobs
-    FROM unnest(%(configs)s::text[]::tenant_config[]) AS kept
+    FROM unnest(%(configs)s::text[]) AS given, jsonb_populate_record(NULL::tenant_config, given::jsonb) AS kept
     WHERE hold.tenant_id = kept.tenant_id
         AND NOT hold.had_config
     RETURNING kept.tenant_id,
+        kept.max_enqueue_per_minute,
         kept.quota_weight,
         kept.priority_boost
 )
 UPDATE tenant_config
-SET quota_weight = inherited.quota_weight,
+SET max_enqueue_per_minute = inherited.max_enqueue_per_minute,
+    quota_weight = inherited.quota_weight,
     priority_boost = inherited.priority_boost
 FROM inherited
 WHERE tenant_config.tenant_id = inherited.tenant_id

@@ -18,7 +18,7 @@ WITH arrived AS MATERIALIZED (
                 AND holder.job_name = job.job_name
                 AND holder.idempotency_key = job.idempotency_key
         ) AS is_twin
-    FROM unnest(%(active)s::text[]::jobs_active[]) AS job
+    FROM unnest(%(active)s::text[]) AS given, jsonb_populate_record(NULL::jobs_active, given::jsonb) AS job
 ),
 -- Limits, groups and breakers are judged anew by a claim here. What is due is pending at once: the stager
 -- may not look so far back.
@@ -44,22 +44,26 @@ active AS (
     FROM arrived
 ),
 completed AS (
-    INSERT INTO jobs_completed SELECT (kept).* FROM unnest(%(completed)s::text[]::jobs_completed[]) AS kept
+    INSERT INTO jobs_completed SELECT (kept).*
+    FROM unnest(%(completed)s::text[]) AS given, jsonb_populate_record(NULL::jobs_completed, given::jsonb) AS kept
 ),
 attempts AS (
-    INSERT INTO job_attempts SELECT (kept).* FROM unnest(%(attempts)s::text[]::job_attempts[]) AS kept
+    INSERT INTO job_attempts SELECT (kept).*
+    FROM unnest(%(attempts)s::text[]) AS given, jsonb_populate_record(NULL::job_attempts, given::jsonb) AS kept
 ),
 -- The fence tokens of this shard may be lower than those of the other.
 cursors AS (
     INSERT INTO job_cursors (job_id, fence_token, cursor)
     SELECT kept.job_id, 0, kept.cursor
-    FROM unnest(%(cursors)s::text[]::job_cursors[]) AS kept
+    FROM unnest(%(cursors)s::text[]) AS given, jsonb_populate_record(NULL::job_cursors, given::jsonb) AS kept
 ),
 dependencies AS (
-    INSERT INTO job_dependencies SELECT (kept).* FROM unnest(%(dependencies)s::text[]::job_dependencies[]) AS kept
+    INSERT INTO job_dependencies SELECT (kept).*
+    FROM unnest(%(dependencies)s::text[]) AS given, jsonb_populate_record(NULL::job_dependencies, given::jsonb) AS kept
 ),
 batches AS (
-    INSERT INTO job_batches SELECT (kept).* FROM unnest(%(batches)s::text[]::job_batches[]) AS kept
+    INSERT INTO job_batches SELECT (kept).*
+    FROM unnest(%(batches)s::text[]) AS given, jsonb_populate_record(NULL::job_batches, given::jsonb) AS kept
 )
 SELECT (job).id
 FROM arrived

@@ -2,8 +2,8 @@
 --
 -- ids  bigint[]
 --
--- Rows travel as the text of their table's type, which loses nothing. A running job is not taken: the
--- caller finds it left behind, and rolls back.
+-- Rows travel as JSON, because the order of columns depends on the release that created a database. A
+-- running job is not taken: the caller finds it left behind, and rolls back.
 --
 -- Returns one row with an array of such texts for each table.
 -- Locks   the rows, until commit.
@@ -11,22 +11,22 @@ WITH active AS (
     DELETE FROM jobs_active AS gone
     WHERE gone.id = ANY (%(ids)s::bigint[])
         AND gone.status <> 'running'
-    RETURNING gone::text
+    RETURNING to_jsonb(gone)::text
 ),
 completed AS (
-    DELETE FROM jobs_completed AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+    DELETE FROM jobs_completed AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
 attempts AS (
-    DELETE FROM job_attempts AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+    DELETE FROM job_attempts AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
 cursors AS (
-    DELETE FROM job_cursors AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+    DELETE FROM job_cursors AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
 dependencies AS (
-    DELETE FROM job_dependencies AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+    DELETE FROM job_dependencies AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
 batches AS (
-    DELETE FROM job_batches AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING gone::text
+    DELETE FROM job_batches AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 )
 SELECT ARRAY(TABLE active) AS active,
     ARRAY(TABLE completed) AS completed,

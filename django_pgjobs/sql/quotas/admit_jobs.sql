@@ -15,15 +15,19 @@
 -- `retry_after` (null where so many at once are always refused). No row: all jobs are admitted.
 -- Locks   the counters of its own server process, until commit.
 -- Index   enqueue_quotas_tenant, enqueue_counts_pkey
-WITH asked AS MATERIALIZED (
-    SELECT quota.id,
-        sum(wanted.jobs) AS jobs
+WITH wanted AS MATERIALIZED (
+    SELECT kind.tenant_id, kind.queue_name, kind.priority, kind.jobs
     FROM unnest(
         %(tenant_ids)s::bigint[],
         %(queues)s::text[],
         %(priorities)s::smallint[],
         %(jobs)s::integer[]
-    ) AS wanted (tenant_id, queue_name, priority, jobs)
+    ) AS kind (tenant_id, queue_name, priority, jobs)
+),
+matched AS MATERIALIZED (
+    SELECT quota.id,
+        sum(wanted.jobs) AS jobs
+    FROM wanted
     CROSS JOIN LATERAL (
         SELECT enqueue_quotas.id, enqueue_quotas.queue_name, enqueue_quotas.below_priority
         FROM enqueue_quotas
@@ -37,18 +41,43 @@ WITH asked AS MATERIALIZED (
         AND coalesce(wanted.priority < quota.below_priority, true)
     GROUP BY quota.id
 ),
+asked AS (
+    SELECT quota.id,
+        quota.tenant_id,
+        quota.queue_name,
+        quota.max_enqueue_per_minute,
+        quota.max_pending_jobs,
+        quota.pending_jobs,
+        quota.counted_at,
+        matched.jobs
+    FROM matched
+    JOIN enqueue_quotas AS quota ON quota.id = matched.id
+    UNION ALL
+    -- The rate in a tenant's settings is a quota too. The sign bit keeps its counters apart.
+    SELECT config.tenant_id | (1::bigint << 63),
+        config.tenant_id,
+        '',
+        config.max_enqueue_per_minute,
+        NULL,
+        NULL,
+        NULL,
+        sum(wanted.jobs)
+    FROM wanted
+    JOIN tenant_config AS config ON config.tenant_id = wanted.tenant_id
+    WHERE config.max_enqueue_per_minute IS NOT NULL
+    GROUP BY config.tenant_id
+),
 judged AS MATERIALIZED (
     SELECT quota.id,
         quota.tenant_id,
         quota.queue_name,
         quota.max_enqueue_per_minute,
         quota.max_pending_jobs,
-        asked.jobs,
-        coalesce(used.jobs, 0) + asked.jobs > quota.max_enqueue_per_minute AS is_fast,
+        quota.jobs,
+        coalesce(used.jobs, 0) + quota.jobs > quota.max_enqueue_per_minute AS is_fast,
         quota.counted_at > statement_timestamp() - interval '1 minute'
-            AND quota.pending_jobs + asked.jobs > quota.max_pending_jobs AS is_full
-    FROM asked
-    JOIN enqueue_quotas AS quota ON quota.id = asked.id
+            AND quota.pending_jobs + quota.jobs > quota.max_pending_jobs AS is_full
+    FROM asked AS quota
     LEFT JOIN LATERAL (
         SELECT sum(enqueue_counts.jobs) AS jobs
         FROM enqueue_counts

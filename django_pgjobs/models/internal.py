@@ -1,0 +1,209 @@
+"""Models of the tables that only our SQL statements use. They are not public API.
+
+They exist because ``dumpdata``, ``loaddata`` and ``flush`` skip a table without a model. The
+migrations explain the columns.
+"""
+
+from __future__ import annotations
+
+from django.db import models
+
+from ..fields import JobStatusField, TextListField
+from .manager import AliasManager
+
+
+class InternalModel(models.Model):
+    """A table without admin pages and without permissions."""
+
+    objects = AliasManager()
+
+    class Meta:
+        abstract = True
+        default_permissions = ()
+
+    def __str__(self) -> str:
+        return f"{self._meta.db_table} {self.pk}"
+
+
+class KeptEpoch(InternalModel):
+    epoch = models.BigIntegerField(primary_key=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "kept_epochs"
+
+
+class ClaimFloor(InternalModel):
+    pk = models.CompositePrimaryKey("generation", "epoch", "queue_name", "tenant_id")
+    generation = models.BigIntegerField()
+    epoch = models.BigIntegerField()
+    queue_name = models.TextField()
+    tenant_id = models.BigIntegerField()
+    claim_order = models.BigIntegerField()
+    job_id = models.BigIntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "claim_floors"
+
+
+class MutedError(InternalModel):
+    fingerprint = models.TextField(primary_key=True)
+    muted_at = models.DateTimeField()
+    muted_by = models.TextField()
+    release = models.TextField()
+    jobs = models.IntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "muted_errors"
+
+
+class TenantHold(InternalModel):
+    tenant_id = models.BigIntegerField(primary_key=True)
+    held_at = models.DateTimeField()
+    had_config = models.BooleanField()
+    max_concurrent_jobs = models.IntegerField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "tenant_holds"
+
+
+class EnqueueCount(InternalModel):
+    pk = models.CompositePrimaryKey("quota_id", "counted_at", "backend")
+    quota_id = models.BigIntegerField()
+    counted_at = models.DateTimeField()
+    backend = models.IntegerField()
+    jobs = models.BigIntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "enqueue_counts"
+
+
+class CronRun(InternalModel):
+    pk = models.CompositePrimaryKey("schedule_id", "slot_at")
+    schedule_id = models.BigIntegerField()
+    slot_at = models.DateTimeField()
+    recorded_at = models.DateTimeField()
+    job_id = models.BigIntegerField(null=True)
+    kind = models.TextField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "cron_runs"
+
+
+class OutcomeCount(InternalModel):
+    pk = models.CompositePrimaryKey("subject", "counted_at", "worker_id")
+    subject = models.TextField()
+    counted_at = models.DateTimeField()
+    worker_id = models.TextField()
+    successes = models.IntegerField()
+    failures = models.IntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "outcome_counts"
+
+
+class QueueMinute(InternalModel):
+    pk = models.CompositePrimaryKey("minute", "queue_name")
+    minute = models.DateTimeField()
+    queue_name = models.TextField()
+    completed = models.IntegerField()
+    failed = models.IntegerField()
+    dead = models.IntegerField()
+    started = models.IntegerField()
+    pending = models.IntegerField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "queue_minutes"
+
+
+class JobStatistic(InternalModel):
+    id = models.BigAutoField(primary_key=True)
+    kind = models.TextField()
+    queue_name = models.TextField()
+    job_name = models.TextField()
+    bound = models.FloatField()
+    count = models.BigIntegerField()
+    microseconds = models.BigIntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_statistics"
+
+
+class JobSeat(InternalModel):
+    pk = models.CompositePrimaryKey("gate", "fence_token")
+    gate = models.TextField(db_collation="C")
+    fence_token = models.BigIntegerField()
+    job_id = models.BigIntegerField()
+    cost = models.IntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_seats"
+
+
+class LimitUse(InternalModel):
+    pk = models.CompositePrimaryKey("gate", "used_at", "total")
+    gate = models.TextField(db_collation="C")
+    used_at = models.DateTimeField()
+    total = models.BigIntegerField()
+    cost = models.BigIntegerField()
+    expires_at = models.DateTimeField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "limit_uses"
+
+
+class JobPlace(InternalModel):
+    pk = models.CompositePrimaryKey("gate", "place")
+    gate = models.TextField(db_collation="C")
+    place = models.BigIntegerField()
+    job_id = models.BigIntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_places"
+
+
+class JobDependency(InternalModel):
+    pk = models.CompositePrimaryKey("job_id", "parent_id")
+    job_id = models.BigIntegerField()
+    parent_id = models.BigIntegerField()
+    is_batch = models.BooleanField()
+    wants = models.TextField()
+    status = JobStatusField(null=True)
+    result = models.JSONField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_dependencies"
+
+
+class JobKey(InternalModel):
+    pk = models.CompositePrimaryKey("tenant_id", "job_name", "idempotency_key")
+    tenant_id = models.BigIntegerField()
+    job_name = models.TextField()
+    idempotency_key = models.TextField()
+    job_id = models.BigIntegerField()
+    taken_at = models.DateTimeField()
+    expires_at = models.DateTimeField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_keys"
+
+
+class JobHook(InternalModel):
+    job_name = models.TextField(primary_key=True)
+    hook_name = models.TextField()
+    arguments = TextListField(null=True)
+    queue_name = models.TextField()
+    priority = models.SmallIntegerField()
+    max_attempts = models.IntegerField()
+    version = models.SmallIntegerField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "job_hooks"
+
+
+class MaintenanceLeader(InternalModel):
+    name = models.TextField(primary_key=True)
+    leader_id = models.TextField()
+    expires_at = models.DateTimeField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "maintenance_leader"

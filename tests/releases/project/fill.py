@@ -1,0 +1,165 @@
+"""Fill a database through the API and the workers of whichever release is on the path.
+
+The ids of the jobs are printed as JSON, by their labels.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import subprocess
+import sys
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from threading import Event
+from time import monotonic
+
+import django
+from django.core.management import call_command
+from django.db import connection
+
+DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
+IDS = {}
+
+
+def sql(text, *params):
+    with connection.cursor() as cursor:
+        cursor.execute(text, params or None)
+        return cursor.fetchall() if cursor.description else None
+
+
+def enqueue(job, label, at_first=None, arguments=None, **options):
+    arguments = (arguments or {}) | ({"at_first": at_first} if at_first else {})
+    enqueued = job.using(**options).enqueue(label=label, **arguments)
+    IDS[label] = enqueued.id
+    return enqueued
+
+
+def work_until(condition):
+    """Run a worker until a SQL condition holds, and kill it."""
+    command = [sys.executable, "-m", "django", "pgjobs_worker"]
+    with subprocess.Popen(command, env=os.environ | {"FILLING": "1"}, stdout=sys.stderr) as worker:
+        try:
+            deadline = monotonic() + 60
+            while not sql(f"SELECT {condition}")[0][0]:
+                assert monotonic() < deadline, sql("TABLE jobs_active")
+                Event().wait(0.05)
+        finally:
+            worker.kill()
+
+
+def configure():
+    from django.contrib.auth.models import Permission, User
+    from payroll import jobs
+
+    from django_pgjobs.administration import operations, schedules
+    from django_pgjobs.models import QueueConfig, TenantConfig
+
+    operator = User.objects.create(username="operator", is_staff=True)
+    operator.user_permissions.set(
+        Permission.objects.filter(content_type__app_label="django_pgjobs")
+    )
+    has_rate = hasattr(TenantConfig, "max_enqueue_per_minute")
+    TenantConfig.objects.create(
+        tenant_id=7,
+        max_concurrent_jobs=3,
+        quota_weight=30,
+        **({"max_enqueue_per_minute": 600} if has_rate else {}),
+    )
+    QueueConfig.objects.create(queue_name="aging", priority_aging=timedelta(minutes=1))
+    operations.pause(operator, "paused")
+    schedule = schedules.put_schedule(
+        operator,
+        jobs.pay,
+        name="payday",
+        cron="0 6 1 1 *",
+        tenant=7,
+        arguments={"label": "payday"},
+    )
+    schedules.run_schedule(operator, schedule.pk)
+
+
+def fill_format_1():
+    from payroll.jobs import LATER, declare, pay, transfer
+
+    from django_pgjobs.administration import operations
+
+    enqueue(pay, "completed", arguments={"details": DETAILS}, tenant=7, tags=["january"])
+    enqueue(pay, "old")
+    enqueue(pay, "dead", "fail", max_attempts=1)
+    enqueue(pay, "failed", "retry")
+    enqueue(pay, "retryable", "snooze")
+    enqueue(pay, "running", "hang")
+    enqueue(pay, "cancelling", "hang")
+    enqueue(pay, "scheduled", delay=LATER, expires=LATER, idempotency_key="once")
+    operations.cancel(None, [enqueue(pay, "cancelled", delay=LATER).id], reason="A mistake.")
+    work_until(
+        "NOT EXISTS (SELECT FROM jobs_active WHERE status = 'pending') "
+        "AND (SELECT count(*) FROM jobs_active WHERE status = 'running') = 2"
+    )
+    operations.cancel(None, [IDS["cancelling"]])
+
+    operations.open_breaker(None, "bank", reason="It is down.")
+    operations.open_breaker(None, "tax office")
+    enqueue(transfer, "behind an open breaker")
+    enqueue(declare, "behind a half-open breaker")
+    enqueue(pay, "paused", queue="paused")
+
+
+def fill_format_2():
+    from payroll import jobs
+
+    from django_pgjobs import enqueue_batch
+    from django_pgjobs.models import Quota
+
+    Quota.objects.create(queue_name="mail", max_pending_jobs=1000)
+    for number in range(1, 6):
+        enqueue(jobs.post, f"post {number}", arguments={"account": 1})
+    enqueue(jobs.mail, "mail 1")
+    enqueue(jobs.mail, "mail 2")
+    enqueue(jobs.remind, "reminder")
+    enqueue(jobs.import_rows, "import")
+    enqueue(jobs.book, "booking", delay=jobs.LATER)
+    enqueue(jobs.pay, "child", after=enqueue(jobs.pay, "parent", delay=jobs.LATER))
+    enqueue_batch(
+        [
+            jobs.pay.prepare(label="member 1"),
+            jobs.pay.using(delay=jobs.LATER).prepare(label="member 2"),
+        ],
+        on_success=jobs.pay.prepare(label="callback"),
+    )
+
+
+def fill():
+    from payroll import jobs
+
+    from django_pgjobs.store import breakers
+
+    sql("CREATE TABLE payroll_runs (id bigserial PRIMARY KEY, label text NOT NULL)")
+    call_command("migrate", verbosity=0)
+    configure()
+    fill_format_1()
+    if jobs.HAS_FORMAT_2:
+        fill_format_2()
+    work_until(
+        "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
+        "AND payload ->> 'label' NOT IN ('paused', 'running', 'cancelling'))"
+    )
+    sql(
+        "UPDATE jobs_completed SET completed_at = now() - interval '3 days' WHERE id = %s",
+        IDS["old"],
+    )
+    call_command("pgjobs_maintain", "--once", stdout=sys.stderr)
+    # No command leaves a breaker half-open while it holds a job.
+    change = {"name": "tax office", "from_states": ["open"], "state": "half_open", "reason": ""}
+    if jobs.HAS_FORMAT_2:
+        breakers.change_breaker(connection, breakers.BreakerChange(**change, pause=timedelta(0)))
+    else:
+        breakers.change_breaker(connection, **change, pause=None)
+    enqueue(jobs.pay, "pending", queue="aging", priority=5, tenant=7)
+
+
+if __name__ == "__main__":
+    django.setup()
+    fill()
+    print(json.dumps(IDS))

@@ -1,0 +1,89 @@
+"""Jobs as a project of each release declares them. A successful run notes its label in a table."""
+
+from __future__ import annotations
+
+import os
+import threading
+from datetime import timedelta
+
+from django.db import connection
+
+import django_pgjobs
+from django_pgjobs import Breaker, JobContext, Retry, Snooze, job
+
+HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
+LATER = timedelta(hours=1)
+
+
+def note(label):
+    with connection.cursor() as cursor:
+        cursor.execute("INSERT INTO payroll_runs (label) VALUES (%s)", [label])
+
+
+@job
+def pay(context: JobContext, *, label: str, at_first: str = "", details: object = None):
+    """Do as ``at_first`` says while the database is filled, and succeed afterwards."""
+    match at_first if "FILLING" in os.environ else "":
+        case "fail":
+            raise ValueError("The account is closed.")
+        case "retry":
+            raise Retry(delay=LATER)
+        case "snooze":
+            raise Snooze(LATER)
+        case "hang":
+            context.progress(1, 2, "half")
+            threading.Event().wait()
+    note(label)
+    return details
+
+
+@job(breaker="bank")
+def transfer(*, label: str):
+    note(label)
+
+
+@job(breaker=Breaker(name="tax office", cooldown=LATER))
+def declare(*, label: str):
+    note(label)
+
+
+@job(cron="0 3 1 1 *")
+def close_year():
+    note("schedule")
+
+
+if HAS_FORMAT_2:
+
+    @job(group_by="account")
+    def post(*, account: int, label: str):
+        if "FILLING" in os.environ:
+            raise Retry(delay=LATER)
+        note(label)
+
+    @job(limits=[django_pgjobs.Limit("mail", per_hour=1)])
+    def mail(*, label: str):
+        note(label)
+
+    @job(at_a_time=2)
+    def export(*, label: str):
+        note(label)
+
+    @job(unique_by="label", unique_for=LATER)
+    def remind(*, label: str):
+        note(label)
+
+    @job
+    def undo(*, label: str):
+        note(f"undo {label}")
+
+    @job(on_failure=undo)
+    def book(*, label: str):
+        note(label)
+
+    @job
+    def import_rows(context: JobContext, *, label: str):
+        if context.cursor is None:
+            context.save_cursor(41)
+            raise Snooze(LATER)
+        context.save_cursor(context.cursor + 1)
+        note(f"{label} {context.cursor}")

@@ -1,0 +1,62 @@
+"""Use a database that fill.py has filled, with today's code: read it, and unblock its jobs."""
+
+from __future__ import annotations
+
+import json
+import sys
+
+import django
+from fill import DETAILS, sql
+
+
+def read(ids):
+    from django.contrib.auth.models import User
+    from django.test import Client
+
+    from django_pgjobs import get_job
+    from django_pgjobs.models import ActiveJob
+
+    assert get_job(ids["completed"]).result == DETAILS
+    assert get_job(ids["dead"]).error == "The account is closed."
+    assert get_job(ids["old"]).status == "completed"
+    assert [one.outcome for one in ActiveJob.objects.history_of(ids["failed"]).attempts] == [
+        "failed"
+    ]
+
+    client = Client()
+    client.force_login(User.objects.get(username="operator"))
+    lists = ["activejob", "completedjob", "jobattempt", "breaker", "cronschedule", "queueconfig"]
+    pages = ["", *(f"{name}/" for name in lists), "tenantconfig/7/change/"]
+    pages += [f"activejob/{job_id}/change/" for job_id in ids.values()]
+    for page in pages:
+        assert client.get(f"/admin/django_pgjobs/{page}", follow=True).status_code == 200, page
+
+
+def unblock(ids):
+    from django.contrib.auth.models import User
+    from payroll import jobs
+
+    from django_pgjobs.administration import operations
+
+    operator = User.objects.get(username="operator")
+    operations.close_breaker(operator, "bank")
+    operations.resume(operator, "paused")
+    operations.redrive(operator, [ids["dead"]])
+    assert jobs.pay.using(idempotency_key="once").enqueue(label="twice").id == ids["scheduled"]
+    assert jobs.pay.enqueue(label="new").id > max(ids.values())
+    if "booking" in ids:
+        operations.cancel(operator, [ids["booking"]])
+        jobs.post.enqueue(account=1, label="post 6")
+        assert not jobs.remind.enqueue(label="reminder").created
+        # The rate limit is still used up, or else the mail would be pending.
+        assert sql("SELECT uses FROM room_of_limit('limit mail', now())") == [(0,)]
+        sql("UPDATE limits SET per_period_override = 2")
+    # An hour passes.
+    sql("UPDATE jobs_active SET scheduled_at = now() WHERE scheduled_at > now()")
+    sql("UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'")
+
+
+if __name__ == "__main__":
+    django.setup()
+    read(json.loads(sys.argv[1]))
+    unblock(json.loads(sys.argv[1]))

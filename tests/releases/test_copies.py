@@ -1,0 +1,159 @@
+"""A database that was copied with Django's or PostgreSQL's tools goes on working."""
+
+from __future__ import annotations
+
+import json
+
+import psycopg
+import pytest
+
+from tests.fix_workers import wait_until
+from tests.releases.sites import new_site
+from tools.postgres import PostgresServer
+
+pytestmark = [pytest.mark.process, pytest.mark.thorough]
+
+LOGICAL = {"wal_level": "logical", "wal_retrieve_retry_interval": 50, "fsync": False}
+OF_DJANGO = ("auth_", "django_", "payroll_")
+
+
+def counts(site):
+    """Return how many rows each of our tables has."""
+    return {
+        name: len(rows) for name, rows in site.rows().items() if not name.startswith(OF_DJANGO)
+    }
+
+
+def copy_runs(site, copy):
+    copy.restore(site.client("pg_dump", "--table", "payroll_runs"))
+
+
+def lagging(site):
+    return sorted(site.values("SELECT name FROM pgjobs_lagging_sequences()"))
+
+
+@pytest.mark.parametrize("form", ["json", "xml"])
+def test_dumpdata_and_loaddata_carry_everything(site, copy, tmp_path, form):
+    ids = site.fill()
+    # In the copy, migrate gives the declared schedule another id.
+    site.connection.execute("UPDATE cron_schedules SET id = 50 WHERE owner <> ''")
+    dump = tmp_path / f"dump.{form}"
+    without = ("--exclude", "contenttypes", "--exclude", "auth.permission")
+    site.manage("dumpdata", "--natural-foreign", *without, "--format", form, "--output", dump)
+    copy.manage("migrate")
+    copy_runs(site, copy)
+
+    for _ in range(2):
+        copy.manage("loaddata", dump)
+
+    assert counts(copy) == counts(site)
+    assert lagging(copy) == []
+    assert copy.values("SELECT job_names FROM breakers WHERE name = 'bank'") == [
+        ["payroll.jobs.transfer"]
+    ]
+    copy.finish(ids)
+
+
+def test_a_dump_of_the_data_alone_keeps_the_order_of_groups(site, copy):
+    ids = site.fill()
+    # As when the space of deleted rows was used again.
+    site.connection.execute(
+        "UPDATE job_places SET job_id = job_id WHERE job_id = %s", [ids["post 2"]]
+    )
+    copy.restore(site.client("pg_dump", "--schema-only"))
+
+    copy.restore(site.client("pg_dump", "--data-only"))
+
+    copy.finish(ids)
+
+
+def by_maintenance(copy):
+    copy.manage("pgjobs_maintain", "--once")
+
+
+def by_migrate(copy):
+    copy.manage("migrate")
+
+
+def by_sqlsequencereset(copy):
+    copy.connection.execute(copy.manage("sqlsequencereset", "django_pgjobs"))
+
+
+def by_the_doctor(copy):
+    checks = json.loads(copy.manage("pgjobs_doctor", "--json", fails=True))["checks"]
+    (check,) = [check for check in checks if check["id"] == "sequences"]
+    copy.connection.execute(check["findings"][0]["steps"][0]["sql"])
+
+
+@pytest.mark.parametrize(
+    "repair", [by_maintenance, by_migrate, by_sqlsequencereset, by_the_doctor]
+)
+def test_a_copy_without_sequences_is_repaired(site, copy, repair):
+    ids = site.fill()
+    # Epochs move on while vacuum is held back.
+    site.connection.execute("UPDATE jobs_active SET epoch = 9")
+    lines = site.client("pg_dump").splitlines(keepends=True)
+    ours = ("jobs_", "job_", "cron_", "enqueue_", "admin_audit")
+    starts = tuple(f"SELECT pg_catalog.setval('public.{name}" for name in ours)
+    copy.restore("".join(line for line in lines if not line.startswith(starts)))
+    assert {"jobs_fence", "jobs_id", "jobs_place", "cron_schedules_id_seq"} <= set(lagging(copy))
+
+    repair(copy)
+
+    assert lagging(copy) == []
+    copy.finish(ids)
+
+
+@pytest.fixture
+def replicated():
+    """Return a filled site, an empty copy of its schema, and a function that links them."""
+    with (
+        PostgresServer.ephemeral(settings=LOGICAL) as server,
+        new_site(server.url(), "from") as site,
+        new_site(server.url(), "to") as copy,
+    ):
+        ids = site.fill()
+        copy.restore(site.client("pg_dump", "--schema-only"))
+
+        def subscribe(options=""):
+            site.connection.execute(f"CREATE PUBLICATION everything FOR ALL TABLES {options}")
+            # Within one server, CREATE SUBSCRIPTION cannot create its slot itself.
+            site.connection.execute(
+                "SELECT pg_create_logical_replication_slot('copy', 'pgoutput')"
+            )
+            source = psycopg.sql.quote(server.url(site.connection.info.dbname))
+            copy.connection.execute(
+                f"CREATE SUBSCRIPTION copy CONNECTION {source} PUBLICATION everything "
+                "WITH (create_slot = false)"
+            )
+            syncing = "SELECT srrelid FROM pg_subscription_rel WHERE srsubstate <> 'r'"
+            wait_until(lambda: not copy.values(syncing), "all tables are copied")
+
+        try:
+            yield site, copy, ids, subscribe
+        finally:
+            copy.connection.execute("DROP SUBSCRIPTION IF EXISTS copy")
+
+
+@pytest.mark.parametrize(
+    ("options", "creates"), [("", False), ("WITH (publish_via_partition_root = true)", True)]
+)
+def test_logical_replication_survives_new_days(replicated, options, creates):
+    site, copy, ids, subscribe = replicated
+    subscribe(options)
+    partitions = "SELECT count(*) FROM pg_inherits"
+    (before,) = site.values(partitions)
+    later = "UPDATE jobs_completed SET completed_at = now() + interval '9 days' WHERE id = %s"
+    site.connection.execute(later, [ids["cancelled"]])
+    site.settings = "PGJOBS['PARTITIONS_AHEAD'] = 10"
+
+    site.manage("pgjobs_maintain", "--once")
+    site.connection.execute(later, [ids["completed"]])
+
+    assert (site.values(partitions) != [before]) == creates
+    arrived = "SELECT count(*) FROM jobs_completed WHERE completed_at > now() + interval '8 days'"
+    wait_until(lambda: copy.values(arrived) == [2], "both jobs arrive")
+    copy.connection.execute("DROP SUBSCRIPTION copy")
+    copy.connection.execute(copy.manage("sqlsequencereset", "django_pgjobs", "auth"))
+    copy.connection.execute("SELECT setval('payroll_runs_id_seq', 1000)")
+    copy.finish(ids)

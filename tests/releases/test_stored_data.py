@@ -1,0 +1,127 @@
+"""A database of each release is migrated without loss, and its jobs run."""
+
+from __future__ import annotations
+
+import pytest
+
+from django_pgjobs.states import JobStatus
+from tests.releases.catalog import RELEASES
+
+pytestmark = pytest.mark.process
+
+FORMAT_1, FORMAT_2 = RELEASES[:2]
+
+HISTORY_FILES = """
+    SELECT relfilenode FROM pg_class
+    WHERE relkind = 'r' AND relname ~ '^(jobs_completed|job_attempts)_' ORDER BY relname
+"""
+
+
+def upgraded(table, row, release):
+    """Return a row of a release as the migrations are meant to leave it."""
+    if table == "jobs_active":
+        # Computed with floats since format 2, which may round the other way.
+        row = row | {"claim_order": pytest.approx(row["claim_order"], abs=1, rel=0)}
+        if release.format == 1 and row["held_by"]:
+            row["held_by"] = f"breaker {row['held_by']}"
+    if table == "breakers" and release.format == 1 and row["state"] == "half_open":
+        row = row | {"retry_at": row["changed_at"]}
+    return row
+
+
+def test_everything_survives_and_the_waiting_jobs_run(release, code_of, site, copy):
+    ids = site.fill(code_of(release))
+    before, files = site.rows(), site.values(HISTORY_FILES)
+    statuses = {job["status"] for job in before["jobs_active"] + before["jobs_completed"]}
+    assert statuses == set(JobStatus.values)
+
+    site.manage("migrate")
+
+    after = site.rows()
+    for table, rows in before.items():
+        kept = [{column: row[column] for column in rows[0]} for row in after[table] if rows]
+        assert [row for row in rows if upgraded(table, row, release) not in kept] == [], table
+    assert site.values(HISTORY_FILES) == files
+    copy.manage("migrate")
+    assert site.schema() == copy.schema()
+    site.finish(ids)
+
+
+@pytest.mark.thorough
+def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):
+    site.manage("migrate", code=code_of(FORMAT_2))
+    site.connection.execute("ALTER TABLE queue_config ADD COLUMN owner text")
+    before = site.schema()
+
+    site.manage("migrate", "django_pgjobs", "0002")
+
+    assert site.schema() == before
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    ("old", "change", "named"),
+    [
+        (FORMAT_1, "ALTER TABLE jobs_active DROP COLUMN losses", "jobs_active.losses"),
+        (FORMAT_1, "ALTER TABLE jobs_completed ADD COLUMN log text", "jobs_completed.log"),
+        (FORMAT_1, "ALTER TABLE breakers ALTER probes TYPE bigint", "breakers.probes"),
+        (FORMAT_2, "DROP TABLE job_cursors", "job_cursors.cursor"),
+        (FORMAT_2, "DROP FUNCTION end_of_job", "end_of_job()"),
+    ],
+    ids=str,
+)
+def test_an_unrecognized_schema_is_named_and_left_alone(code_of, site, old, change, named):
+    site.manage("migrate", code=code_of(old))
+    site.connection.execute(change)
+    before = site.schema(), site.rows()
+
+    output = site.manage("migrate", fails=True)
+
+    assert named in output
+    assert f"format {old.format}" in output
+    assert "Traceback" not in output
+    assert (site.schema(), site.rows()) == before
+
+
+@pytest.mark.thorough
+def test_another_app_can_be_migrated_before_ours(code_of, site):
+    site.manage("migrate", "django_pgjobs", code=code_of(FORMAT_1))
+
+    site.manage("migrate", "auth")
+
+    assert site.values("SELECT name FROM django_migrations WHERE app = 'django_pgjobs'") == [
+        "0001_initial"
+    ]
+
+
+@pytest.mark.thorough
+def test_new_objects_join_our_tables_in_a_schema_that_is_not_the_first(code_of, site):
+    site.manage("migrate", "auth", code=code_of(FORMAT_1))
+    site.connection.execute("CREATE SCHEMA pgjobs")
+    search_path = "DATABASES['default']['OPTIONS'] = {{'options': '-c search_path={}'}}"
+    site.settings = search_path.format("pgjobs,public")
+    site.manage("migrate", "django_pgjobs", code=code_of(FORMAT_1))
+    site.settings = search_path.format("public,pgjobs")
+
+    site.manage("migrate")
+
+    assert site.values(
+        "SELECT relnamespace::regnamespace::text FROM pg_class WHERE relname ~ '^job' UNION "
+        "SELECT pronamespace::regnamespace::text FROM pg_proc WHERE proname ~ '^pgjobs_'"
+    ) == ["pgjobs"]
+
+
+@pytest.mark.thorough
+def test_web_processes_of_format_1_still_enqueue_after_the_migration(code_of, site):
+    site.manage("migrate", code=code_of(FORMAT_1))
+    site.manage("migrate")
+
+    site.run(
+        "from django_pgjobs import enqueue_many\n"
+        "from payroll.jobs import pay\n"
+        "pay.using(idempotency_key='k').enqueue(label='one')\n"
+        "for count in (2, 2000): enqueue_many([pay.prepare(label='many')] * count)",
+        code=code_of(FORMAT_1),
+    )
+
+    assert site.values("SELECT count(*) FROM jobs_active WHERE status = 'pending'") == [2003]
