@@ -65,6 +65,14 @@ _MOST: Final = {"default_max_attempts": MAX_ATTEMPTS, "default_quota_weight": 10
 _MOST_INTEGER: Final = 2**31 - 1
 
 
+class _Default(timedelta):
+    """A duration that the project has not set, so it may be derived from another setting."""
+
+
+_LEASE: Final = _Default(seconds=45)
+_HEARTBEAT: Final = _Default(seconds=15)
+
+
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class PgJobsSettings:
     """The PGJOBS setting, validated.
@@ -130,10 +138,11 @@ class PgJobsSettings:
     #: Most jobs taken by one claim.
     claim_batch_size: int = 200
     #: How long an attempt counts as alive without a renewal of its lease. With the reaper's
-    #: interval and the start of the next attempt it stays below a minute.
-    lease_duration: timedelta = timedelta(seconds=45)
-    #: Between two renewals; at most a third of the lease.
-    heartbeat_interval: timedelta = timedelta(seconds=15)
+    #: interval and the start of the next attempt it stays below a minute. The default grows to
+    #: three heartbeats.
+    lease_duration: timedelta = _LEASE
+    #: Between two renewals; at most a third of the lease. The default shrinks to that.
+    heartbeat_interval: timedelta = _HEARTBEAT
     #: Longest wait of an idle worker between two polls.
     poll_interval: timedelta = timedelta(seconds=1)
     #: Whether producers wake sleeping workers with NOTIFY. False behind a pooler in
@@ -211,6 +220,7 @@ class PgJobsSettings:
         _check_types(self)
         _check_positive(self)
         _check_limits(self)
+        _derive_defaults(self)
         _check_list("MIDDLEWARE", self.middleware)
         _check_list("META_PROCESSORS", self.meta_processors)
         _check_protection(self)
@@ -381,6 +391,25 @@ def find_function(key: str, path: str) -> Callable[..., Any]:
             f"PGJOBS[{key!r}] names {path!r}, which is {function!r} and not callable."
         )
     return function
+
+
+def _derive_defaults(values: PgJobsSettings) -> None:
+    """Fit the default lease or heartbeat to the other one, so that either can be set alone.
+
+    A derived value is a default too, and is derived again by ``dataclasses.replace``.
+    """
+    lease, heartbeat = values.lease_duration, values.heartbeat_interval
+    if isinstance(heartbeat, _Default):
+        room = _LEASE if isinstance(lease, _Default) else lease
+        heartbeat = _as_default(max(min(_HEARTBEAT, room // 3), timedelta.resolution))
+    if isinstance(lease, _Default):
+        lease = _as_default(min(max(_LEASE, heartbeat * 3), LONGEST_DURATION))
+    object.__setattr__(values, "lease_duration", lease)
+    object.__setattr__(values, "heartbeat_interval", heartbeat)
+
+
+def _as_default(value: timedelta) -> timedelta:
+    return _Default(value.days, value.seconds, value.microseconds)
 
 
 def _check_types(values: PgJobsSettings) -> None:
