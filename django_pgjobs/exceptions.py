@@ -14,7 +14,6 @@
     │   ├── PayloadNotStored
     │   ├── PayloadTooLarge
     │   └── TooManyJobs
-    ├── JobNotFound                    to whoever asks for a job by its id
     ├── AttemptError                   inside a worker
     │   ├── DependencyNotMet
     │   ├── EncryptionKeyMissing
@@ -28,6 +27,7 @@
     ├── EventRefused                   by the target of an event
     ├── ShardUnavailable               to whoever asks several databases
     └── OperationError                 to an administrator
+        ├── JobNotFound                also when code asks for a job by its id
         ├── PermissionRequired
         └── ScheduleNotFound
 
@@ -117,18 +117,6 @@ class TooManyJobs(EnqueueError):
     def __init__(self, message: str, *, retry_after: timedelta | None) -> None:
         super().__init__(message)
         self.retry_after = retry_after
-
-
-class JobNotFound(PgJobsError):
-    """There is no job of that id: not yet, not any more, or it never was.
-
-    Attributes:
-        job_id: the id.
-    """
-
-    def __init__(self, message: str, *, job_id: int) -> None:
-        super().__init__(message)
-        self.job_id = job_id
 
 
 class AttemptError(PgJobsError):
@@ -233,6 +221,18 @@ class ShardUnavailable(PgJobsError):
 
 class OperationError(PgJobsError):
     """An administrator's action was refused. Nothing was changed."""
+
+
+class JobNotFound(OperationError):
+    """There is no job of that id: not yet, not any more, or it never was.
+
+    Attributes:
+        job_id: the id; 0 if there is no valid one.
+    """
+
+    def __init__(self, message: str = "", *, job_id: int = 0) -> None:
+        super().__init__(message)
+        self.job_id = job_id
 
 
 class PermissionRequired(OperationError):

@@ -89,7 +89,7 @@ def test_the_reason_is_kept_however_a_running_job_ends(connection, finish):
     )
 
 
-@pytest.mark.parametrize("reason", ["\0", "\ud800", "x" * 10_001])
+@pytest.mark.parametrize("reason", ["\0", "\ud800"])
 def test_a_reason_that_is_no_text_is_refused(connection, reason):
     job = factories.pending_job()
 

@@ -20,9 +20,10 @@ from .redrives import (
     redrive,
     redrive_matching,
 )
-from .selection import count_matching, retry_locked, wanted_ids
+from .selection import BATCH, count_matching, retry_locked, wanted_ids
 
 __all__ = [
+    "BATCH",
     "CANCEL_JOB",
     "MANAGE_BREAKER",
     "PAUSE_QUEUE",

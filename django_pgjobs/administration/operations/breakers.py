@@ -12,7 +12,7 @@ from ...store.breakers import BreakerChange, change_breaker, declare_breakers
 from ..actors import name_of, require
 from ..all_shards import on_shards_that_know
 from ..audit import record
-from .reasons import because
+from .reasons import as_reason, because
 from .selection import connection
 
 MANAGE_BREAKER: Final = "django_pgjobs.manage_breaker"
@@ -43,6 +43,7 @@ def close_breaker(actor: Any, name: str, *, reason: str = "") -> None:
 
 
 def _change_breaker(actor: Any, name: str, state: str, reason: str) -> None:
+    reason = as_reason(reason)
     text = because("Opened" if state == "open" else "Closed", actor, reason)
     # Maybe no worker has declared it yet. Only workers take jobs away from other breakers: this
     # process may have older code.

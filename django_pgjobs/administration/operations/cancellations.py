@@ -17,14 +17,15 @@ from ..actors import require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnfinishedFilter
-from .reasons import because
+from .reasons import as_reason, because
+from .results import IterableResult
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 
 
 @dataclass(frozen=True, slots=True)
-class Cancellation:
+class Cancellation(IterableResult):
     """The result of a request to cancel.
 
     Attributes:
@@ -55,7 +56,7 @@ def cancel(actor: Any, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     Args:
         actor: a user, or None.
         ids: of the jobs.
-        reason: kept with the job.
+        reason: kept with the job; truncated to 10,000 bytes.
 
     Raises:
         PermissionRequired: the actor may not cancel jobs.
@@ -63,6 +64,7 @@ def cancel(actor: Any, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     """
     require(actor, CANCEL_JOB)
     wanted = wanted_ids(ids)
+    reason = as_reason(reason)
     text = because("Cancelled", actor, reason)
     answers = retry_locked(
         within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)

@@ -11,6 +11,15 @@ from ..actors import name_of
 _REASON_BYTES: Final = 10_000
 
 
+def as_reason(value: object) -> str:
+    """Return any value, such as a lazy translation or an exception, as a reason that fits."""
+    text = str(value or "")
+    encoded = text.encode(errors="replace")
+    return (
+        text if len(encoded) <= _REASON_BYTES else encoded[:_REASON_BYTES].decode(errors="ignore")
+    )
+
+
 def check_reason(reason: str) -> None:
     """Check that a reason can be kept.
 

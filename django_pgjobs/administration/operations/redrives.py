@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import Any, Final, Self
+from dataclasses import dataclass, fields
+from typing import Any, Final, Self, overload
 
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
@@ -23,6 +23,7 @@ from ..audit import record
 from ..filters import UnsuccessfulFilter
 from ..throttle import throttled
 from .reasons import check_reason
+from .results import IterableResult
 from .selection import BATCH, connection, find_batches, wanted_ids, within_reach
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
@@ -34,8 +35,8 @@ DEPENDENTS_AT_MOST: Final = 10_000
 _LOCK_TIMEOUT: Final = "250ms"
 
 
-@dataclass(frozen=True, slots=True)
-class Redrive:
+@dataclass(frozen=True, slots=True, init=False)
+class Redrive(IterableResult):
     """The result of a request to redrive.
 
     Attributes:
@@ -49,6 +50,32 @@ class Redrive:
     dependents: list[JobId]
     conflicting: list[JobId]
     skipped: list[JobId]
+
+    @overload
+    def __init__(
+        self,
+        redriven: list[JobId],
+        dependents: list[JobId],
+        conflicting: list[JobId],
+        skipped: list[JobId],
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self, redriven: list[JobId], conflicting: list[JobId], skipped: list[JobId]
+    ) -> None: ...
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        # A default would not do: dependents is optional, but is not the last positional argument.
+        names = [field.name for field in fields(self)]
+        if len(args) + len(kwargs) < len(names):
+            names.remove("dependents")
+        given = [*zip(names, args, strict=False), *kwargs.items()]
+        if len(args) > len(names) or sorted(name for name, _ in given) != sorted(names):
+            raise TypeError(f"Redrive() takes the arguments {', '.join(names)}.")
+        object.__setattr__(self, "dependents", [])
+        for name, ids in given:
+            object.__setattr__(self, name, ids)
 
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
@@ -142,9 +169,36 @@ def _redrive_dependents(redriven: list[RedrivenJob]) -> list[RedrivenJob]:
     return [job for job in _redrive_unlocked(behind) if job.is_redriven] if behind else []
 
 
+@overload
 def redrive_matching(
-    actor: Any, wanted: UnsuccessfulFilter, *, rate: float | None = None, reason: str = ""
-) -> Redrive:
+    actor: Any,
+    wanted: UnsuccessfulFilter,
+    *,
+    rate: float | None = None,
+    reason: str = "",
+    batch_size: None = None,
+) -> Redrive: ...
+
+
+@overload
+def redrive_matching(
+    actor: Any,
+    wanted: UnsuccessfulFilter,
+    *,
+    rate: float | None = None,
+    reason: str = "",
+    batch_size: int,
+) -> Iterator[Redrive]: ...
+
+
+def redrive_matching(
+    actor: Any,
+    wanted: UnsuccessfulFilter,
+    *,
+    rate: float | None = None,
+    reason: str = "",
+    batch_size: int | None = None,
+) -> Redrive | Iterator[Redrive]:
     """Redrive the dead or cancelled jobs that match. One that fails again is not redriven twice.
 
     Args:
@@ -152,15 +206,23 @@ def redrive_matching(
         wanted: selects the jobs.
         rate: jobs per second, to spare what they use; None for no limit.
         reason: for the audit log.
+        batch_size: return an iterator instead, which redrives up to this many jobs (at most 1,000)
+            for each result that the caller takes. Nothing is redriven until then.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
     """
-    return Redrive.sum(iter_redrives(actor, wanted, rate=rate, reason=reason))
+    parts = iter_redrives(actor, wanted, rate=rate, reason=reason, batch_size=batch_size)
+    return Redrive.sum(parts) if batch_size is None else parts
 
 
 def iter_redrives(
-    actor: Any, wanted: UnsuccessfulFilter, *, rate: float | None = None, reason: str = ""
+    actor: Any,
+    wanted: UnsuccessfulFilter,
+    *,
+    rate: float | None = None,
+    reason: str = "",
+    batch_size: int | None = None,
 ) -> Iterator[Redrive]:
     """Do as ``redrive_matching`` does, one batch for each result that the caller takes.
 
@@ -168,7 +230,7 @@ def iter_redrives(
         PermissionRequired: the actor may not redrive jobs.
     """
     require(actor, REDRIVE_JOB)
-    size = BATCH if rate is None else max(1, round(rate))
+    size = batch_size or (BATCH if rate is None else max(1, round(rate)))
     parts = (
         redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
     )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, overload
 
 from django.db import connections
 
@@ -70,9 +70,22 @@ def find_batches(actor: Any, wanted: JobFilter, *, size: int = BATCH) -> Iterato
         raise ShardUnavailable(errors)
 
 
-@on_all_shards
-def count_matching(actor: Any, wanted: JobFilter) -> int:
-    """Return the number of jobs that match now, and are not out of reach."""
+@overload
+def count_matching(actor: Any, wanted: JobFilter) -> int: ...
+
+
+@overload
+def count_matching(wanted: JobFilter) -> int: ...
+
+
+@on_all_shards  # type: ignore[misc]
+def count_matching(actor: Any = None, wanted: JobFilter | None = None) -> int:
+    """Return the number of jobs that match now, among those of the actor's tenants.
+
+    Without an actor, as in ``count_matching(wanted)``, the jobs of all tenants count.
+    """
+    if wanted is None:
+        actor, wanted = None, actor
     found = search(connection(), wanted, tenants=tenants_of(actor))
     return sum(len(batch.ids) for batch in found)
 
