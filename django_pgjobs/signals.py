@@ -40,8 +40,10 @@ from __future__ import annotations
 from django.dispatch import Signal
 
 # Cached: receivers may have asked for the jobs of tasks only, and others must not pay for that.
-job_started = Signal(use_caching=True)
-job_finished = Signal(use_caching=True)
+# Not Signal(use_caching=True), whose weak cache refuses a test's ``send(sender=None)``.
+job_started = Signal()
+job_finished = Signal()
+job_started.use_caching = job_finished.use_caching = True
 job_failed = Signal()
 attempt_lost = Signal()
 jobs_cancelled = Signal()

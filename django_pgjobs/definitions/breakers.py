@@ -28,7 +28,7 @@ class Breaker:
     not count: they are no sign of an outage.
 
     Attributes:
-        name: of the service that may fail, 1 to 200 characters without ``/``.
+        name: of the service that may fail, 1 to 200 characters; without ``/`` if it has keys.
         by: name of an argument, or several: each value of theirs has the breaker for itself.
         per_tenant: each tenant has the breaker for itself.
         failure_ratio: failures among all outcomes, above 0 and at most 1, at which it opens.
@@ -116,6 +116,14 @@ class RetryBudget:
         return min(max(retries / allowed - 1, 0.0) * self.period, LONGEST_PERIOD)
 
 
+def names_clash(first: Breaker, second: Breaker) -> bool:
+    """Return whether a key of one breaker, named ``NAME/KEY``, could get the other's name."""
+    return any(
+        keyed.has_keys and other.name.startswith(f"{keyed.name}/")
+        for keyed, other in ((first, second), (second, first))
+    )
+
+
 def breaker_of(value: Any) -> Any:
     """Return a declared breaker; a name becomes one with the default values."""
     return Breaker(value) if isinstance(value, str) else value
@@ -140,10 +148,10 @@ def _problems(breaker: Breaker) -> list[str]:
     problems = _period_problems(breaker.period)
     name = breaker.name
     is_name = isinstance(name, str) and 1 <= len(name) <= _LONGEST_NAME and name.isprintable()
-    if not is_name or "/" in name:
-        problems.append(
-            f"name must be text of 1 to {_LONGEST_NAME} characters without '/', not {name!r}."
-        )
+    if not is_name:
+        problems.append(f"name must be text of 1 to {_LONGEST_NAME} characters, not {name!r}.")
+    elif breaker.has_keys and "/" in name:
+        problems.append(f"with by or per_tenant, name must be without '/', not {name!r}.")
     if not isinstance(breaker.by, tuple) or not all(isinstance(one, str) for one in breaker.by):
         problems.append(f"by must be the name of an argument, or several, not {breaker.by!r}.")
     if not _is_number(breaker.failure_ratio) or not 0 < breaker.failure_ratio <= 1:

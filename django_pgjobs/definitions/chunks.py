@@ -15,7 +15,7 @@ class Completion:
     result: Any
 
 
-# eq=False: as JobContext.
+# eq=False: compared and hashed as a JobContext. Comparing ``chunk`` would recurse.
 @dataclass(slots=True, kw_only=True, eq=False)
 class ChunkedJob(JobContext):
     """One of the jobs that a handler of ``@job(chunk=…)`` gets: a JobContext that it can end.

@@ -23,8 +23,7 @@ from .progress import Progress
 from .slots import ScheduledSlot, slot_of
 
 
-# eq=False: an attempt is itself, and nothing that looks like it.
-@dataclass(slots=True, kw_only=True, eq=False, weakref_slot=True)
+@dataclass(slots=True, kw_only=True, weakref_slot=True)
 class JobContext:
     """One attempt, as its handler sees it.
 
@@ -69,6 +68,10 @@ class JobContext:
     _final_error: BaseException | None = field(default=None, repr=False)
     #: What the handler has logged; None for nothing. For the worker.
     log: AttemptLog | None = field(default=None, repr=False)
+
+    def __hash__(self) -> int:
+        # These never change. Two attempts are never equal: their fencing tokens differ.
+        return hash((self.id, self._fence_token))
 
     def progress(self, current: float, total: float | None = None, message: str = "") -> None:
         """Report the handler's progress, as often as you like: see the how-to on progress.

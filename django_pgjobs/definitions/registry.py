@@ -10,7 +10,7 @@ from ..store.breakers import DeclaredBreaker
 from ..store.gates import DeclaredLimit
 from ..store.hooks import DeclaredHook
 from ..suggestions import nearest
-from .breakers import Breaker
+from .breakers import Breaker, names_clash
 from .definition import JobDefinition
 from .schedules import Schedule
 
@@ -80,6 +80,12 @@ class Registry:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breaker {breaker.name!r} "
                     "with different values. Make one Breaker and give it to both."
+                )
+            if known is not None and names_clash(known, breaker):
+                raise InvalidHandler(
+                    f"{definition.name!r} and {other.name!r} declare the breakers "
+                    f"{breaker.name!r} and {known.name!r}. Names of the form NAME/KEY are "
+                    "reserved for the keys of a breaker with by or per_tenant. Rename one of them."
                 )
 
     def remove(self, definition: JobDefinition) -> None:

@@ -9,7 +9,7 @@ import re
 import time
 from asyncio import sleep
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from datetime import timedelta
 from typing import Any, Final
 
@@ -45,9 +45,20 @@ class JobState:
     database: str
 
 
+class _StateCache:
+    """A slot for the state that is not a field, so that ``asdict`` and ``astuple`` omit it."""
+
+    __slots__ = ("_state",)
+
+    _state: JobState
+
+    def _remember(self, state: JobState) -> None:
+        self._state = state
+
+
 # Not frozen: that would make each enqueue slower.
 @dataclass(slots=True, unsafe_hash=True)
-class EnqueuedJob:
+class EnqueuedJob(_StateCache):
     """Handle of a job that was enqueued, or that holds the idempotency key.
 
     Its status, progress, result and error are read from the database when the first of them is
@@ -63,7 +74,6 @@ class EnqueuedJob:
     id: JobId
     name: str
     created: bool
-    _state: JobState | None = field(default=None, init=False, repr=False, compare=False)
 
     @property
     def status(self) -> JobStatus:
@@ -106,7 +116,7 @@ class EnqueuedJob:
             JobNotFound: the transaction that enqueued it was rolled back, or is still open on
                 another connection; or the job ended so long ago that its history was dropped.
         """
-        self._state = _read_state(self.id)
+        self._remember(_read_state(self.id))
 
     async def arefresh(self) -> None:
         """Read the job anew, from async code. Then its attributes can be used there."""
@@ -141,9 +151,8 @@ class EnqueuedJob:
         return await has_ended()
 
     def _read(self) -> JobState:
-        if self._state is None:
+        if getattr(self, "_state", None) is None:
             self.refresh()
-        assert self._state is not None  # noqa: S101 - refresh has set it
         return self._state
 
     def _has_ended(self) -> bool:
@@ -171,7 +180,7 @@ def get_job(job_id: int | str) -> EnqueuedJob:
         raise JobNotFound(f"There is no job {job_id!r}: ids are numbers.", job_id=0) from None
     state = _read_state(job_id)
     job = EnqueuedJob(JobId(job_id), state.name, created=False)
-    job._state = state
+    job._remember(state)
     return job
 
 

@@ -7,7 +7,17 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, fields, replace
 from datetime import timedelta
 from functools import update_wrapper
-from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar, Unpack, overload
+from typing import (
+    TYPE_CHECKING,
+    Any,
+    Concatenate,
+    Generic,
+    ParamSpec,
+    Protocol,
+    TypeVar,
+    Unpack,
+    overload,
+)
 
 from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db import connections, transaction
@@ -41,6 +51,9 @@ class PreparedJob:
     """A job that is ready to be enqueued: made by ``prepare``, taken by ``enqueue_many``."""
 
     row: NewJob
+
+    def __hash__(self) -> int:
+        return hash((self.row.job_name, self.row.tenant_id, self.row.payload))
 
 
 class JobRequest(Generic[P]):
@@ -111,11 +124,12 @@ class Job(JobRequest[P], Generic[P, R]):
 class ContextJob(Job[P, R]):
     """A declared job whose function takes a JobContext first. An enqueue leaves it out."""
 
-    def __call__(  # type: ignore[override]
-        self, context: JobContext, /, *args: P.args, **kwargs: P.kwargs
-    ) -> R:
-        result: R = self.definition.function(context, *args, **kwargs)
-        return result
+    # Only for type checkers. At run time the context may also be passed by its name.
+    if TYPE_CHECKING:
+
+        def __call__(  # type: ignore[override]
+            self, context: JobContext, /, *args: P.args, **kwargs: P.kwargs
+        ) -> R: ...
 
 
 class _Unannotated:

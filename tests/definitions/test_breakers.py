@@ -37,7 +37,7 @@ def test_a_name_stands_for_a_breaker_and_a_number_for_a_budget():
 @pytest.mark.parametrize(
     ("values", "problem"),
     [
-        ({"name": ""}, "name must be text of 1 to 200 characters without '/', not ''."),
+        ({"name": ""}, "name must be text of 1 to 200 characters, not ''."),
         ({"name": "a\x00"}, "name must be text"),
         ({"name": "\ud800"}, "name must be text"),
         ({"name": "x" * 201}, "name must be text"),
