@@ -20,7 +20,7 @@ from ..administration.operations import REDRIVE_JOB
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.durations import age_of
-from ..observability.errors import error_groups
+from ..observability.errors import summarize_errors
 from ..observability.mutes import is_muted
 from ..observability.tracebacks import own_frames
 from ..store.bundles import Bundle
@@ -118,7 +118,7 @@ def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
 
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:
         bundle = Bundle()
-        groups = bundle.add(error_groups, **options)
+        groups = bundle.add(summarize_errors, **options)
         muted = bundle.add(list_muted_errors, release=settings.current_release)
         return groups(), muted()
 

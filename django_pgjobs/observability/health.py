@@ -140,7 +140,8 @@ class Health(Symptoms):
             "is_healthy": not self.problems,
             "problems": [str(problem) for problem in self.problems],
             "queues": [_queue_as_dict(queue) for queue in self.queues],
-            "vitals": dataclasses.asdict(self.vitals),
+            "vitals": dataclasses.asdict(self.vitals)
+            | {"strays": sum(rows or 0 for rows in self.strays.values())},
             "strays": self.strays,
             "breakers": [
                 _breaker_as_dict(breaker) | {"held": self.held_by(breaker).jobs}

@@ -192,6 +192,7 @@ class ErrorGroup:
         error_message: of the newest.
         traceback: of the newest, its end.
         trend: attempts in each part of the time, the oldest first.
+        jobs: distinct jobs among the ``count`` attempts.
     """
 
     fingerprint: str
@@ -207,6 +208,8 @@ class ErrorGroup:
     error_message: str | None
     traceback: str | None
     trend: list[int]
+    # Not a column of read_error_groups: see count_failed_jobs.
+    jobs: int = 0
 
 
 @dataclass(frozen=True, slots=True)
@@ -446,6 +449,26 @@ def read_error_groups(
         "limit": limit,
     }
     return fetch_rows(connection, "observe/read_error_groups", params, ErrorGroup)
+
+
+def count_failed_jobs(
+    connection: Executor,
+    fingerprints: list[str],
+    *,
+    within: timedelta,
+    job_name: str | None,
+    tenants: Collection[int] | None,
+    most: int,
+) -> list[int]:
+    """Return the number of jobs for each fingerprint. See sql/observe/count_failed_jobs.sql."""
+    params = {
+        "fingerprints": fingerprints,
+        "within": within,
+        "job_name": job_name,
+        "tenants": None if tenants is None else list(tenants),
+        "most": most,
+    }
+    return fetch_values(connection, "observe/count_failed_jobs", params)
 
 
 def find_locker(connection: Executor, job_id: int) -> Locker | None:
