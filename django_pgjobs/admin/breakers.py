@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, ClassVar, Final
 
 from django.contrib import admin, messages
 from django.db import models
@@ -17,6 +17,7 @@ from ..exceptions import OperationError, PermissionRequired
 from ..models import Breaker
 from .base import ReadOnlyAdmin
 from .columns import moment
+from .direct_actions import DirectAction, DirectActionAdmin, for_each
 from .limits import read_holds
 from .lists import ListPage
 from .questions import Asked, Question
@@ -64,13 +65,17 @@ CLOSE: Final = Question(
 
 
 @admin.register(Breaker)
-class BreakerAdmin(ReadOnlyAdmin, ListPage):
+class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
     """The breakers that jobs declare, with their state and its reason."""
 
     list_template = "pgjobs/limits.html"
     read = read_holds
     pages = (OPEN.page, CLOSE.page)
     actions = ("probe_breakers",)
+    direct_actions: ClassVar[Any] = {
+        "open_breakers": DirectAction(OPEN.permission, for_each(operations.open_breaker)),
+        "close_breakers": DirectAction(CLOSE.permission, for_each(operations.close_breaker)),
+    }
     fields = (
         "name",
         "state",

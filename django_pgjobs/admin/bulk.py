@@ -11,14 +11,15 @@ see ``administration.bulk``.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
+from itertools import islice
 from typing import Any, Final
 
 from django import forms
 from django.contrib import messages
-from django.core.exceptions import PermissionDenied
+from django.core.exceptions import BadRequest, PermissionDenied
 from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils import timezone
@@ -32,13 +33,13 @@ from ..administration import bulk
 from ..administration.actors import may
 from ..administration.bulk import Pace, Preview
 from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ..administration.operations import wanted_ids
+from ..administration.operations import iter_cancellations, iter_redrives, wanted_ids
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..models import AuditEntry
 from ..observability.durations import duration, local_time
 from ..observability.obstacles import attempts_of
-from ..shards import ask_each
+from ..shards import ask_each, on_shard
 from ..states import JobStatus
 from .addresses import address_of, id_in
 from .base import BIGINT, is_storable, may_see_payloads
@@ -55,6 +56,9 @@ _TRIAL: Final = 5
 
 #: It stops when 1 of so many fails again.
 _TOLERATED: Final = 10
+
+#: Batches of one request that skips the confirmation, so that it ends in time.
+_DIRECT_BATCHES: Final = 10
 
 
 def _check_time(value: datetime) -> None:
@@ -133,6 +137,7 @@ class Confirmation:
         filter: selects the jobs by the values of an address.
         form: asks for the rest.
         is_dangerous: whether its button is red.
+        direct: does the work in batches when a filter is posted without a confirmation.
     """
 
     name: str
@@ -142,6 +147,7 @@ class Confirmation:
     filter: type[UnfinishedFilter] | type[UnsuccessfulFilter]
     form: type[ReasonForm]
     is_dangerous: bool = False
+    direct: Callable[[Any, Any], Iterator[object]] | None = None
 
     @property
     def permission(self) -> str:
@@ -160,6 +166,8 @@ class Confirmation:
         """
         if not (page.has_view_permission(request) and may(request.user, self.permission)):
             raise PermissionDenied
+        if self.direct and request.POST.keys() & FilterForm.base_fields.keys():
+            return self._do_directly(page, request, self.direct)
         query = request.GET.copy()
         # What comes after this question is not meant.
         query["until"] = query.get("until") or local_time().isoformat()
@@ -188,6 +196,23 @@ class Confirmation:
             counted=counted,
             has_grown=has_grown,
         )
+
+    def _do_directly(
+        self, page: Any, request: HttpRequest, direct: Callable[[Any, Any], Iterator[object]]
+    ) -> HttpResponse:
+        """Apply a filter that a script posts in the body; then show the jobs that are left."""
+        query = request.POST.copy()
+        query.pop("csrfmiddlewaretoken", None)
+        # A condition that was ignored would widen the action.
+        if any(request.GET[name] != query.get(name) for name in request.GET) or "id" in query:
+            raise BadRequest("Send the whole filter in the body, and no job ids.")
+        try:
+            wanted = _in_sight(page, request, self._read(query))
+        except OperationError as error:
+            return self._ask(page, request, problem=str(error))
+        with on_shard(None):
+            list(islice(direct(request.user, wanted), _DIRECT_BATCHES))
+        return HttpResponseRedirect(f"{request.path}?{query.urlencode()}")
 
     def _read(self, query: QueryDict) -> JobFilter:
         """Return the filter of an address.
@@ -480,6 +505,7 @@ CANCEL: Final = Confirmation(
     filter=UnfinishedFilter,
     form=ReasonForm,
     is_dangerous=True,
+    direct=iter_cancellations,
 )
 REDRIVE: Final = Confirmation(
     name="redrive",
@@ -488,6 +514,7 @@ REDRIVE: Final = Confirmation(
     explain=_explain_redrive,
     filter=UnsuccessfulFilter,
     form=PaceForm,
+    direct=iter_redrives,
 )
 RESCHEDULE: Final = Confirmation(
     name="reschedule",

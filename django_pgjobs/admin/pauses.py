@@ -103,6 +103,23 @@ def show_pause(page: Any, request: HttpRequest) -> HttpResponse:
     )
 
 
+def pause_directly(page: Any, request: HttpRequest) -> HttpResponse:
+    """Pause the queue that a script or a project's own form posts as ``queue_name``.
+
+    Raises:
+        PermissionDenied: the user may not pause queues.
+    """
+    _require(request)
+    name = request.POST["queue_name"].strip()
+    try:
+        with on_shard(None):
+            is_done = operations.pause(request.user, name)
+    except OperationError as error:
+        page.message_user(request, str(error), messages.ERROR)
+        return show_pause(page, request)
+    return _leave(page, request, name, is_done, _("Queue %(queue)s is paused."))
+
+
 def show_resume(page: Any, request: HttpRequest) -> HttpResponse:
     """Show why a queue is paused, and resume it.
 

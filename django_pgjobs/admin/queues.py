@@ -21,8 +21,9 @@ from ..observability.durations import duration
 from ..store.observe import TARGET
 from .base import ConfigAdmin, LinkedAdmin
 from .columns import NOTHING, moment
+from .direct_actions import DirectAction, DirectActionAdmin, for_each
 from .duration_field import ShortDurationField
-from .pauses import show_pause, show_resume
+from .pauses import pause_directly, show_pause, show_resume
 from .queue_page import show_queue
 
 
@@ -59,7 +60,7 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
 
 
 @admin.register(QueueConfig)
-class QueueConfigAdmin(ConfigAdmin, LinkedAdmin):
+class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
     """Queues with a row: those that somebody has paused or changed. Any other simply runs."""
 
     form = QueueForm
@@ -80,6 +81,10 @@ class QueueConfigAdmin(ConfigAdmin, LinkedAdmin):
         ("pause", gettext_lazy("Pause a queue"), operations.PAUSE_QUEUE, show_pause),
         ("resume", None, operations.PAUSE_QUEUE, show_resume),
     )
+    direct_actions: ClassVar[Any] = {
+        "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
+        "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
+    }
 
     @admin.display(description=gettext_lazy("state"))
     def state(self, queue: QueueConfig) -> str:
@@ -109,6 +114,14 @@ class QueueConfigAdmin(ConfigAdmin, LinkedAdmin):
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         return False
+
+    def add_view(
+        self, request: HttpRequest, form_url: str = "", extra_context: dict[str, Any] | None = None
+    ) -> HttpResponse:
+        """Pause the posted ``queue_name`` without a confirmation, or show the pause page."""
+        if "queue_name" in request.POST:
+            return pause_directly(self, request)
+        return show_pause(self, request)
 
     def changeform_view(
         self,

@@ -84,7 +84,10 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the schedules, those that are late first."""
         text = request.GET.get("q", "").replace("\x00", "").strip()
-        found = in_time(lambda: read_schedules(self.get_queryset(request), text))
+        rows = self.get_queryset(request)
+        if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
+            rows = rows.filter(enabled=enabled == "1")
+        found = in_time(lambda: read_schedules(rows, text))
         return {
             "schedules": found and found[:SHOWN],
             "has_more": found is not None and len(found) > SHOWN,

@@ -11,10 +11,12 @@ from django.db import models
 from django.http import HttpRequest, HttpResponse
 from django.urls import URLPattern, path
 
+from ...administration import operations
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ..base import ReadOnlyAdmin, is_key, may_see_payloads
 from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE, pages
+from ..direct_actions import DirectAction, DirectActionAdmin
 from .acts import ACTS, act_on_job
 from .detail_page import show_job
 from .list_page import show_jobs
@@ -71,16 +73,22 @@ class JobAdmin(ReadOnlyAdmin):
 
 
 @admin.register(ActiveJob)
-class ActiveJobAdmin(JobAdmin):
+class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     """Jobs that are not finished."""
 
     pages = pages(CANCEL, RESCHEDULE, PURGE_UNFINISHED)
+    direct_actions: ClassVar[Any] = {
+        "cancel_jobs": DirectAction(operations.CANCEL_JOB, operations.cancel)
+    }
     private_fields = ("payload", "meta")
 
 
 @admin.register(CompletedJob)
-class CompletedJobAdmin(JobAdmin):
+class CompletedJobAdmin(DirectActionAdmin, JobAdmin):
     """Jobs that are completed, dead or cancelled."""
 
     pages = pages(REDRIVE, PURGE_FINISHED)
+    direct_actions: ClassVar[Any] = {
+        "redrive_jobs": DirectAction(operations.REDRIVE_JOB, operations.redrive)
+    }
     private_fields = ("payload", "meta", "result", "error_message", "log")
