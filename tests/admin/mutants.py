@@ -34,6 +34,7 @@ class Mutant(NamedTuple):
 
 
 BULK = "admin/test_bulk.py::test_"
+DIRECT = "admin/test_direct_actions.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
@@ -75,6 +76,30 @@ MUTANTS = {
         "if is_narrowed(page.get_queryset(request), request):",
         "if False:",
         BULK + "no_act_reaches_jobs_that_the_project_hides",
+    ),
+    "a direct action without its permissions": Mutant(
+        "admin/direct_actions.py",
+        "self.has_view_permission(request) and ",
+        "",
+        DIRECT + "an_action_needs_its_permission_and_that_of_the_list",
+    ),
+    "a direct action on hidden jobs": Mutant(
+        "admin/direct_actions.py",
+        "self.get_queryset(request)",
+        "self.model.objects",
+        DIRECT + "jobs_that_the_project_hides_are_not_reached",
+    ),
+    "a posted filter that reaches hidden jobs": Mutant(
+        "admin/bulk.py",
+        "_in_sight(page, request, self._read(query))",
+        "self._read(query)",
+        DIRECT + "jobs_that_the_project_hides_are_not_reached",
+    ),
+    "a posted filter that ignores the URL": Mutant(
+        "admin/bulk.py",
+        "request.GET[name] != query.get(name)",
+        "False",
+        DIRECT + "a_filter_that_is_unclear_cancels_nothing",
     ),
     "a form that tells of other tenants": Mutant(
         "admin/base.py",

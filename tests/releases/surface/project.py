@@ -47,8 +47,9 @@ def _options():
 def _models():
     for model in apps.get_app_config(PACKAGE).get_models():
         yield from (f"field {model.__name__}.{field.name}" for field in model._meta.fields)
-    permissions = apps.get_model("auth.Permission").objects.filter(content_type__app_label=PACKAGE)
-    yield from (f"permission {PACKAGE}.{permission.codename}" for permission in permissions)
+        names = [f"{verb}_{model._meta.model_name}" for verb in model._meta.default_permissions]
+        names += [name for name, _label in model._meta.permissions]
+        yield from (f"permission {PACKAGE}.{name}" for name in names)
 
 
 def _admin():
