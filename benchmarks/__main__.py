@@ -27,6 +27,7 @@ from . import (
     raw,
     revisions,
     scaling,
+    upgrade,
     worker,
 )
 from .context import Context
@@ -48,6 +49,7 @@ BENCHMARKS: Final[dict[str, Callable[[Context], None]]] = {
     "gates": gates.run,
     "handlers": handlers.run,
     "brokers": brokers.run,
+    "upgrade": upgrade.run,
     "revisions": revisions.run,
     "peers": comparing.run,
 }

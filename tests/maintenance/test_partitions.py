@@ -188,3 +188,18 @@ def test_jobs_that_end_while_their_day_gets_a_partition_are_not_refused(
 
     assert ending.result() == [job.id]
     assert creating.result().touched
+
+
+def test_without_ddl_old_rows_are_deleted_and_no_table_is_created_or_dropped(connection):
+    now = factories.server_now()
+    old = now - 5 * DAY
+    create_partition(connection, table="jobs_completed", day=old.date(), lock_timeout=DAY)
+    before = list_partitions(connection, table="jobs_completed")
+    for completed_at in (old, old + DAY):
+        factories.completed_job(completed_at=completed_at)
+    recent = factories.completed_job(completed_at=now)
+
+    Partitioner(days_ahead=7, retention=2 * DAY, ddl=False).run_once(connection, batch_size=10)
+
+    assert list_partitions(connection, table="jobs_completed") == before
+    assert list(CompletedJob.objects.all()) == [recent]

@@ -40,6 +40,14 @@ def count_pending() -> None:
 
 
 class TestPerMinute:
+    def test_the_rate_in_the_settings_of_a_tenant_is_a_quota_beside_the_others(self, db):
+        quota = Quota.objects.create(max_enqueue_per_minute=3)
+        factories.TenantConfigFactory(tenant_id=quota.pk, max_enqueue_per_minute=2)
+        tenant = noop.using(tenant=quota.pk)
+
+        assert [is_refused(tenant) for _ in range(3)] == [False, False, True]
+        assert [is_refused() for _ in range(2)] == [False, True]
+
     def test_what_is_too_much_is_refused_and_the_transaction_goes_on(self, db):
         Quota.objects.create(tenant_id=7, max_enqueue_per_minute=2)
         tenant = noop.using(tenant=7)

@@ -157,3 +157,34 @@ def test_logical_replication_survives_new_days(replicated, options, creates):
     copy.connection.execute(copy.manage("sqlsequencereset", "django_pgjobs", "auth"))
     copy.connection.execute("SELECT setval('payroll_runs_id_seq', 1000)")
     copy.finish(ids)
+
+
+def test_the_doctor_names_a_publication_until_ddl_is_turned_on_or_off(site):
+    site.manage("migrate")
+    site.connection.execute("CREATE PUBLICATION everything FOR ALL TABLES")
+    site.run("from payroll.jobs import pay; pay.enqueue(label='one')")
+    site.connection.execute("CREATE TABLE payroll_runs (label text)")
+    site.manage("pgjobs_worker", "--until-empty")
+
+    def findings(ddl):
+        site.settings = f"PGJOBS['MAINTENANCE_DDL'] = {ddl}"
+        site.manage("pgjobs_maintain", "--once")
+        checks = json.loads(site.manage("pgjobs_doctor", "--json", fails=True))["checks"]
+        health = site.manage("pgjobs_health", fails=True)
+        found = {check["id"] for check in checks if check["findings"]}
+        return found & {"partitions", "publications"}, "no partition of their day" in health
+
+    assert findings(None) == ({"partitions", "publications"}, True)
+    assert findings(False) == (set(), False)
+    assert site.values("SELECT count(*) FROM jobs_completed_default") == [1]
+    assert findings(True) == (set(), False)
+    assert site.values("SELECT count(*) FROM jobs_completed_default") == [0]
+
+
+def test_flush_empties_every_table(site):
+    site.fill()
+
+    site.manage("flush", "--no-input")
+
+    # What the code declares is written again.
+    assert {name for name, rows in counts(site).items() if rows} == {"cron_schedules", "job_hooks"}

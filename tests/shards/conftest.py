@@ -67,6 +67,13 @@ def make_shard(address: str, alias: str, number: int) -> None:
         for name in list_unapplied(connections[alias]):
             MigrationRecorder(connections[alias]).record_applied("django_pgjobs", name)
         number_shard(connections[alias], number)
+        if not number:
+            # As after an upgrade from format 1, which leaves the columns in another order.
+            with connections[alias].cursor() as cursor:
+                cursor.execute(
+                    "ALTER TABLE jobs_active DROP cancel_reason, ADD cancel_reason text"
+                )
+                cursor.execute("ALTER TABLE jobs_completed DROP log, ADD log text")
 
 
 @pytest.fixture(scope="module")

@@ -46,6 +46,8 @@ def _options():
 
 def _models():
     for model in apps.get_app_config(PACKAGE).get_models():
+        if model.__module__ == f"{PACKAGE}.models.internal":
+            continue
         yield from (f"field {model.__name__}.{field.name}" for field in model._meta.fields)
         names = [f"{verb}_{model._meta.model_name}" for verb in model._meta.default_permissions]
         names += [name for name, _label in model._meta.permissions]
