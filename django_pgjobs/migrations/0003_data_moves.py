@@ -11,7 +11,19 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="ClaimFloor",
         fields=[
-            ("pk", models.CompositePrimaryKey("generation", "epoch", "queue_name", "tenant_id")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "generation",
+                    "epoch",
+                    "queue_name",
+                    "tenant_id",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("generation", models.BigIntegerField()),
             ("epoch", models.BigIntegerField()),
             ("queue_name", models.TextField()),
@@ -24,7 +36,17 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="CronRun",
         fields=[
-            ("pk", models.CompositePrimaryKey("schedule_id", "slot_at")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "schedule_id",
+                    "slot_at",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("schedule_id", models.BigIntegerField()),
             ("slot_at", models.DateTimeField()),
             ("recorded_at", models.DateTimeField()),
@@ -36,7 +58,18 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="EnqueueCount",
         fields=[
-            ("pk", models.CompositePrimaryKey("quota_id", "counted_at", "backend")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "quota_id",
+                    "counted_at",
+                    "backend",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("quota_id", models.BigIntegerField()),
             ("counted_at", models.DateTimeField()),
             ("backend", models.IntegerField()),
@@ -47,7 +80,17 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="JobDependency",
         fields=[
-            ("pk", models.CompositePrimaryKey("job_id", "parent_id")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "job_id",
+                    "parent_id",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("job_id", models.BigIntegerField()),
             ("parent_id", models.BigIntegerField()),
             ("is_batch", models.BooleanField()),
@@ -73,7 +116,18 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="JobKey",
         fields=[
-            ("pk", models.CompositePrimaryKey("tenant_id", "job_name", "idempotency_key")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "tenant_id",
+                    "job_name",
+                    "idempotency_key",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("tenant_id", models.BigIntegerField()),
             ("job_name", models.TextField()),
             ("idempotency_key", models.TextField()),
@@ -86,7 +140,12 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="JobPlace",
         fields=[
-            ("pk", models.CompositePrimaryKey("gate", "place")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "gate", "place", blank=True, editable=False, primary_key=True, serialize=False
+                ),
+            ),
             ("gate", models.TextField(db_collation="C")),
             ("place", models.BigIntegerField()),
             ("job_id", models.BigIntegerField()),
@@ -96,7 +155,17 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="JobSeat",
         fields=[
-            ("pk", models.CompositePrimaryKey("gate", "fence_token")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "gate",
+                    "fence_token",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("gate", models.TextField(db_collation="C")),
             ("fence_token", models.BigIntegerField()),
             ("job_id", models.BigIntegerField()),
@@ -127,7 +196,18 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="LimitUse",
         fields=[
-            ("pk", models.CompositePrimaryKey("gate", "used_at", "total")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "gate",
+                    "used_at",
+                    "total",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("gate", models.TextField(db_collation="C")),
             ("used_at", models.DateTimeField()),
             ("total", models.BigIntegerField()),
@@ -159,7 +239,18 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="OutcomeCount",
         fields=[
-            ("pk", models.CompositePrimaryKey("subject", "counted_at", "worker_id")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "subject",
+                    "counted_at",
+                    "worker_id",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("subject", models.TextField()),
             ("counted_at", models.DateTimeField()),
             ("worker_id", models.TextField()),
@@ -171,7 +262,17 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="QueueMinute",
         fields=[
-            ("pk", models.CompositePrimaryKey("minute", "queue_name")),
+            (
+                "pk",
+                models.CompositePrimaryKey(
+                    "minute",
+                    "queue_name",
+                    blank=True,
+                    editable=False,
+                    primary_key=True,
+                    serialize=False,
+                ),
+            ),
             ("minute", models.DateTimeField()),
             ("queue_name", models.TextField()),
             ("completed", models.IntegerField()),
