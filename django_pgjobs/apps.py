@@ -86,10 +86,10 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .store.sequences import advance_sequences  # noqa: PLC0415
     from .store.shards import number_shard, read_shard_number  # noqa: PLC0415
 
-    settings, connection = get_settings(), connections[using]
     # Another database was migrated, or only another app, or ours backwards.
-    if using not in get_shards() or ("plan" in kwargs and list_unapplied(connection)):
+    if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
         return
+    settings, connection = get_settings(), connections[using]
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)
     advanced = advance_sequences(connection)

@@ -166,7 +166,8 @@ class Confirmation:
         """
         if not (page.has_view_permission(request) and may(request.user, self.permission)):
             raise PermissionDenied
-        if self.direct and request.POST.keys() & FilterForm.base_fields.keys():
+        is_confirmation = bool(request.GET) and "reason" in request.POST
+        if self.direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
             return self._do_directly(page, request, self.direct)
         query = request.GET.copy()
         # What comes after this question is not meant.

@@ -15,7 +15,7 @@ from ..store.administer import purge_jobs
 from ..store.cursors import forget_cursors
 from ..store.dependencies import forget_batches, forget_dependencies, keep_parents
 from ..store.maintain import (
-    lock_old_history,
+    lock_expired_history,
     lock_old_history_of_job,
     lock_old_history_of_queue,
     read_clock,
@@ -99,7 +99,7 @@ class Partitioner:
         if self.retention is None:
             return Report()
         with connection.transaction():
-            ids = lock_old_history(connection, retention=self.retention, limit=batch_size)
+            ids = lock_expired_history(connection, retention=self.retention, limit=batch_size)
             deleted = [job.id for job in purge_jobs(connection, ids)]
         return Report(touched=deleted, is_full=len(deleted) >= batch_size)
 

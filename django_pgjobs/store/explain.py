@@ -10,8 +10,8 @@ import psycopg
 from ..sql import statement, statement_names
 from .placeholders import PLACEHOLDER
 
-#: A tenant's move, and the count before a bulk act.
-_MAY_READ_ALL = ("move/", "administer/count_unfinished_jobs")
+#: A tenant's move, the count before a bulk action, and the deletion of whole days of history.
+_MAY_READ_ALL = ("move/", "administer/count_unfinished_jobs", "maintain/lock_expired_history")
 
 
 def routine_statements() -> list[str]:

@@ -146,7 +146,7 @@ def lock_old_history_of_job(
     return fetch_values(connection, "maintain/lock_old_history_of_job", params)
 
 
-def lock_old_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
-    """Lock jobs that are past their retention. See sql/maintain/lock_old_history.sql."""
+def lock_expired_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_expired_history.sql."""
     params = {"retention": retention, "limit": limit}
-    return fetch_values(connection, "maintain/lock_old_history", params)
+    return fetch_values(connection, "maintain/lock_expired_history", params)

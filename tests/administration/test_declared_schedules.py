@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
-from django.apps import apps
 from django.core.management import call_command
+from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.administration.declared_schedules import compare, synchronise
-from django_pgjobs.apps import _write_declarations
+from django_pgjobs.apps import _after_migrate
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
@@ -218,13 +218,13 @@ class TestMigrate:
         assert "Schedules declared in code: created: daily" in capsys.readouterr().out
 
     def test_other_databases_are_left_alone(self):
-        _write_declarations(using="other", apps=apps)
+        _after_migrate(using="other")
 
         assert not CronSchedule.objects.exists()
 
-    def test_without_our_tables_it_does_nothing(self):
-        from django.apps.registry import Apps
+    def test_while_our_migrations_are_missing_it_does_nothing(self):
+        MigrationRecorder.Migration.objects.filter(app="django_pgjobs").delete()
 
-        _write_declarations(using=get_settings().database, apps=Apps())
+        _after_migrate(using=get_settings().database, plan=[])
 
         assert not CronSchedule.objects.exists()

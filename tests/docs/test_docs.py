@@ -57,7 +57,7 @@ def own_options(command):
 
 def commands():
     folder = PACKAGE / "management" / "commands"
-    return sorted(file.stem for file in folder.glob("*.py") if not file.stem.startswith("_"))
+    return sorted(file.stem for file in folder.glob("pgjobs_*.py"))
 
 
 def subclasses(cls):

@@ -9,8 +9,8 @@ import pytest
 
 from django_pgjobs.management import commands
 
-#: Two run until they are stopped, one prints SQL, and one has no other answer than JSON.
-WITHOUT = {"pgjobs_worker", "pgjobs_maintain", "pgjobs_roles", "pgjobs_health"}
+#: Two run until they are stopped, two print SQL, and one has no other answer than JSON.
+WITHOUT = {"pgjobs_worker", "pgjobs_maintain", "pgjobs_roles", "sqlsequencereset", "pgjobs_health"}
 
 
 @pytest.mark.parametrize(

@@ -20,11 +20,12 @@ MISSING = (
 
 @pytest.fixture
 def unmigrated(tables):
-    """Make a migration look as if it had not been applied."""
+    """Make our migrations look as if they had not been applied."""
     recorder = MigrationRecorder(connections["default"])
-    recorder.record_unapplied("django_pgjobs", "0001_initial")
+    applied = list(recorder.migration_qs.filter(app="django_pgjobs"))
+    recorder.migration_qs.filter(app="django_pgjobs").delete()
     yield
-    recorder.record_applied("django_pgjobs", "0001_initial")
+    recorder.migration_qs.bulk_create(applied)
 
 
 @pytest.fixture

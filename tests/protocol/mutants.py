@@ -893,7 +893,7 @@ MUTANTS = [
     ),
     Mutant(
         "forget what was enqueued in the last minute",
-        {"quotas/admit_jobs": [("coalesce(used.jobs, 0) + asked.jobs", "asked.jobs")]},
+        {"quotas/admit_jobs": [("coalesce(used.jobs, 0) + quota.jobs", "quota.jobs")]},
         oracle=a_quota_is_used_up,
     ),
     Mutant(

@@ -131,7 +131,7 @@ def test_a_test_can_send_a_signal_with_any_sender(signal, sender):
 
     signal.connect(receiver)
     try:
-        assert (receiver, "received") in signal.send(sender=sender)
+        assert (receiver, "received") in signal.send_robust(sender=sender)
     finally:
         signal.disconnect(receiver)
 

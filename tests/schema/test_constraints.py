@@ -74,6 +74,10 @@ VIOLATIONS = [
     ("jobs_completed_status", "UPDATE jobs_completed SET status = 'running'"),
     ("job_attempts_outcome", "UPDATE job_attempts SET outcome = 'completed'"),
     ("queue_config_priority_aging", "UPDATE queue_config SET priority_aging = interval '0'"),
+    (
+        "tenant_config_max_enqueue_per_minute",
+        "UPDATE tenant_config SET max_enqueue_per_minute = -1",
+    ),
     ("queue_config_target", "UPDATE queue_config SET target = interval '0'"),
     ("queue_config_paused", "UPDATE queue_config SET paused = true"),
     ("queue_config_paused", "UPDATE queue_config SET paused_at = now()"),

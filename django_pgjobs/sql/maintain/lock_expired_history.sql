@@ -1,4 +1,4 @@
--- lock_old_history: lock finished jobs that are past the retention of the whole history.
+-- lock_expired_history: lock finished jobs that are past the retention of the whole history.
 --
 -- retention  interval
 -- limit      int       at least 1
