@@ -7,11 +7,12 @@ apart. The frozen ``sql/0001_initial.up.sql`` defines format 2.
 from __future__ import annotations
 
 import re
-from typing import Final
+from typing import Any, Final
 
 from django.core.management.base import CommandError
-from django.db import migrations
+from django.db import ProgrammingError, migrations
 from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg import errors
 
 from ._names import find_own_schema
 from ._sql import RunScript, created_names, read_sql
@@ -104,12 +105,27 @@ class UpgradeFormat1(RunScript):
         if not from_1:
             return True
         number, differences = min((1, from_1), (2, from_2), key=lambda pair: len(pair[1]))
-        raise CommandError(
-            "The tables of django_pgjobs are in no released format, so they were not changed. "
-            f"They differ from format {number} in: {', '.join(sorted(differences))}. They were "
-            "altered by hand, or created by a commit between two releases. See 'Unrecognized "
-            "schema' in docs/reference/stability.md."
+        raise unrecognized(
+            f"They differ from format {number} in: {', '.join(sorted(differences))}"
         )
+
+    def database_forwards(self, *args: Any, **kwargs: Any) -> None:
+        try:
+            super().database_forwards(*args, **kwargs)
+        except ProgrammingError as error:
+            # The columns are those of format 1, but a constraint is not.
+            if isinstance(error.__cause__, errors.DuplicateObject | errors.UndefinedObject):
+                raise unrecognized(f"They differ from format 1: {error}") from error
+            raise
+
+
+def unrecognized(difference: str) -> CommandError:
+    """Return the error for a schema that is in neither format."""
+    return CommandError(
+        "The tables of django_pgjobs are in no released format, so they were not changed. "
+        f"{difference}. They were altered by hand, or created by a commit between two releases. "
+        "See 'Unrecognized schema' in docs/reference/stability.md."
+    )
 
 
 class Migration(migrations.Migration):

@@ -65,6 +65,7 @@ def test_the_upgrade_of_format_1_leaves_format_2_alone(code_of, site):
         (FORMAT_1, "ALTER TABLE jobs_active DROP COLUMN losses", "jobs_active.losses"),
         (FORMAT_1, "ALTER TABLE jobs_completed ADD COLUMN log text", "jobs_completed.log"),
         (FORMAT_1, "ALTER TABLE breakers ALTER probes TYPE bigint", "breakers.probes"),
+        (FORMAT_1, "ALTER TABLE jobs_active DROP CONSTRAINT jobs_active_held", "jobs_active_held"),
         (FORMAT_2, "DROP TABLE job_cursors", "job_cursors.cursor"),
         (FORMAT_2, "DROP FUNCTION end_of_job", "end_of_job()"),
     ],
