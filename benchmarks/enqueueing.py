@@ -13,7 +13,7 @@ from django.db import connection as django_connection
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.producer import enqueueing
+from django_pgjobs.producer import inserting
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.store.sessions import connect
 
@@ -67,7 +67,7 @@ def run(context: Context) -> None:
     context.report.print_table(
         "enqueue_many",
         "enqueue_many: rows/s of one transaction, arguments encoded "
-        f"(COPY from {enqueueing.COPY_FROM:,} rows on)",
+        f"(COPY from {inserting.COPY_FROM:,} rows on)",
         ["rows", "INSERT", "COPY", "COPY/INSERT", "as chosen", "bare INSERT", "ratio"],
     )
 
@@ -164,7 +164,7 @@ def _measure_many(
             rates[way].append(count / seconds)
     clear(connection)
     insert, copy, bare = (median(rates[way]) for way in ("INSERT", "COPY", "bare INSERT"))
-    chosen = copy if count >= enqueueing.COPY_FROM else insert
+    chosen = copy if count >= inserting.COPY_FROM else insert
     return {
         "rows": count,
         "INSERT": insert,
@@ -188,12 +188,12 @@ def _each_way(connection: psycopg.Connection[Any], count: int) -> dict[str, floa
 def _enqueue_many(count: int, *, copy_from: int) -> None:
     from .jobs import numbered  # noqa: PLC0415
 
-    chosen = enqueueing.COPY_FROM
-    enqueueing.COPY_FROM = copy_from  # type: ignore[misc]
+    chosen = inserting.COPY_FROM
+    inserting.COPY_FROM = copy_from  # type: ignore[misc]
     try:
         enqueue_many(numbered.prepare(number=number) for number in range(count))
     finally:
-        enqueueing.COPY_FROM = chosen  # type: ignore[misc]
+        inserting.COPY_FROM = chosen  # type: ignore[misc]
 
 
 def _seconds(act: Callable[[], object]) -> float:

@@ -1,8 +1,9 @@
-"""``gates``: what limits and groups cost, and whether a full limit holds up other jobs."""
+"""``gates``: what limits and groups cost, and whether waiting jobs hold up others."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from datetime import timedelta
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -10,8 +11,9 @@ from time import monotonic, sleep
 from typing import Any, Final
 
 import psycopg
+from django.db import transaction
 
-from django_pgjobs import enqueue_many
+from django_pgjobs import EnqueuedJob, enqueue_many
 from django_pgjobs.store.sessions import connect
 
 from .context import Context
@@ -22,6 +24,19 @@ from .worker import finished_rate, worker
 
 #: How many jobs wait for a full limit, ahead of one that does not.
 _AHEAD: Final = 5_000
+
+#: How many unrelated jobs wait for parents, and the length of a chain whose first job fails.
+_WAITING: Final = 100_000
+_CHAIN: Final = 1_000
+
+#: Seconds from the end of each parent until its child has ended too.
+_STEPS: Final = """
+    SELECT extract(epoch FROM child.completed_at - parent.completed_at)::float8
+    FROM jobs_completed AS child
+    JOIN job_dependencies AS edge ON edge.job_id = child.id
+    JOIN jobs_completed AS parent ON parent.id = edge.parent_id
+    WHERE child.id = ANY (%s)
+"""
 
 
 def run(context: Context) -> None:
@@ -34,6 +49,7 @@ def run(context: Context) -> None:
         _measure_rates(context, connection)
         for _ in range(context.pick(5, 2)):
             context.report.add("gates_ahead", {"seconds": _measure_wait(connection)})
+        _measure_chains(context, connection)
     context.report.print_table(
         "gates",
         "gates: jobs/s of one worker, jobs that do nothing (ratio: to those without a gate)",
@@ -43,6 +59,11 @@ def run(context: Context) -> None:
         "gates_ahead",
         f"gates: until a job begins that was enqueued after {_AHEAD:,} jobs of a full limit",
         ["seconds"],
+    )
+    context.report.print_table(
+        "gates_chains",
+        f"gates: chains beside {_WAITING // context.pick(1, 20):,} jobs that wait for others",
+        ["what", "seconds"],
     )
 
 
@@ -98,8 +119,42 @@ def _measure_wait(connection: psycopg.Connection[Any]) -> float:
     return wait
 
 
-def _load(connection: psycopg.Connection[Any], jobs: Sequence[Any]) -> None:
+def _measure_chains(context: Context, connection: psycopg.Connection[Any]) -> None:
+    from .jobs import nothing, refuse  # noqa: PLC0415
+
+    later = nothing.using(delay=timedelta(days=1)).prepare()
+    parents = _load(connection, [later] * (_WAITING // context.pick(1, 20)))
+    enqueue_many(nothing.using(after=parent).prepare() for parent in parents)
+    analyze(connection)
+    with worker("--maintain"):
+        while connection.execute("SELECT FROM pgjobs_gate_changes LIMIT 1").fetchall():
+            sleep(0.1)
+        children = []
+        for _ in range(context.pick(200, 20)):
+            with transaction.atomic():
+                children.append(nothing.using(after=nothing.enqueue()).enqueue())
+            children[-1].wait(60)
+        steps = [row[0] for row in connection.execute(_STEPS, [[job.id for job in children]])]
+        with transaction.atomic():
+            first = last = refuse.enqueue()
+            for _ in range(_CHAIN):
+                last = nothing.using(after=last).enqueue()
+        began = monotonic()
+        while not connection.execute(_STEPS, [[last.id]]).fetchall():
+            sleep(0.01)
+        cancelled = monotonic() - began
+    assert (first.status, last.status) == ("dead", "cancelled")
+    for what, seconds in (
+        ("a step, median", median(steps)),
+        ("a step, slowest", max(steps)),
+        (f"from the commit of a failing chain of {_CHAIN:,} until it is cancelled", cancelled),
+    ):
+        context.report.add("gates_chains", {"what": what, "seconds": seconds})
+
+
+def _load(connection: psycopg.Connection[Any], jobs: Sequence[Any]) -> list[EnqueuedJob]:
     clear(connection)
-    enqueue_many(jobs)
+    enqueued = enqueue_many(jobs)
     analyze(connection)
     connection.execute("CHECKPOINT")
+    return enqueued

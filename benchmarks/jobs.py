@@ -23,6 +23,12 @@ async def nothing_async() -> None:
     """Do nothing, in the event loop."""
 
 
+@job(max_attempts=1)
+def refuse() -> None:
+    """Fail for good."""
+    raise ValueError("As the benchmark wants.")
+
+
 @job
 def stamp(*, sent_at: float) -> None:
     """Record how long the job waited.

@@ -11,12 +11,14 @@
     │   ├── UnknownJob
     │   ├── InvalidOption
     │   ├── InvalidPayload
+    │   ├── JobAlreadyStarted
     │   ├── PayloadNotStored
     │   ├── PayloadTooLarge
     │   └── TooManyJobs
     ├── AttemptError                   inside a worker
     │   ├── DependencyNotMet
     │   ├── EncryptionKeyMissing
+    │   ├── JobInterrupted
     │   ├── LeaseLost
     │   ├── NewerPayload
     │   ├── ProcessDied
@@ -77,6 +79,18 @@ class InvalidOption(EnqueueError):
     """An option of ``using`` does not exist or its value is invalid."""
 
 
+class JobAlreadyStarted(EnqueueError):
+    """The job to be replaced has started, and ``if_started="raise"`` was given.
+
+    Attributes:
+        job_id: of the job that has started.
+    """
+
+    def __init__(self, message: str, *, job_id: int) -> None:
+        super().__init__(message)
+        self.job_id = job_id
+
+
 class InvalidPayload(EnqueueError):
     """The arguments do not fit the handler, or cannot be stored exactly.
 
@@ -135,6 +149,10 @@ class EncryptionKeyMissing(AttemptError):
 
     The job is released for a worker that has it, and no attempt is spent.
     """
+
+
+class JobInterrupted(AttemptError):
+    """A job with ``max_attempts=1`` was stopped in the middle, as by a shutdown of its worker."""
 
 
 class LeaseLost(AttemptError):

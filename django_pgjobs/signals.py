@@ -17,9 +17,10 @@ receiver defined with ``def`` is called in a thread.
     ``will_retry`` is False when the job will be dead. (After the last attempt it is False even if
     the job's circuit breaker is open and gives that attempt back.)
 ``attempt_lost(sender, attempt)``
-    Maintenance has ended an attempt whose worker is dead. ``attempt`` has ``id``, ``job_name``,
-    ``queue_name``, ``worker_id``, ``attempt`` and ``status``, the job's new one: ``dead`` if that
-    was its last attempt.
+    Maintenance has ended an attempt whose worker is dead, or a stopping worker has interrupted a
+    job with ``max_attempts=1``. ``attempt`` has ``id``, ``job_name``, ``queue_name``,
+    ``worker_id``, ``attempt`` and ``status``, the job's new one: ``dead`` if that was its last
+    attempt.
 ``jobs_cancelled(sender, job_ids, reason)``
     Jobs have ended before an attempt could begin. ``reason`` is ``"cancelled"`` for those that an
     operator or code has cancelled, ``"expired"``, or ``"dependency"`` where a job that they waited

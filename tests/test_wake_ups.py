@@ -21,7 +21,7 @@ from django_pgjobs.maintenance.breakers import BreakerKeeper
 from django_pgjobs.maintenance.scheduler import Scheduler
 from django_pgjobs.maintenance.stager import Stager
 from django_pgjobs.models import QueueConfig, TenantConfig
-from django_pgjobs.producer.enqueueing import COPY_FROM
+from django_pgjobs.producer.inserting import COPY_FROM
 from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus, Outcome
 from tests import factories

@@ -59,6 +59,18 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x', group_key => 'x')",
         "SELECT pgjobs_enqueue('x', idempotency_key => 'x')",
     ),
+    "pgjobs_after_end": (
+        "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",
+        "SELECT pgjobs_after_end(jsonb_populate_record(NULL::jobs_completed, '"
+        '{"id": 1, "status": "dead", "job_name": "x", "tenant_id": 0, "payload": {}, '
+        '"payload_version": 1, "meta": {"language": "de"}}'
+        "')), enqueue_hook(1, 'dead', 'x', 0, '{}', 1, NULL)",
+    ),
+    "pgjobs_batch_has_reader": ("SELECT pgjobs_batch_has_reader(1)",),
+    "pgjobs_close_batch": (
+        "INSERT INTO job_batches (id) VALUES (0)",
+        "SELECT pgjobs_close_batch(0), pgjobs_close_batch(-1)",
+    ),
     "enqueue_hook": (
         "INSERT INTO job_hooks VALUES ('x', 'y', NULL, 'default', 0, 1)",
         "SELECT enqueue_hook(1, 'dead', 'x', 0, '{}', 1, jsonb_build_object('language', 'de'))",
@@ -67,6 +79,7 @@ CALLS: Final[Mapping[str, tuple[str, ...]]] = {
 TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {
     "job_places": (
         "INSERT INTO job_places (gate, job_id) VALUES ('group 0/x', 1)",
+        "INSERT INTO job_places (gate, job_id) VALUES ('debounce 0/x', 1)",
         "SET CONSTRAINTS ALL IMMEDIATE",
     ),
 }
@@ -75,6 +88,7 @@ TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {
 PRIVATE: Final = frozenset(
     {
         "cancel_reason",
+        "costs",
         "cursor",
         "details",
         "error_message",
@@ -92,6 +106,7 @@ PRIVATE: Final = frozenset(
         "reason",
         "result",
         "traceback",
+        "waits_for",
         # Keys of breakers are values of arguments, and batches are named after their subjects.
         "admin_audit_log.subject",
         "breakers.name",
@@ -226,6 +241,8 @@ class Planner:
         return rights
 
     def _run(self, calls: Iterable[str]) -> Rights:
+        # A cached plan is not printed again.
+        self._connection.execute("DISCARD PLANS")
         with self._connection.transaction(force_rollback=True):
             rights = self._collect(calls)
         bodies = self._connection.execute(
@@ -293,9 +310,9 @@ def derive(connection: psycopg.Connection[Any]) -> str:
         parts.append(f"\n-- {role}: {purpose}.\n" + "".join(_lines(role, rights, planner)))
     parts.append("\n-- reader: dashboards, without the arguments, results and errors of jobs.\n")
     for name, columns in sorted(planner.tables.values()):
-        if name == _MIGRATIONS:
-            continue
         shown = [column for column in columns if PRIVATE.isdisjoint({column, f"{name}.{column}"})]
+        if name == _MIGRATIONS or not shown:
+            continue
         parts.append(
             _grant(
                 [f"SELECT ({', '.join(shown)})" if len(shown) < len(columns) else "SELECT"],

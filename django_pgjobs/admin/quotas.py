@@ -14,7 +14,7 @@ from ..definitions.definition import queue_problems
 from ..models import Quota
 from .base import ConfigAdmin
 
-_NUMBERS: Final = ("max_enqueue_per_minute", "max_pending_jobs")
+_NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
 
 
 class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -26,8 +26,7 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
             "tenant_id",
             "queue_name",
             "below_priority",
-            "max_enqueue_per_minute",
-            "max_pending_jobs",
+            *_NUMBERS,
         )
         widgets: ClassVar[Any] = {"queue_name": forms.TextInput}
 
@@ -38,26 +37,28 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
         return name
 
     def clean(self) -> Any:
-        """Require one of the two numbers, and none below zero."""
+        """Require one of the numbers, and none below zero."""
         values = super().clean() or {}
         numbers = {name: values.get(name) for name in _NUMBERS}
         for name, number in numbers.items():
             if number is not None and number < 0:
                 self.add_error(name, _("Give 0 or more."))
         if not self.errors and set(numbers.values()) == {None}:
-            raise forms.ValidationError(_("Give one of the two numbers, or both."))
+            raise forms.ValidationError(_("Give at least one of the three maximums."))
         return values
 
 
 @admin.register(Quota)
 class QuotaAdmin(ConfigAdmin):
-    """Quotas, with the number of pending jobs that maintenance has counted."""
+    """Quotas, with the numbers of jobs that maintenance has counted."""
 
     form = QuotaForm
     list_display = (
         "__str__",
         "below_priority",
         "max_enqueue_per_minute",
+        "max_backlog",
+        "backlog",
         "max_pending_jobs",
         "pending_jobs",
     )

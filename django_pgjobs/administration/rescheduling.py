@@ -12,8 +12,8 @@ from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..exceptions import InvalidOption, OperationError
+from ..producer.after_commit import unblock_after_commit
 from ..producer.options import EnqueueOptions, aware
-from ..producer.unblocking import unblock_waiting_after_commit
 from ..producer.waking import wake_queues
 from ..store.administer import RescheduledJob, reschedule_jobs
 from ..store.execute import JobId
@@ -102,9 +102,7 @@ def _reschedule(
             )
         pending = Counter(job.queue_name for job in found if job.queue_name is not None)
         wake_queues(connection, pending)
-        held = {job.held_by for job in found if job.held_by is not None}
-        if held:
-            unblock_waiting_after_commit(held)
+        unblock_after_commit(job.gate for job in found if job.gate is not None)
     return found
 
 

@@ -13,10 +13,12 @@ from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.cursors import prune_cursors
 from ..store.enqueue import wake_workers
 from ..store.execute import JobId
+from ..store.gate_names import LIMIT
 from ..store.gates import (
     find_unclaimed,
     list_lines,
     prune_places,
+    prune_reservations,
     prune_seats,
     prune_uses,
     recall_lines,
@@ -29,8 +31,8 @@ from .service import Report
 class GateKeeper:
     """Looks at every line of blocked jobs in turn, and prunes uses of limits that are over.
 
-    Workers unblock jobs when others end. This is for those that died before they could, and for
-    limits that an operator has changed.
+    A safety net for what GateWatcher cannot know: records that a crash of the server has lost,
+    changes by processes with older code, and rate limits whose workers have died.
 
     Args:
         listen: wake sleeping workers for those that are unblocked.
@@ -40,25 +42,33 @@ class GateKeeper:
     listen: bool = True
     interval: timedelta = timedelta(seconds=1)
     name: str = "gates"
+    # Limits have a cursor of their own, so that no number of waiting dependents delays them.
     _after: str = field(default="", init=False)
+    _after_limit: str = field(default=LIMIT, init=False)
     _called: dict[JobId, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Unblock jobs that may begin, in the next lines."""
-        lines = list_lines(connection, after=self._after, limit=GATES_AT_MOST)
-        self._after = lines[-1] if len(lines) >= GATES_AT_MOST else ""
+        refilled = prune_uses(connection, limit=batch_size)
+        lines = [*self._next_lines(connection), *refilled]
         unblocked = Counter(self._recall_stalled(connection, batch_size))
         called = unblock_waiting(connection, dict.fromkeys(lines, 0))
         self._called = {one.job_id: one.gate for one in called.limits if one.job_id}
-        unblocked += called.queues
-        if self.listen:
-            for queue, count in unblocked.items():
-                wake_workers(connection, queue=queue, count=count)
-        forgotten = prune_uses(connection, limit=batch_size)
-        return Report(
-            notes={"unblocked": unblocked.total()} if unblocked else None,
-            is_full=forgotten >= batch_size,
+        return report_unblocked(
+            connection,
+            unblocked + called.queues,
+            listen=self.listen,
+            is_full=len(refilled) >= batch_size,
         )
+
+    def _next_lines(self, connection: psycopg.Connection[Any]) -> list[str]:
+        # The names of limits sort after those of all other gates.
+        lines = list_lines(connection, after=self._after, limit=GATES_AT_MOST)
+        others = [gate for gate in lines if gate < LIMIT]
+        self._after = others[-1] if len(others) >= GATES_AT_MOST else ""
+        limits = list_lines(connection, after=self._after_limit, limit=GATES_AT_MOST)
+        self._after_limit = limits[-1] if len(limits) >= GATES_AT_MOST else LIMIT
+        return others + limits
 
     def _recall_stalled(self, connection: psycopg.Connection[Any], batch_size: int) -> list[str]:
         """Unblock many jobs where nobody has claimed the one that the last run unblocked.
@@ -71,9 +81,19 @@ class GateKeeper:
         return recall_lines(connection, stalled, limit=batch_size) if stalled else []
 
 
+def report_unblocked(
+    connection: psycopg.Connection[Any], queues: Counter[str], *, listen: bool, is_full: bool
+) -> Report:
+    """Wake workers for the jobs that a step has unblocked in some queues; return its report."""
+    if listen:
+        for queue, count in queues.items():
+            wake_workers(connection, queue=queue, count=count)
+    return Report(notes={"unblocked": queues.total()} if queues else None, is_full=is_full)
+
+
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GatePruner:
-    """Deletes seats, places and cursors of ended jobs, and keys whose period is over."""
+    """Deletes what ended jobs have left at gates, their cursors, and keys whose period is over."""
 
     interval: timedelta = timedelta(minutes=10)
     name: str = "gate pruner"
@@ -84,4 +104,5 @@ class GatePruner:
         places = prune_places(connection, limit=batch_size)
         keys = prune_keys(connection, limit=batch_size)
         cursors = prune_cursors(connection, limit=batch_size)
-        return Report(is_full=max(seats, places, keys, cursors) >= batch_size)
+        reservations = prune_reservations(connection, limit=batch_size)
+        return Report(is_full=max(seats, places, keys, cursors, reservations) >= batch_size)

@@ -24,13 +24,14 @@ from ..store.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_proce
 from .breakers import BreakerKeeper
 from .bulk_acts import BulkActor
 from .epochs import EpochKeeper
+from .gate_changes import GateWatcher
 from .gates import GateKeeper, GatePruner
 from .inspector import Inspector
 from .overdue_schedules import ScheduleWatch
 from .partitions import HistoryPruner, Partitioner
 from .pauses import PauseKeeper
 from .presence import PresenceKeeper
-from .quotas import QuotaKeeper
+from .quotas import BacklogCounter, QuotaKeeper
 from .reaper import Reaper
 from .reindexer import STATEMENT_TIMEOUT, Reindexer
 from .scheduler import Scheduler, SlotPruner
@@ -115,6 +116,7 @@ class Maintainer:
             # Before the scheduler: to tell of what came while no maintenance ran.
             ScheduleWatch(),
             BreakerKeeper(listen=settings.listen),
+            GateWatcher(listen=settings.listen),
             GateKeeper(listen=settings.listen),
             Scheduler(
                 registry=registry,
@@ -134,10 +136,11 @@ class Maintainer:
             StatisticsKeeper(),
             PendingSampler(silent_after=settings.silent_after),
             Inspector(),
-            *([QuotaKeeper()] if settings.quotas else []),
             EpochKeeper(),
             PresenceKeeper(lease=settings.lease_duration),
         ]
+        if settings.quotas:
+            services += [QuotaKeeper(), BacklogCounter()]
         # A pooler would lend its session, and the time that it may take, to others.
         if settings.keeps_state and settings.maintenance_ddl is not False:
             services.append(_new_reindexer(settings))

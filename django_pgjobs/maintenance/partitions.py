@@ -13,7 +13,7 @@ from psycopg import errors
 
 from ..store.administer import purge_jobs
 from ..store.cursors import forget_cursors
-from ..store.dependencies import forget_batches, forget_dependencies, keep_parents
+from ..store.dependencies import forget_batches, forget_dependencies, keep_members, keep_parents
 from ..store.maintain import (
     lock_expired_history,
     lock_old_history_of_job,
@@ -221,6 +221,7 @@ def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
     forget_dependencies(connection, **bounds)
     keep_parents(connection, **bounds)
+    keep_members(connection, **bounds)
     forget_cursors(connection, **bounds)
 
 

@@ -29,7 +29,9 @@ _OF_A_TENANT: Final = ("producer", "reader")
 #: A server may have taken their execution from PUBLIC. They run with the rights of the caller.
 _FUNCTIONS: Final = (
     "check_job, end_of_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, "
-    "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags"
+    "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags, "
+    "pgjobs_after_end, pgjobs_batch_has_reader, pgjobs_close_batch, pgjobs_gates_of, "
+    "pgjobs_jobs_with_key, pgjobs_next_of_group, pgjobs_reserved"
 )
 
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
@@ -43,7 +45,7 @@ _RULES: Final = {
     "enqueue_quotas": f"tenant_id IS NULL OR tenant_id = {_TENANT}",
     "job_attempts": f"tenant_id = {_TENANT}",
     "job_keys": f"tenant_id = {_TENANT}",
-    "job_places": f"starts_with(gate, 'group ' || {_TENANT} || '/')",
+    "job_places": f"gate ~ ('^(group|key|debounce) ' || {_TENANT} || '/')",
     "jobs_active": f"tenant_id = {_TENANT}",
     "jobs_completed": f"tenant_id = {_TENANT}",
     "tenant_config": f"tenant_id = {_TENANT}",
@@ -67,10 +69,11 @@ def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: 
         raise CommandError("The table jobs_active is missing, or not in the search_path.")
     _check_names(names, owner, has_row_security=has_row_security)
     quoted = {role: quote(name) for role, name in names.items()}
-    lines = ["BEGIN;", f"SET LOCAL search_path = {quote(owner.schema)};"]
-    lines += [
-        f"GRANT USAGE ON SCHEMA {quote(owner.schema)} TO {name};" for name in quoted.values()
-    ]
+    # Ours first. Workers also read django_migrations, which may be in another one.
+    both = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
+    schemas = ", ".join(map(quote, both))
+    lines = ["BEGIN;", f"SET LOCAL search_path = {schemas};"]
+    lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
     lines += [f"GRANT EXECUTE ON FUNCTION {_FUNCTIONS} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
     if "maintenance" in quoted:

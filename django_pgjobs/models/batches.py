@@ -17,6 +17,7 @@ class JobBatch(models.Model):
     created_at = models.DateTimeField(_("created at"), db_default=Now())
     outsiders = models.JSONField(default=list, editable=False)
     purged = models.IntegerField(default=0, editable=False)
+    is_closed = models.BooleanField(default=False, editable=False)
 
     objects = AliasManager()
 

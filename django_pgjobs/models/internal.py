@@ -174,6 +174,39 @@ class JobDependency(InternalModel):
         db_table = "job_dependencies"
 
 
+class GateChange(InternalModel):
+    # The table has no primary key, because writers must not wait for each other. A copy keeps one
+    # row for each gate, which is enough.
+    gate = models.TextField(primary_key=True, db_collation="C")
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_gate_changes"
+
+
+class BatchOutcome(InternalModel):
+    pk = models.CompositePrimaryKey("batch_id", "job_id")
+    batch_id = models.BigIntegerField()
+    job_id = models.BigIntegerField()
+    status = JobStatusField()
+    job_name = models.TextField()
+    result = models.JSONField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_batch_outcomes"
+
+
+class Reservation(InternalModel):
+    job_id = models.BigIntegerField(primary_key=True)
+    waits_for = models.TextField()
+    since = models.DateTimeField()
+    is_starving = models.BooleanField()
+    costs = models.JSONField(null=True)
+    expires_at = models.DateTimeField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_reservations"
+
+
 class JobKey(InternalModel):
     pk = models.CompositePrimaryKey("tenant_id", "job_name", "idempotency_key")
     tenant_id = models.BigIntegerField()

@@ -9,7 +9,7 @@ from .manager import AliasManager
 
 
 class Quota(models.Model):
-    """How many jobs may be enqueued in a minute and be pending, before more are refused.
+    """How many jobs may be enqueued in a minute, or be waiting, before more are refused.
 
     It bounds the jobs of a tenant, of a queue, or of a tenant in a queue. Enforced where
     ``PGJOBS["QUOTAS"]`` is on.
@@ -31,9 +31,23 @@ class Quota(models.Model):
     max_enqueue_per_minute = models.IntegerField(
         _("max enqueue per minute"), null=True, blank=True, help_text=_("Empty for no limit.")
     )
-    max_pending_jobs = models.IntegerField(
-        _("max pending jobs"), null=True, blank=True, help_text=_("Empty for no limit.")
+    max_backlog = models.IntegerField(
+        _("max backlog"),
+        null=True,
+        blank=True,
+        help_text=_(
+            "Jobs that are due and not running, including blocked jobs and retries. "
+            "Empty for no limit."
+        ),
     )
+    max_pending_jobs = models.IntegerField(
+        _("max pending jobs"),
+        null=True,
+        blank=True,
+        help_text=_("Only jobs that wait for a worker, not blocked jobs. Empty for no limit."),
+    )
+    backlog = models.IntegerField(_("backlog"), null=True, editable=False)
+    backlog_counted_at = models.DateTimeField(_("backlog counted at"), null=True, editable=False)
     pending_jobs = models.IntegerField(_("pending jobs"), null=True, editable=False)
     counted_at = models.DateTimeField(_("counted at"), null=True, editable=False)
 

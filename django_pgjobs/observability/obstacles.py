@@ -147,7 +147,7 @@ def find_lock(site: Site, job: Any) -> Iterator[str]:
 
 def find_expiry(site: Site, job: Any) -> Iterator[str]:
     """Yield a sentence if a job has expired."""
-    if job.expires_at is not None and job.expires_at <= site.now:
+    if job.expires_at is not None and job.expires_at <= site.now and job.started_at is None:
         text = _(
             "Job %(job)d expired %(time)s ago, and will be cancelled. If it still has to run, "
             "enqueue it again."

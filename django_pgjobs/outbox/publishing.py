@@ -12,7 +12,7 @@ from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
 from .jobs import asend_events, send_events
-from .targets import AsyncTarget, get_target
+from .targets import AsyncTarget, Target, get_target
 
 
 def publish(
@@ -32,8 +32,8 @@ def publish(
         event_type: what happened, such as ``orders.placed``.
         data: what others should know of it: whatever an argument of a job can be.
         to: name of a target in ``PGJOBS["OUTBOX"]``.
-        key: events of a tenant with the same key arrive in the order in which they were committed,
-            such as those of one order. Without one, they arrive in any order.
+        key: events of a tenant with the same key and host arrive in the order in which they were
+            committed, such as those of one order. Without one, they arrive in any order.
         address: where in the target it goes: a topic, a queue or a URL. By default the target's
             settings say it, or else the type of the event.
         tenant: whose share of the workers it uses, and whose shard, as in ``using``.
@@ -74,7 +74,7 @@ def new_event(
         queue=target.queue,
         max_attempts=target.max_attempts,
         tenant=tenant,
-        group=None if key is None else shortened(f"{to}/{key}"),
+        group=None if key is None else _group_of(to, key, _other_host(target, where)),
     )
     return request.prepare(
         target=to,
@@ -85,3 +85,14 @@ def new_event(
         key=key,
         data=data,
     )
+
+
+def _other_host(target: Target | AsyncTarget, address: str) -> str | None:
+    """Return the host of an address, unless it is that of the target's own address."""
+    host = target.host_of(address)
+    return None if target.address and host == target.host_of(target.address) else host
+
+
+def _group_of(to: str, key: str, host: str | None) -> str:
+    """Return the group that orders events. Each host has its own, so that none delays another."""
+    return shortened(f"{to}/{key}" if host is None else f"{to}@{host}/{key}")

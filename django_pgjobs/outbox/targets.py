@@ -68,7 +68,7 @@ class Target(_Target):
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events, and return for each None when the other side has it for good, or the error.
 
-        No two of them have the same key, so their order does not matter.
+        No two of them have the same key and host, so their order does not matter.
         """
 
 

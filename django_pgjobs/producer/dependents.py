@@ -1,36 +1,34 @@
 """Dependencies: unblock the jobs that wait for others, when those have ended.
 
-A hint, like all unblocking: what a process leaves undone when it dies, maintenance does, which
-looks at every line once a second.
+A hint, like all unblocking: what a process leaves undone when it dies, maintenance does.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Sequence
-from typing import Any, Final
-
-from django.db import connections, transaction
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
 from .. import signals
-from ..conf import get_settings
 from ..exceptions import DependencyNotMet
 from ..store.administer import cancel_jobs
 from ..store.dependencies import (
     RESOLVE_AT_MOST,
+    Descendant,
     ResolvedJob,
     begin_cancellations,
     id_of,
+    lock_descendants,
     resolve_dependents,
     watch_jobs,
 )
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gate_names import JOB
-from .rights import may_unblock_jobs
-from .waking import wake_queues
 
 #: Looks at once, so that a long chain of jobs holds up nobody. Maintenance sees to the rest.
 _LOOKS: Final = 10
+
+#: Jobs behind a cancelled one that are cancelled in the same transaction.
+_DESCENDANTS_AT_MOST: Final = 1_000
 
 _ERROR_CLASS: Final = f"{DependencyNotMet.__module__}.{DependencyNotMet.__qualname__}"
 
@@ -57,38 +55,20 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
         queues += [job.queue_name for job in sent if job.queue_name is not None]
         if len(sent) < RESOLVE_AT_MOST:
             left = set()
-        left |= cancelled
-        left |= watch(connection, {job.gate for job in sent if job.gate is not None})
+        awaited = {job.gate for job in sent if job.gate is not None}
+        watch(connection, awaited)
+        left |= cancelled | awaited
     return queues
 
 
-def watch(connection: Executor, gates: set[str]) -> set[str]:
-    """Have the workers of awaited jobs look for who waits for them; return ``gates``.
+def watch(connection: Executor, gates: Iterable[str]) -> bool:
+    """Have the workers of awaited jobs look for who waits for them; return whether all will.
 
     The caller looks afterwards whether they have ended: else a job that ends just now could miss
     the mark, and the caller its end.
     """
     jobs = [id_of(gate) for gate in gates if gate.startswith(JOB)]
-    if jobs:
-        watch_jobs(connection, jobs)
-    return gates
-
-
-def unblock_after_commit(gates: Iterable[str]) -> None:
-    """Look at the parents of new jobs when the open transaction has committed."""
-    alias = get_settings().database
-    wanted = set(gates)
-    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
-    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
-
-
-def _unblock(alias: str, gates: set[str]) -> None:
-    connection: Any = connections[alias]
-    # In a transaction, the locks would stay until the caller's next commit.
-    if not connection.get_autocommit() or not may_unblock_jobs(connection):
-        return
-    watch(connection, gates)
-    wake_queues(connection, Counter(unblock_dependents(connection, gates)))
+    return not (jobs and watch_jobs(connection, jobs))
 
 
 def _resolve_and_cancel(
@@ -118,12 +98,22 @@ def _resolve_and_cancel(
 
 
 def _cancel(connection: Executor, judged: Sequence[ResolvedJob]) -> list[JobId]:
-    reasons: dict[str, list[JobId]] = defaultdict(list)
-    for job in judged:
-        if job.reason is not None:
-            reasons[job.reason].append(job.id)
-    return [
-        job.id
-        for reason, ids in reasons.items()
-        for job in cancel_jobs(connection, ids, reason=reason, error_class=_ERROR_CLASS)
-    ]
+    reasons = {job.id: job.reason for job in judged if job.reason is not None}
+    if not reasons:
+        return []
+    behind = lock_descendants(connection, reasons, limit=_DESCENDANTS_AT_MOST)
+    reasons = _with_doomed(reasons, behind)
+    cancelled = cancel_jobs(
+        connection, list(reasons), reason=list(reasons.values()), error_class=_ERROR_CLASS
+    )
+    return [job.id for job in cancelled]
+
+
+def _with_doomed(reasons: Mapping[JobId, str], behind: Iterable[Descendant]) -> dict[JobId, str]:
+    """Add the jobs that wait for nothing but cancelled ones, and need one of those to succeed."""
+    doomed = dict(reasons)
+    for job in behind:
+        missed = [parent for parent in job.needs if parent in doomed]
+        if missed and all(parent in doomed for parent in job.awaits):
+            doomed[job.id] = f"Not run, because job {min(missed)} did not succeed."
+    return doomed

@@ -11,7 +11,7 @@ from asyncio import sleep
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import Any, Final, Literal, TypeAlias
 
 from asgiref.sync import sync_to_async
 from django.db import connections
@@ -24,12 +24,15 @@ from ..exceptions import JobNotFound
 from ..shards import ask_for, on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.dependencies import BatchProgress, count_batch
+from ..store.enqueue import NewJob
 from ..store.execute import JobId
 
 #: Seconds between two looks of ``wait``: at first, the growth, and at most.
 _FIRST_PAUSE: Final = 0.02
 _GROWTH: Final = 1.5
 _LONGEST_PAUSE: Final = 1.0
+
+Outcome: TypeAlias = Literal["created", "found", "replaced", "added"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,14 +49,18 @@ class JobState:
 
 
 class _StateCache:
-    """A slot for the state that is not a field, so that ``asdict`` and ``astuple`` omit it."""
+    """Slots that are not fields, so that ``asdict`` and ``astuple`` omit them."""
 
-    __slots__ = ("_state",)
+    __slots__ = ("_outcome", "_state")
 
+    _outcome: Outcome
     _state: JobState
 
     def _remember(self, state: JobState) -> None:
         self._state = state
+
+    def _note(self, outcome: Outcome) -> None:
+        self._outcome = outcome
 
 
 # Not frozen: that would make each enqueue slower.
@@ -74,6 +81,16 @@ class EnqueuedJob(_StateCache):
     id: JobId
     name: str
     created: bool
+
+    @property
+    def outcome(self) -> Outcome:
+        """What the enqueue did.
+
+        ``"created"``: it wrote this job. ``"found"``: this job had the key and was left unchanged.
+        ``"replaced"``: this job got the new arguments. ``"added"``: the job to be replaced had
+        already started, so this one was written in addition.
+        """
+        return getattr(self, "_outcome", "created" if self.created else "found")
 
     @property
     def status(self) -> JobStatus:
@@ -164,6 +181,13 @@ class EnqueuedJob(_StateCache):
                 "call run_jobs() first."
             )
         return self.is_finished
+
+
+def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
+    """Return the handle that an enqueue of ``job`` returns."""
+    handle = EnqueuedJob(job_id, job.job_name, created=outcome in {"created", "added"})
+    handle._note(outcome)
+    return handle
 
 
 def get_job(job_id: int | str) -> EnqueuedJob:

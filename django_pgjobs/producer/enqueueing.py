@@ -1,12 +1,10 @@
-"""Enqueue jobs in the caller's transaction: one, many by INSERT, or very many by COPY."""
+"""Enqueue one job or many in the caller's transaction."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from dataclasses import replace
-from datetime import datetime, timedelta
-from itertools import repeat
+from datetime import timedelta
 from time import monotonic
 from typing import Any, Final
 
@@ -16,35 +14,28 @@ from ..conf import get_settings
 from ..definitions.definition import JobDefinition
 from ..definitions.payload_files import offload
 from ..definitions.payloads import encode_payload
-from ..exceptions import EnqueueError, PayloadNotStored, StorageUnavailable
+from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
-    copy_jobs,
     enqueue_job,
     enqueue_job_and_wake,
-    enqueue_jobs,
     enqueue_plain_job,
     find_unfinished,
-    reserve_ids,
 )
 from ..store.execute import JobId
 from ..store.gates import place_jobs
 from .enqueued import EnqueuedJob
-from .links import check_members, link_jobs
+from .inserting import insert_jobs
+from .key_order import holder_not_found, in_key_order
+from .links import check_members
 from .meta import encode_meta
 from .options import EnqueueOptions, aware, current_tenant
 from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
 from .safeguards import safeguard, safeguard_meta
 from .unique import enqueue_unique, make_unique
-from .waking import note_woken, should_wake_for, wake_for
-
-#: From this many jobs on, without keys, COPY is faster than an INSERT.
-COPY_FROM: Final = 100
-
-#: Jobs of one INSERT: bounds the size of a statement.
-INSERT_AT_MOST: Final = 10_000
+from .waking import note_woken, should_wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 
@@ -146,7 +137,7 @@ def _insert_or_find(job: NewJob) -> EnqueuedJob:
         if holders:
             return EnqueuedJob(holders[0].id, job.job_name, created=False)
         # The holder finished between the two statements: the key is free.
-    raise _unresolved(job)
+    raise holder_not_found(job)
 
 
 def insert_one(job: NewJob) -> InsertedJob | None:
@@ -221,97 +212,17 @@ def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
     alias = get_settings().database
     with transaction.atomic(using=alias):
         if any(job.key_policy for job in prepared):
-            enqueued = enqueue_unique(connections[alias], prepared, _write)
+            enqueued = enqueue_unique(connections[alias], prepared)
         else:
-            enqueued = _write(connections[alias], prepared)
-        # At the end: jobs with key policies are not written in the order in which they were given.
-        if any(job.group_key for job in prepared):
-            place_jobs(connections[alias], [one.id for one in enqueued if one.created])
+            enqueued = in_key_order(connections[alias], prepared, insert_jobs)
+        # At the end: jobs with keys are not always written in the order in which they were given.
+        if any(job.group_key or job.is_debounced for job in prepared):
+            place_jobs(connections[alias], _in_group_order(prepared, enqueued))
         return enqueued
 
 
-def _write(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write jobs and what belongs to them, and wake workers, in the transaction that is open."""
-    if not jobs:
-        return []
-    if len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs):
-        # Django wraps what a cursor's own methods raise, and COPY is none of them.
-        with connection.wrap_database_errors:
-            ids = copy_jobs(connection, jobs)
-        enqueued = list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
-    elif len(jobs) == 1 and (inserted := enqueue_job(connection, jobs[0])):
-        # A job of a group or a batch: the statement for one is prepared, that for many is not.
-        enqueued = [EnqueuedJob(inserted.id, jobs[0].job_name, created=True)]
-    else:
-        insert = _insert if len(jobs) <= INSERT_AT_MOST else _insert_in_parts
-        enqueued = insert(connection, jobs)
-    linked = [
-        (one.id, job)
-        for one, job in zip(enqueued, jobs, strict=True)
-        if job.is_linked and one.created
-    ]
-    if linked:
-        link_jobs(connection, linked)
-    wake_for(connection, [job for job in jobs if not job.dependencies])
-    return enqueued
-
-
-def _insert_in_parts(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write jobs in several statements, in the order of their keys.
-
-    Two calls with common keys would deadlock in any other order. The ids and the due times are
-    those of the order in which the jobs were given: they decide what is claimed first.
-    """
-    reserved = reserve_ids(connection, count=len(jobs))
-    order = sorted(range(len(jobs)), key=lambda index: _key(jobs[index], index))
-    found: dict[int, EnqueuedJob] = {}
-    for start in range(0, len(order), INSERT_AT_MOST):
-        part = order[start : start + INSERT_AT_MOST]
-        written = _insert(
-            connection,
-            [_due(jobs[index], reserved.now) for index in part],
-            [reserved.ids[index] for index in part],
-        )
-        found.update(zip(part, written, strict=True))
-    return [found[index] for index in range(len(jobs))]
-
-
-def _key(job: NewJob, index: int) -> tuple[int, str, bool, str, int]:
-    """Return what the statement sorts by. Code points are in the order of UTF-8's bytes."""
-    key = job.idempotency_key
-    return (job.tenant_id, job.job_name, key is None, key or "", index)
-
-
-def _due(job: NewJob, now: datetime) -> NewJob:
-    return replace(job, scheduled_at=job.scheduled_at or now + (job.delay or timedelta(0)))
-
-
-def _insert(
-    connection: Any, jobs: Sequence[NewJob], ids: Sequence[JobId] | None = None
-) -> list[EnqueuedJob]:
-    found: dict[int, EnqueuedJob] = {}
-    missing = list(range(len(jobs)))
-    for _ in range(_TRIES):
-        batch = [jobs[index] for index in missing]
-        own_ids = None if ids is None else [ids[index] for index in missing]
-        for written in enqueue_jobs(connection, batch, own_ids):
-            index = missing[written.position - 1]
-            found[index] = EnqueuedJob(written.id, jobs[index].job_name, created=True)
-        missing = [index for index in missing if index not in found]
-        if not missing:
-            return [found[index] for index in range(len(jobs))]
-        for holder in find_unfinished(connection, [jobs[index] for index in missing]):
-            index = missing[holder.position - 1]
-            found[index] = EnqueuedJob(holder.id, jobs[index].job_name, created=False)
-        missing = [index for index in missing if index not in found]
-        if not missing:
-            return [found[index] for index in range(len(jobs))]
-    raise _unresolved(jobs[missing[0]])
-
-
-def _unresolved(job: NewJob) -> EnqueueError:
-    return EnqueueError(
-        f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but no "
-        f"unfinished job that holds it was found at {_TRIES} looks. Either such jobs come and "
-        "go very fast, or a row security policy hides them."
-    )
+def _in_group_order(jobs: Sequence[NewJob], enqueued: Sequence[EnqueuedJob]) -> list[JobId]:
+    """Return the jobs that go to the end of their groups. Each debounce sends its job there."""
+    pairs = zip(jobs, enqueued, strict=True)
+    ids = [one.id for job, one in pairs if one.created or job.is_debounced]
+    return list(reversed(dict.fromkeys(reversed(ids))))

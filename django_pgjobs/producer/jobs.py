@@ -40,6 +40,7 @@ from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
 from .options import EnqueueOptions, EnqueueValues
 from .routing import on_common_shard
 from .schedules import SCHEDULE_OPTIONS, declare_schedule
+from .unique import as_callback
 
 P = ParamSpec("P")
 R = TypeVar("R")
@@ -381,9 +382,7 @@ def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, st
             keep_outsiders(connections[alias], batch.id, outsiders)
         for row, wants in callbacks:
             parents = (*row.dependencies, Dependency(batch.id, True, wants))
-            # Without a key, which an older job may hold: that would run too early.
-            keyless = replace(row, idempotency_key=None, key_policy=None)
-            enqueue_one(replace(keyless, dependencies=parents))
+            enqueue_one(replace(as_callback(row), dependencies=parents))
     return batch
 
 

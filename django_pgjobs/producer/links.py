@@ -12,12 +12,13 @@ from ..store.dependencies import (
     Dependency,
     add_dependencies,
     find_outsiders,
+    hold_batch,
     join_batch,
     read_outsiders,
 )
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
-from .dependents import unblock_after_commit
+from .after_commit import unblock_after_commit
 
 _PROBLEMS: Final = {
     "unknown": "There is no batch {batch}. It was rolled back, its transaction has not committed "
@@ -42,6 +43,7 @@ def link_jobs(connection: Any, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
         wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
         _have_wait(connection, wanted)
     for batch_id, ids in _by_batch(jobs).items():
+        hold_batch(connection, batch_id)
         problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
         if problems:
             hint = _hint_at_shards() if problems[0] == "unknown" else ""

@@ -6,7 +6,7 @@ import dataclasses
 import warnings
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeAlias, TypedDict
+from typing import Any, Final, Literal, TypeAlias, TypedDict, get_args
 
 from django.conf import settings
 from django.utils import timezone
@@ -38,6 +38,7 @@ _LATEST: Final = datetime(9800, 1, 1, tzinfo=UTC)
 
 
 Parent: TypeAlias = "EnqueuedJob | Batch | int"
+IfStarted: TypeAlias = Literal["enqueue", "skip", "raise"]
 
 
 class EnqueueValues(TypedDict, total=False):
@@ -51,6 +52,7 @@ class EnqueueValues(TypedDict, total=False):
     tenant: int | None
     idempotency_key: str | None
     replace: bool
+    if_started: IfStarted | None
     group: str | None
     batch: Batch | int | None
     after: Parent | Iterable[Parent] | None
@@ -76,8 +78,10 @@ class EnqueueOptions:
             ``PGJOBS["CURRENT_TENANT"]`` finds.
         idempotency_key: while a job of this tenant and name with the same key is
             unfinished, enqueueing returns that job.
-        replace: if a job with the same key has not begun, it gets the arguments of this one, and
-            keeps its time.
+        replace: if a job with the same key has not started, it gets the arguments of this one and
+            keeps its time and dependencies.
+        if_started: what ``replace`` does if that job has started: ``"enqueue"`` another one (the
+            default), ``"skip"`` this one, or ``"raise"`` JobAlreadyStarted.
         group: jobs of this tenant with the same key run one after the other, whatever their
             definitions, in the order in which they were committed.
         batch: of which it is a member; see ``enqueue_batch``.
@@ -103,6 +107,7 @@ class EnqueueOptions:
     tenant: int | None = None
     idempotency_key: str | None = None
     replace: bool = False
+    if_started: IfStarted | None = None
     group: str | None = None
     batch: int | None = None
     after: tuple[Dependency, ...] = ()
@@ -206,7 +211,15 @@ def _dependency(name: str, parent: Any) -> Dependency:
 def _problems(options: EnqueueOptions) -> list[str]:
     problems = overriding_problems(options.queue, options.priority, options.max_attempts)
     problems += _time_problems(options) + _key_problems(options)
-    return problems + _parent_problems(options)
+    return problems + _parent_problems(options) + _replace_problems(options)
+
+
+def _replace_problems(options: EnqueueOptions) -> list[str]:
+    if options.if_started is None:
+        return []
+    if options.if_started not in get_args(IfStarted):
+        return [f"if_started must be 'enqueue', 'skip' or 'raise', not {options.if_started!r}."]
+    return [] if options.replace else ["if_started has no effect without replace=True."]
 
 
 def _parent_problems(options: EnqueueOptions) -> list[str]:

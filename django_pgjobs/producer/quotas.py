@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from datetime import timedelta
+from typing import Final
 
 from django.db import connections
 
@@ -11,6 +12,8 @@ from ..conf import get_settings
 from ..exceptions import TooManyJobs
 from ..store.enqueue import NewJob
 from ..store.quotas import UsedQuota, admit_jobs
+
+_WHAT: Final = {"rate": "enqueued in a minute", "pending": "pending", "backlog": "waiting"}
 
 
 def check_quotas(jobs: Sequence[NewJob]) -> None:
@@ -29,8 +32,7 @@ def check_quotas(jobs: Sequence[NewJob]) -> None:
 def _message(quota: UsedQuota, jobs: int) -> str:
     whose = "" if quota.tenant_id is None else f" of tenant {quota.tenant_id}"
     where = f" in the queue {quota.queue_name!r}" if quota.queue_name else ""
-    what = "enqueued in a minute" if quota.is_rate else "pending"
-    sentence = f"{quota.most:,} jobs{whose}{where} may be {what}, and no more."
+    sentence = f"{quota.most:,} jobs{whose}{where} may be {_WHAT[quota.exceeded]}, and no more."
     if quota.retry_after is None:
         return f"{sentence} {jobs:,} at once are too many: enqueue them in parts."
     return f"{sentence} Try again in {quota.retry_after.total_seconds():.0f} s."

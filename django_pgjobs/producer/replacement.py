@@ -1,77 +1,189 @@
-"""Debounce and replace: a job that has not begun gets the arguments of the next one like it.
+"""Replace: a job that has not started gets the arguments of a new one with the same key.
 
-No change gets lost, and nobody waits for another transaction: who is not alone with a key writes a
-job of its own, which is one run too many, and never one too few.
+The jobs with that key are its twins. They are read, locked and read again; if that shows a change,
+the attempt starts over. So a job is never written beside a twin that has not started.
 """
 
 from __future__ import annotations
 
-import dataclasses
-from collections import Counter
-from collections.abc import Hashable, Mapping
-from typing import Any
+import time
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from operator import attrgetter
+from typing import Any, Final
 
-from ..store.enqueue import NewJob
-from ..store.keys import keep_keys, replace_jobs
-from .enqueued import EnqueuedJob
-from .throttle import Write
-from .unblocking import unblock_waiting_after_commit
+from django.db import transaction
+
+from ..definitions.context import running_job
+from ..exceptions import JobAlreadyStarted
+from ..store.enqueue import NewJob, enqueue_jobs
+from ..store.execute import JobId
+from ..store.keys import Twin, find_twins, give_up_keys, lock_twins, replace_jobs, wait_for_twins
+from .after_commit import unblock_after_commit
+from .enqueued import EnqueuedJob, handle_of
+from .inserting import insert_jobs
+from .key_order import ContendedKeyError
 from .waking import wake_queues
 
+#: A worker starts or requeues a job within this time of claiming it. Until then, a claimed job may
+#: be refused by a limit or its group, so nobody can tell whether it has started.
+STARTS_WITHIN: Final = timedelta(seconds=1.5)
 
-def enqueue_replacing(
-    connection: Any, jobs: Mapping[Hashable, NewJob], write: Write
-) -> dict[Hashable, EnqueuedJob]:
-    """Change the jobs that wait, and write the others.
+#: Seconds between two looks at a job that was just claimed.
+_PAUSE: Final = 0.01
+
+Twins = Mapping[int, Sequence[Twin]]
+
+
+def insert_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Write jobs, or replace the twins of those with a policy. An attempt of ``in_key_order``.
+
+    With several jobs, only inserts wait for other transactions, and they do so in key order.
 
     Args:
-        connection: to the tables, in a transaction.
-        jobs: each with a key of its own.
-        write: writes jobs without regard to their policies.
+        connection: to the tables, in a savepoint.
+        jobs: those that replace have keys of their own.
+
+    Raises:
+        ContendedKeyError: a twin has changed or is locked.
+        JobAlreadyStarted: a twin has started, and the caller has asked for this error.
     """
-    if not jobs:
-        return {}
-    found, alone = _replace(connection, jobs)
-    # Others, who replace nothing, are to find a job that is unique until it has finished.
-    keyed = {
-        key: job
-        for key, job in jobs.items()
-        if key in alone and key not in found and not _is_until_begun(job)
-    }
-    written = dict(zip(keyed, write(connection, list(keyed.values())), strict=True))
-    found.update({key: one for key, one in written.items() if one.created})
-    # Somebody has just enqueued one. Or it has begun, and keeps its key to the end.
-    taken = {key: keyed[key] for key, one in written.items() if not one.created}
-    found.update(_replace(connection, taken)[0] if taken else {})
-    keyless = {key: job for key, job in jobs.items() if key not in found}
-    rows = [dataclasses.replace(job, idempotency_key=None) for job in keyless.values()]
-    found.update(zip(keyless, write(connection, rows), strict=True))
-    kept = [key for key in keyless if key in alone]
-    if kept:
-        keep_keys(connection, [jobs[key] for key in kept], [found[key].id for key in kept])
+    twins = _find_settled(connection, jobs)
+    free = [index for index, job in enumerate(jobs) if _is_free(job, twins.get(index, ()))]
+    taken = {index: twins[index] for index in twins.keys() - free}
+    _await_holders(connection, [jobs[index] for index in taken if not _holders(taken[index])])
+    found = _insert(connection, jobs, free, twins)
+    if taken:
+        _lock(connection, jobs, taken)
+        found |= _resolve(connection, jobs, taken)
+    return [found[index] for index in range(len(jobs))]
+
+
+def change_jobs(connection: Any, changes: Mapping[JobId, NewJob]) -> None:
+    """Give new arguments to jobs that the caller has locked."""
+    changed = replace_jobs(connection, changes)
+    # Their rows are locked until the commit: claims and unblocking skip them meanwhile.
+    wake_queues(connection, Counter(one.queue_name for one in changed if one.queue_name))
+    unblock_after_commit(gate for one in changed for gate in one.gates)
+
+
+def _find(connection: Any, jobs: Mapping[int, NewJob]) -> Twins:
+    """Return the twins of the jobs that have some, by index."""
+    running = running_job()
+    own_id = running.id if running else None
+    indexes, twins = list(jobs), defaultdict(list)
+    found = find_twins(connection, list(jobs.values()), starts_within=STARTS_WITHIN, own_id=own_id)
+    for twin in sorted(found, key=attrgetter("id")):
+        twins[indexes[twin.position - 1]].append(twin)
+    return dict(twins)
+
+
+def _find_settled(connection: Any, jobs: Sequence[NewJob]) -> Twins:
+    """Return the twins of the jobs that replace, once it is known whether they have started."""
+    replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
+    while replacing:
+        twins = _find(connection, replacing)
+        if not any(twin.state == "claimed" for some in twins.values() for twin in some):
+            return twins
+        if len(jobs) > 1:
+            # Busy workers may never leave all of many jobs alone at once.
+            raise ContendedKeyError
+        time.sleep(_PAUSE)
+    return {}
+
+
+def _is_free(job: NewJob, twins: Sequence[Twin]) -> bool:
+    """Return whether the job can be written without touching a twin."""
+    if _holders(twins) or any(twin.state == "waiting" for twin in twins):
+        return False
+    return not _started(twins) or _if_started(job) == "enqueue"
+
+
+def _await_holders(connection: Any, jobs: Sequence[NewJob]) -> None:
+    """Wait for open transactions that have taken these keys, which only an insert can do."""
+    if jobs:
+        with transaction.atomic(using=connection.alias):
+            if len(enqueue_jobs(connection, jobs)) < len(jobs):
+                raise ContendedKeyError
+            transaction.set_rollback(True, using=connection.alias)
+
+
+def _insert(
+    connection: Any, jobs: Sequence[NewJob], indexes: Sequence[int], twins: Twins
+) -> dict[int, EnqueuedJob]:
+    written = insert_jobs(connection, [jobs[index] for index in indexes])
+    found = dict(zip(indexes, written, strict=True))
+    if any(jobs[index].key_policy and not one.created for index, one in found.items()):
+        raise ContendedKeyError
+    added = [index for index in indexes if _started(twins.get(index, ()))]
+    return found | {index: handle_of(found[index].id, jobs[index], "added") for index in added}
+
+
+def _lock(connection: Any, jobs: Sequence[NewJob], twins: Twins) -> None:
+    """Lock the twins that are going to change, and check that all are as they were read."""
+    ids = [twin.id for index, some in twins.items() for twin in _to_change(jobs[index], some)]
+    if not ids:
+        return
+    lock = wait_for_twins if len(jobs) == 1 else lock_twins
+    if len(lock(connection, ids)) < len(ids):
+        raise ContendedKeyError
+    if _states(_find(connection, {index: jobs[index] for index in twins})) != _states(twins):
+        raise ContendedKeyError
+
+
+def _resolve(connection: Any, jobs: Sequence[NewJob], twins: Twins) -> dict[int, EnqueuedJob]:
+    """Replace the twins that wait, or else do what the caller has chosen for started ones."""
+    found: dict[int, EnqueuedJob] = {}
+    changes: dict[JobId, NewJob] = {}
+    holders: dict[int, JobId] = {}
+    for index, some in twins.items():
+        job, changing = jobs[index], _to_change(jobs[index], some)
+        if not changing:
+            found[index] = _leave_started(job, _started(some)[0].id)
+        elif changing[0].state == "waiting":
+            changes |= {twin.id: job for twin in changing}
+            found[index] = handle_of(changing[0].id, job, "replaced")
+        else:
+            holders[index] = changing[0].id
+    if changes:
+        change_jobs(connection, changes)
+    if holders:
+        # These inserts cannot wait: until the commit, others still see the old holders.
+        give_up_keys(connection, holders.values())
+        found |= _insert(connection, jobs, list(holders), twins)
     return found
 
 
-def _replace(
-    connection: Any, jobs: Mapping[Hashable, NewJob]
-) -> tuple[dict[Hashable, EnqueuedJob], set[Hashable]]:
-    """Change the jobs that wait; return them, and the keys that nobody else is enqueueing."""
-    keys = list(jobs)
-    changed = replace_jobs(connection, list(jobs.values()))
-    # Their rows are locked until the commit: claims and unblocking pass over them meanwhile.
-    pending = Counter(one.queue_name for one in changed if one.queue_name is not None)
-    wake_queues(connection, pending)
-    held = {one.held_by for one in changed if one.held_by is not None}
-    if held:
-        unblock_waiting_after_commit(held)
-    found = {
-        key: EnqueuedJob(one.job_id, jobs[key].job_name, created=False)
-        for one in changed
-        for key in [keys[one.position - 1]]
-        if one.job_id is not None
-    }
-    return found, {keys[one.position - 1] for one in changed if one.is_alone}
+def _to_change(job: NewJob, twins: Sequence[Twin]) -> list[Twin]:
+    """Return the twins that get new arguments, or else the one that has to give up the key."""
+    if waiting := [twin for twin in twins if twin.state == "waiting"]:
+        return waiting
+    if _started(twins) and _if_started(job) != "enqueue":
+        return []
+    return _holders(twins)
 
 
-def _is_until_begun(job: NewJob) -> bool:
-    return job.key_policy is not None and job.key_policy.is_until_begun
+def _leave_started(job: NewJob, job_id: JobId) -> EnqueuedJob:
+    if _if_started(job) == "raise":
+        raise JobAlreadyStarted(
+            f"Job {job_id} ({job.job_name}) has already started, so it was not replaced.",
+            job_id=job_id,
+        )
+    return handle_of(job_id, job, "found")
+
+
+def _holders(twins: Sequence[Twin]) -> list[Twin]:
+    return [twin for twin in twins if twin.holds_key]
+
+
+def _started(twins: Sequence[Twin]) -> list[Twin]:
+    return [twin for twin in twins if twin.state == "started"]
+
+
+def _if_started(job: NewJob) -> str | None:
+    return job.key_policy.if_started if job.key_policy else None
+
+
+def _states(twins: Twins) -> set[tuple[JobId, str, bool]]:
+    return {(twin.id, twin.state, twin.holds_key) for some in twins.values() for twin in some}

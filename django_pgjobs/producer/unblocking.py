@@ -1,25 +1,20 @@
 """Unblocking: make jobs pending that wait at a limit, in a group or for others, and may begin now.
 
 A hint: a job that is unblocked is claimed like any other, and checked again. So any process may do
-it at any time, and may die in the middle: maintenance looks at every line once a second.
+it at any time, and may die in the middle: maintenance looks at the gates that have changed.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Final
 
-from django.db import connections, transaction
-
-from ..conf import get_settings
 from ..store.execute import Executor
 from ..store.gate_names import BATCH, GROUP, JOB, LIMIT
 from ..store.gates import UnblockedLimit, unblock_groups, unblock_limits
 from .dependents import unblock_dependents
-from .rights import may_unblock_jobs
-from .waking import wake_queues
 
 #: Gates that are looked at together.
 GATES_AT_MOST: Final = 500
@@ -55,20 +50,3 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     if parents:
         queues.update(unblock_dependents(connection, parents))
     return Unblocked(queues, opened)
-
-
-def unblock_waiting_after_commit(gates: Iterable[str]) -> None:
-    """Look at some gates when the open transaction has committed.
-
-    After a change of jobs in line: unblocking passes over rows that are locked, as these are now.
-    """
-    alias = get_settings().database
-    wanted = set(gates)
-    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
-    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
-
-
-def _unblock(alias: str, gates: set[str]) -> None:
-    connection: Any = connections[alias]
-    if connection.get_autocommit() and may_unblock_jobs(connection):
-        wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)

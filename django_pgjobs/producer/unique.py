@@ -9,10 +9,14 @@ from typing import Any
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption
 from ..store.enqueue import KeyPolicy, NewJob
-from .enqueued import EnqueuedJob
+from ..store.keys import key_gate
+from .debounce import enqueue_debounced
+from .enqueued import EnqueuedJob, handle_of
+from .inserting import insert_jobs
+from .key_order import Attempt, in_key_order
 from .options import EnqueueOptions
-from .replacement import enqueue_replacing
-from .throttle import Write, enqueue_throttled
+from .replacement import insert_or_replace
+from .throttle import enqueue_throttled
 
 
 def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
@@ -28,14 +32,22 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
                 f"{definition.name} has unique_for or debounce, which say nothing of a job "
                 "that waits for others: give either idempotency_key or after."
             )
+        if not options.idempotency_key and not definition.key_policy:
+            job.key_gate = key_gate(job, definition.unique_key_of(job.payload))
         return
-    key = job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
-    policy = job.key_policy = definition.key_policy
+    job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
+    job.key_policy = definition.key_policy
     if options.delay is None and options.at is None:
         job.delay = definition.debounce
-    if not options.replace:
-        return
-    if key is None:
+    if options.replace:
+        job.key_policy = _policy_of_replace(job, definition, options)
+
+
+def _policy_of_replace(
+    job: NewJob, definition: JobDefinition, options: EnqueueOptions
+) -> KeyPolicy:
+    policy = definition.key_policy
+    if job.idempotency_key is None:
         raise InvalidOption(
             f"replace needs a key to find the job by: declare {definition.name} with unique_by, "
             "or give idempotency_key as well."
@@ -45,40 +57,87 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
             f"{definition.name} is unique for a period: the job that counts may have finished, "
             "and cannot be replaced."
         )
-    job.key_policy = replace(policy or KeyPolicy(), replaces=True, postpones=False)
+    if policy and options.if_started:
+        raise InvalidOption(
+            f"{definition.name} is debounced, so a job that has started is always followed by "
+            "another one: remove if_started."
+        )
+    return replace(
+        policy or KeyPolicy(),
+        replaces=True,
+        postpones=False,
+        if_started=options.if_started or "enqueue",
+    )
 
 
-def enqueue_unique(connection: Any, jobs: Sequence[NewJob], write: Write) -> list[EnqueuedJob]:
+def as_callback(job: NewJob) -> NewJob:
+    """Return a job that is always written: one that holds its key might run too early.
+
+    ``replace`` still finds it.
+    """
+    policy = job.key_policy or KeyPolicy()
+    is_replaceable = job.idempotency_key and not policy.period and not job.is_debounced
+    gate = key_gate(job) if is_replaceable else job.key_gate
+    return replace(job, idempotency_key=None, key_policy=None, key_gate=gate)
+
+
+def enqueue_unique(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     """Write jobs of which some have a key policy, in the transaction that is open.
 
-    Args:
-        connection: to the tables.
-        jobs: in the order of the result.
-        write: writes jobs without regard to their policies.
+    Every call takes the kinds of keys in the same order, and each kind in key order.
 
     Raises:
-        EnqueueError: a key was taken, but nobody was found who has it.
+        EnqueueError: a key is taken but its holder was never found, or a job has already started.
     """
     keys: list[Hashable] = [
-        (job.tenant_id, job.job_name, job.idempotency_key) if job.key_policy else index
+        (job.tenant_id, job.job_name, job.idempotency_key) if job.idempotency_key else index
         for index, job in enumerate(jobs)
     ]
-    plain: dict[Hashable, NewJob] = {}
-    throttled: dict[Hashable, NewJob] = {}
-    replacing: dict[Hashable, NewJob] = {}
+    merged: dict[Hashable, NewJob] = {}
     for key, job in zip(keys, jobs, strict=True):
-        if job.key_policy is None:
-            plain[key] = job
-        elif job.key_policy.replaces:
-            # Of equal jobs the last one replaces those before it.
-            replacing[key] = job
-        else:
-            throttled.setdefault(key, job)
-    found = dict(zip(plain, write(connection, list(plain.values())), strict=True))
-    found |= enqueue_throttled(connection, throttled, write)
-    found |= enqueue_replacing(connection, replacing, write)
+        merged[key] = _merge(merged[key], job) if key in merged else job
+    found: dict[Hashable, EnqueuedJob] = {}
+    for write in (insert_jobs, _enqueue_or_replace, enqueue_throttled, enqueue_debounced):
+        some = {key: job for key, job in merged.items() if _writer_of(job) is write}
+        found.update(zip(some, write(connection, list(some.values())), strict=True))
     first = {key: index for index, key in reversed(list(enumerate(keys)))}
     return [
-        found[key] if first[key] == index else replace(found[key], created=False)
-        for index, key in enumerate(keys)
+        _handle(found[key], job, is_first=first[key] == index)
+        for index, (key, job) in enumerate(zip(keys, jobs, strict=True))
     ]
+
+
+def _enqueue_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    return in_key_order(connection, jobs, insert_or_replace)
+
+
+def _writer_of(job: NewJob) -> Attempt:
+    if job.key_gate:
+        # These come first, so that a job that replaces finds them.
+        return insert_jobs
+    if job.is_debounced:
+        return enqueue_debounced
+    return enqueue_throttled if job.key_policy and job.key_policy.period else _enqueue_or_replace
+
+
+def _merge(first: NewJob, later: NewJob) -> NewJob:
+    """Return one job that has the effect of enqueueing two with the same key."""
+    if later.key_policy is None or not later.key_policy.replaces:
+        return first
+    if later.key_policy.postpones:
+        return later
+    return replace(
+        first,
+        payload=later.payload,
+        payload_version=later.payload_version,
+        group_key=later.group_key or first.group_key,
+        key_policy=first.key_policy if first.is_debounced else later.key_policy,
+    )
+
+
+def _handle(merged: EnqueuedJob, job: NewJob, *, is_first: bool) -> EnqueuedJob:
+    """Return the handle of one of the jobs that were merged."""
+    if is_first and merged.created:
+        return merged
+    replaces = job.key_policy and job.key_policy.replaces and merged.outcome != "found"
+    return handle_of(merged.id, job, "replaced" if replaces else "found")

@@ -45,14 +45,14 @@ class RescheduledJob:
 
     Attributes:
         queue_name: where it is pending now.
-        held_by: what it waits for.
+        gate: what it waits for, or else its group.
     """
 
     id: JobId
     tenant_id: int
     is_rescheduled: bool
     queue_name: str | None
-    held_by: str | None
+    gate: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,10 +131,15 @@ class Wanted(TypedDict):
 
 
 def cancel_jobs(
-    connection: Executor, ids: Sequence[JobId], *, reason: str, error_class: str | None = None
+    connection: Executor,
+    ids: Sequence[JobId],
+    *,
+    reason: str | list[str],
+    error_class: str | None = None,
 ) -> list[CancelledJob]:
-    """Cancel jobs, or request that of their workers. See sql/administer/cancel_jobs.sql."""
-    params = {"ids": list(ids), "reason": reason, "error_class": error_class}
+    """Cancel jobs, for one reason or each for its own. See sql/administer/cancel_jobs.sql."""
+    reasons = reason if isinstance(reason, list) else [reason] * len(ids)
+    params = {"ids": list(ids), "reasons": reasons, "error_class": error_class}
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
 
 

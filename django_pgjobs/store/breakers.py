@@ -76,14 +76,18 @@ class BreakerChange:
 
 @dataclass(frozen=True, slots=True)
 class WatchedJob:
-    """A claimed job whose breaker has a key that failed of late.
+    """A claimed job with a keyed breaker that is not simply closed.
 
     Attributes:
+        is_watched: its key has failed recently.
         is_held: it may not begin.
+        is_probing_all: it is a probe of the declared breaker, which holds all keys.
     """
 
     id: JobId
+    is_watched: bool
     is_held: bool
+    is_probing_all: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -170,9 +174,15 @@ def forget_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int
     return len(fetch_values(connection, "maintain/forget_outcomes", params))
 
 
-def check_breakers(connection: Executor, breakers: Mapping[JobId, str]) -> list[WatchedJob]:
-    """Return the jobs whose breaker's key failed of late. See sql/claim/check_breakers.sql."""
-    params = {"ids": list(breakers), "breakers": list(breakers.values())}
+def check_breakers(
+    connection: Executor, breakers: Mapping[JobId, str], declared: Mapping[JobId, str]
+) -> list[WatchedJob]:
+    """Look up the breakers of jobs, with and without key. See sql/claim/check_breakers.sql."""
+    params = {
+        "ids": list(breakers),
+        "breakers": list(breakers.values()),
+        "declared": [declared[job_id] for job_id in breakers],
+    }
     return fetch_rows(connection, "claim/check_breakers", params, WatchedJob)
 
 

@@ -21,7 +21,8 @@ class ClaimedJob:
     in milliseconds. ``is_capped`` says that its tenant has a cap: when the attempt ends, another
     of the tenant's jobs may begin. ``gates`` are what others may wait for and the end of this
     attempt can open: its limits, its group, and itself. ``breaker`` is its circuit breaker where
-    that has keys, and ``is_watched`` says that a success counts there too.
+    that has keys, and ``is_watched`` says that a success counts there too. ``is_probing_all`` says
+    that its outcome also counts for the breaker without the key.
     """
 
     id: JobId
@@ -47,6 +48,7 @@ class ClaimedJob:
     is_watched: bool = False
     #: Alias of its database, where there are several.
     shard: str | None = None
+    is_probing_all: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +211,12 @@ def find_orphaned_claims(
     """Return attempts that their worker does not know. See sql/claim/find_orphaned_claims.sql."""
     params = {"worker_id": worker_id, "fence_tokens": list(fence_tokens), "limit": limit}
     return fetch_rows(connection, "claim/find_orphaned_claims", params, OrphanedClaim)
+
+
+def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
+    """Return whether any job could run now. See sql/claim/find_work_left.sql."""
+    (is_left,) = fetch_values(connection, "claim/find_work_left", {"queues": queues})
+    return bool(is_left)
 
 
 def list_queues(connection: Executor, *, limit: int) -> list[str]:

@@ -61,6 +61,20 @@ class ResolvedJob:
 
 
 @dataclass(frozen=True, slots=True)
+class Descendant:
+    """A waiting job that needs the success of another, directly or through others.
+
+    Attributes:
+        needs: the jobs that must succeed for it to run.
+        awaits: its unfinished parents, and its batches.
+    """
+
+    id: JobId
+    needs: list[int]
+    awaits: list[int]
+
+
+@dataclass(frozen=True, slots=True)
 class EndedParent:
     """How a job has ended that another one has waited for.
 
@@ -163,7 +177,7 @@ def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
 
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
-    """Mark jobs that others wait for. See sql/gates/watch_jobs.sql."""
+    """Mark awaited jobs; return those that are locked. See sql/gates/watch_jobs.sql."""
     return fetch_values(connection, "gates/watch_jobs", {"ids": bigints(ids)})
 
 
@@ -172,6 +186,20 @@ def resolve_dependents(connection: Executor, gates: Iterable[str]) -> list[Resol
     wanted = sorted(set(gates))
     params = {"gates": wanted, "ids": bigints(map(id_of, wanted))}
     return fetch_rows(connection, "gates/resolve_dependents", params, ResolvedJob)
+
+
+def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
+    """Return the parents that need another look. See sql/gates/find_unsettled.sql."""
+    params = {"gates": list(gates), "ids": bigints(map(id_of, gates))}
+    return fetch_values(connection, "gates/find_unsettled", params)
+
+
+def lock_descendants(
+    connection: Executor, ids: Iterable[JobId], *, limit: int
+) -> list[Descendant]:
+    """Lock the jobs behind some others, parents first. See sql/gates/lock_descendants.sql."""
+    params = {"ids": bigints(ids), "limit": limit}
+    return fetch_rows(connection, "gates/lock_descendants", params, Descendant)
 
 
 def begin_cancellations(connection: Executor) -> bool:
@@ -218,6 +246,11 @@ def make_batch(connection: Executor, *, name: str) -> int:
     return int(batch_id)
 
 
+def hold_batch(connection: Executor, batch_id: int) -> None:
+    """Keep a batch from ending until the transaction has. See sql/gates/hold_batch.sql."""
+    execute(connection, "gates/hold_batch", {"batch_id": batch_id})
+
+
 def join_batch(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[Membership]:
     """Make new jobs members of a batch. See sql/gates/join_batch.sql."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
@@ -254,6 +287,13 @@ def keep_parents(
     """Note outcomes that are about to be dropped. See sql/gates/keep_parents.sql."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "gates/keep_parents", params))
+
+
+def keep_members(
+    connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
+) -> None:
+    """Record outcomes of members before they are dropped. See sql/gates/keep_members.sql."""
+    execute(connection, "gates/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
 
 
 def forget_dependencies(

@@ -42,6 +42,7 @@ class KeyPolicy:
         postpones: and its time.
         at_most: so long after its enqueue it begins, however often it is postponed.
         is_until_begun: a job gives up its key when it begins.
+        if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
     """
 
     period: timedelta = timedelta(0)
@@ -49,6 +50,7 @@ class KeyPolicy:
     postpones: bool = False
     at_most: timedelta | None = None
     is_until_begun: bool = False
+    if_started: str = "enqueue"
 
 
 # Not frozen: that takes twice as long to make, and bulks make thousands.
@@ -74,6 +76,15 @@ class NewJob:
     batch_id: int | None = None
     dependencies: tuple[Dependency, ...] = ()
     key_policy: KeyPolicy | None = None
+    #: Of a key that it may share with other jobs, and so does not hold in the unique index.
+    key_gate: str | None = None
+    #: From ``reserve_ids``; None for the next one.
+    id: JobId | None = None
+
+    @property
+    def is_debounced(self) -> bool:
+        """True if its definition has ``debounce``."""
+        return self.key_policy is not None and self.key_policy.is_until_begun
 
     @property
     def is_linked(self) -> bool:
@@ -205,7 +216,7 @@ def params_of(job: NewJob) -> dict[str, Any]:
 
 
 def enqueue_jobs(
-    connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId] | None = None
+    connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId | None] | None = None
 ) -> list[WrittenJob]:
     """Write many jobs in one statement. See sql/enqueue/enqueue_jobs.sql."""
     params = {
@@ -287,7 +298,7 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
 
 
 _all_but_payload: Final = attrgetter(
-    *(one.name for one in fields(NewJob) if one.name != "payload")
+    *(one.name for one in fields(NewJob) if one.name not in {"payload", "key_gate"})
 )
 
 

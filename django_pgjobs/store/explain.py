@@ -10,8 +10,15 @@ import psycopg
 from ..sql import statement, statement_names
 from .placeholders import PLACEHOLDER
 
-#: A tenant's move, the count before a bulk action, and the deletion of whole days of history.
-_MAY_READ_ALL = ("move/", "administer/count_unfinished_jobs", "maintain/lock_expired_history")
+#: Rare or optional work: a tenant's move, the count before a bulk action, the deletion of whole
+#: days of history, the last check of --until-empty, and quotas with max_backlog.
+_MAY_READ_ALL = (
+    "move/",
+    "administer/count_unfinished_jobs",
+    "maintain/lock_expired_history",
+    "claim/find_work_left",
+    "quotas/count_backlogs",
+)
 
 
 def routine_statements() -> list[str]:

@@ -52,6 +52,7 @@ class Ending:
         spread: longest extra delay; the actual one is random.
         log: what the handler has logged, where that is kept.
         breaker: the job's circuit breaker, where that has keys.
+        has_started: False for a released attempt whose handler was certainly not called.
     """
 
     id: JobId
@@ -68,6 +69,7 @@ class Ending:
     fingerprint: str | None = None
     log: str | None = None
     breaker: str | None = None
+    has_started: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -260,6 +262,7 @@ def end_attempts(
         "fingerprints": [ending.fingerprint for ending in endings],
         "logs": [ending.log for ending in endings],
         "breakers": [ending.breaker for ending in endings],
+        "has_started": [ending.has_started for ending in endings],
         "worker_id": worker_id,
         "now": now,
     }

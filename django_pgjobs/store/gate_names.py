@@ -19,3 +19,8 @@ BREAKER: Final = "breaker "
 #: Followed by an id.
 JOB: Final = "job "
 BATCH: Final = "batch "
+
+#: Not gates that hold jobs, but names under which ``job_places`` records jobs that share a key.
+#: Followed by ``TENANT/HASH``; see ``store.keys.key_gate``.
+KEY: Final = "key "
+DEBOUNCE: Final = "debounce "

@@ -163,6 +163,19 @@ def admit_by_groups(
     return [Refusal(*row) for row in rows]
 
 
+def reserve_limits(
+    connection: Executor, entries: Sequence[Entry], refusals: Mapping[JobId, Refusal]
+) -> None:
+    """Reserve limits for refused jobs that starve. See sql/gates/reserve_limits.sql."""
+    params = {
+        "ids": bigints(entry.id for entry in entries),
+        "gates": [entry.gate for entry in entries],
+        "costs": [entry.cost for entry in entries],
+        "waits_for": [refusals[entry.id].gate for entry in entries],
+    }
+    execute(connection, "gates/reserve_limits", params)
+
+
 def step_aside(
     connection: Executor,
     refusals: Sequence[Refusal],
@@ -254,9 +267,14 @@ def prune_places(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "gates/prune_places", {"limit": limit}))
 
 
-def prune_uses(connection: Executor, *, limit: int) -> int:
-    """Forget uses that are over. See sql/gates/prune_uses.sql."""
-    return len(fetch_values(connection, "gates/prune_uses", {"limit": limit}))
+def prune_uses(connection: Executor, *, limit: int) -> list[str]:
+    """Forget uses that are over; return the gate of each. See sql/gates/prune_uses.sql."""
+    return fetch_values(connection, "gates/prune_uses", {"limit": limit})
+
+
+def prune_reservations(connection: Executor, *, limit: int) -> int:
+    """Forget reservations of jobs that are gone. See sql/gates/prune_reservations.sql."""
+    return len(fetch_values(connection, "gates/prune_reservations", {"limit": limit}))
 
 
 def _gates(entries: Sequence[Entry]) -> list[str]:

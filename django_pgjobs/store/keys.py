@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import hashlib
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
 from .arrays import bigints
 from .enqueue import KeyPolicy, NewJob
-from .execute import Executor, JobId, execute, fetch_rows, fetch_values
+from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from .gate_names import DEBOUNCE, KEY
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,27 +30,90 @@ class KeyHolder:
 
 
 @dataclass(frozen=True, slots=True)
-class Replaced:
-    """Result of a replacement, at ``position`` (from 1) of a call.
+class Twin:
+    """An unfinished job with the key at ``position`` (from 1) of a call.
 
     Attributes:
-        is_alone: nobody else is enqueueing a job with this key.
-        job_id: that was changed; None if none has waited.
-        queue_name: where it is pending.
-        held_by: the line that it has left.
+        state: waiting, claimed (it may or may not start), started or expired.
+        holds_key: it has the key in the unique index.
     """
 
     position: int
-    is_alone: bool
-    job_id: JobId | None
+    id: JobId
+    state: str
+    holds_key: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Replaced:
+    """A job that has new arguments.
+
+    Attributes:
+        queue_name: where it is pending; None if it is not.
+        gates: at which other jobs may now go ahead.
+    """
+
     queue_name: str | None
-    held_by: str | None
+    gates: list[str]
 
 
-def replace_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[Replaced]:
-    """Give new arguments to jobs that have not begun. See sql/keys/replace_jobs.sql."""
+def key_gate(job: NewJob, key: str | None = None) -> str:
+    """Return the name under which the jobs are recorded that share the key of ``job``, or ``key``.
+
+    The key is hashed, so that the name is short and holds no argument.
+    """
+    digest = hashlib.sha256(f"{job.job_name}\0{key or job.idempotency_key}".encode()).hexdigest()
+    return f"{DEBOUNCE if job.is_debounced else KEY}{job.tenant_id}/{digest[:32]}"
+
+
+def share_keys(connection: Executor, gates: Mapping[JobId, str]) -> None:
+    """Record keys that are not in the unique index. See sql/keys/share_keys.sql."""
+    params = {"ids": bigints(gates), "key_gates": list(gates.values())}
+    execute(connection, "keys/share_keys", params)
+
+
+def find_twins(
+    connection: Executor,
+    jobs: Sequence[NewJob],
+    *,
+    starts_within: timedelta,
+    own_id: int | None,
+) -> list[Twin]:
+    """Return the unfinished jobs with the keys of ``jobs``. See sql/keys/find_twins.sql."""
+    params = {**_keys_and_gates(jobs), "starts_within": starts_within, "own_id": own_id}
+    return fetch_rows(connection, "keys/find_twins", params, Twin)
+
+
+def lock_twins(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs without waiting; return those that were locked. See sql/keys/lock_twins.sql."""
+    return fetch_values(connection, "keys/lock_twins", {"ids": bigints(ids)})
+
+
+def wait_for_twins(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs; return those that are still unfinished. See sql/keys/wait_for_twins.sql."""
+    return fetch_values(connection, "keys/wait_for_twins", {"ids": bigints(sorted(ids))})
+
+
+def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:
+    """Lock a job for each key; return the ids by position. See sql/keys/lock_debounced.sql."""
+    return dict(run(connection, "keys/lock_debounced", _keys_and_gates(jobs)))
+
+
+def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
+    """Lock earlier debounced jobs; return the newer of each. See sql/keys/lock_outdated.sql."""
+    return dict(run(connection, "keys/lock_outdated", {"ids": bigints(ids)}))
+
+
+def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Take their keys from locked jobs. See sql/keys/give_up_keys.sql."""
+    execute(connection, "keys/give_up_keys", {"ids": bigints(ids)})
+
+
+def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:
+    """Give new arguments to locked jobs. See sql/keys/replace_jobs.sql."""
+    jobs = list(changes.values())
     params = {
-        **_keys(jobs),
+        "ids": bigints(changes),
         "payloads": [job.payload for job in jobs],
         "payload_versions": [job.payload_version for job in jobs],
         "scheduled_at": [job.scheduled_at for job in jobs],
@@ -58,6 +123,7 @@ def replace_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[Replaced]
         "group_keys": [job.group_key for job in jobs],
         "postpones": [policy.postpones for policy in _policies(jobs)],
         "at_most": [policy.at_most for policy in _policies(jobs)],
+        "debounce_gates": [key_gate(job) if job.is_debounced else None for job in jobs],
     }
     return fetch_rows(connection, "keys/replace_jobs", params, Replaced)
 
@@ -101,6 +167,10 @@ def _policies(jobs: Sequence[NewJob]) -> list[KeyPolicy]:
 
 def _periods(jobs: Sequence[NewJob]) -> list[timedelta]:
     return [policy.period for policy in _policies(jobs)]
+
+
+def _keys_and_gates(jobs: Sequence[NewJob]) -> dict[str, Any]:
+    return {**_keys(jobs), "key_gates": [key_gate(job) for job in jobs]}
 
 
 def _keys(jobs: Sequence[NewJob]) -> dict[str, Any]:

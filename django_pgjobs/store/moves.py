@@ -33,6 +33,7 @@ class JobRows:
     attempts: list[str]
     cursors: list[str]
     dependencies: list[str]
+    outcomes: list[str]
     batches: list[str]
 
 

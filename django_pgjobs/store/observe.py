@@ -294,6 +294,7 @@ class SchemaOwner:
     owner: str
     is_superuser: bool
     bypasses_policies: bool
+    migrations_schema: str | None
 
 
 def read_schema_owner(connection: Executor) -> SchemaOwner | None:

@@ -20,7 +20,7 @@ class UsedQuota:
         tenant_id: whose jobs it bounds; None for those of all tenants.
         queue_name: of the queue; empty for all queues.
         most: its number.
-        is_rate: that is so many in a minute, and else so many pending jobs.
+        exceeded: which of its numbers: rate, pending or backlog.
         retry_after: when there may be room; None if there never is for so many jobs at once.
     """
 
@@ -28,7 +28,7 @@ class UsedQuota:
     tenant_id: int | None
     queue_name: str
     most: int
-    is_rate: bool
+    exceeded: str
     retry_after: timedelta | None
 
 
@@ -47,6 +47,11 @@ def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
 def count_pending_jobs(connection: Executor, *, limit: int) -> list[int]:
     """Count the jobs of quotas that bound them. See sql/quotas/count_pending_jobs.sql."""
     return fetch_values(connection, "quotas/count_pending_jobs", {"limit": limit})
+
+
+def count_backlogs(connection: Executor) -> list[int]:
+    """Count the backlogs of quotas that bound them. See sql/quotas/count_backlogs.sql."""
+    return fetch_values(connection, "quotas/count_backlogs", {})
 
 
 def prune_counts(connection: Executor, *, limit: int) -> int:

@@ -24,9 +24,10 @@ from ..models import (
     QueueConfig,
     Quota,
 )
+from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation
 from ..producer.jobs import JobRequest
 from ..shards import ask_each
-from ..store.quotas import count_pending_jobs
+from ..store.quotas import count_backlogs, count_pending_jobs
 from .schedules import find_schedules, fire_schedules
 
 _PART: Final = re.compile(
@@ -34,6 +35,20 @@ _PART: Final = re.compile(
 )
 
 _UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
+
+
+_AGING: Final = (
+    ActiveJob,
+    CompletedJob,
+    JobAttempt,
+    JobBatch,
+    Breaker,
+    QueueConfig,
+    OutcomeCount,
+    EnqueueCount,
+    JobKey,
+    Reservation,
+)
 
 
 def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | str] = ()) -> None:
@@ -57,19 +72,10 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
 
 
 def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
-    for model in (ActiveJob, CompletedJob, JobAttempt, JobBatch, Breaker, QueueConfig):
+    for model in _AGING:
         make_older(model.objects.all(), passed)
-    with connections[get_settings().database].cursor() as cursor:
-        # They have no model.
-        older: list[Any] = [passed]
-        cursor.execute("UPDATE outcome_counts SET counted_at = counted_at - %s", older)
-        cursor.execute("UPDATE enqueue_counts SET counted_at = counted_at - %s", older)
-        # A period of a limit is counted a little longer than declared.
-        cursor.execute("UPDATE limit_uses SET used_at = used_at - 1.02 * %s::interval", older)
-        cursor.execute(
-            "UPDATE job_keys SET taken_at = taken_at - %s, expires_at = expires_at - %s",
-            [*older, *older],
-        )
+    # A period of a limit is counted a little longer than declared.
+    LimitUse.objects.update(used_at=models.F("used_at") - 1.02 * passed)
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
         fired, ahead = fire_schedules(schedules, passed)
@@ -79,10 +85,11 @@ def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
 
 
 def count_for_quotas() -> None:
-    """Count the pending jobs of all quotas, as maintenance does every second."""
+    """Count the waiting jobs of all quotas, as maintenance does every second."""
     settings = get_settings()
     if settings.quotas and (quotas := Quota.objects.update(counted_at=None)):
         count_pending_jobs(connections[settings.database], limit=quotas)
+        count_backlogs(connections[settings.database])
 
 
 def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:

@@ -29,6 +29,7 @@ class Attempt:
         chunk: the attempts that run in one call of their handler, this one among them; empty for
             one that runs by itself. The first of them stands for all in the pool.
         is_lost: the lease is lost; its outcome will be refused.
+        has_begun: its handler may have been called.
         has_ended: an outcome has been submitted; only the first one counts.
         seconds: that the handler took; None if it has not begun, or not ended.
         lacks_memory: the handler has ended with a MemoryError.
@@ -40,10 +41,20 @@ class Attempt:
     pool: str
     chunk: Sequence[Attempt] = ()
     is_lost: bool = False
+    has_begun: bool = False
     has_ended: bool = False
     seconds: float | None = None
     lacks_memory: bool = False
     has_successor: bool = False
+
+    def begin(self) -> bool:
+        """Note that the handler is about to be called; return False if it is too late for that.
+
+        The finisher sets ``has_ended`` before it reads ``has_begun``, and this does the reverse,
+        so a handler never runs after its attempt was released as not started.
+        """
+        self.has_begun = True
+        return not self.has_ended
 
     @property
     def key(self) -> tuple[JobId, FenceToken]:
@@ -142,13 +153,15 @@ class AttemptsInHand:
             # Before they are forgotten: those that were set aside have freed theirs already.
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
-            capped = {
-                attempt.job.tenant_id
-                for attempt in gone
-                if attempt.job.is_capped and not attempt.has_successor
-            }
-            if capped:
-                self._below_caps |= capped
+            self.note_below_caps(
+                {one.job.tenant_id for one in gone if one.job.is_capped and not one.has_successor}
+            )
+
+    def note_below_caps(self, tenant_ids: set[int]) -> None:
+        """Note that some capped tenants have a free slot."""
+        if tenant_ids:
+            with self._changed:
+                self._below_caps |= tenant_ids
                 self._is_woken = True
 
     @property

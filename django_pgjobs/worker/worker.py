@@ -151,7 +151,7 @@ class Worker:
 
         Draining claims nothing more, releases at once the jobs that have not started, lets running
         handlers finish until the shutdown timeout, then releases their jobs too. No released
-        attempt counts.
+        attempt counts, but a started job with ``max_attempts=1`` is dead instead.
         """
         logger.info(
             "worker started: worker=%s queues=%s concurrency=%s",
@@ -214,8 +214,11 @@ class Worker:
 
     def _stop_as_empty(self, feed: Feed) -> None:
         """Stop when no job is left that could run now. Called by a claimer, in its thread."""
+        has_work_left = feed.claimer.has_work_left()
         with self._turns.changed:
-            if not any(one.in_hand for one in self._feeds):
+            if has_work_left:
+                self._found_empty[feed] = 0
+            elif not any(one.in_hand for one in self._feeds):
                 self._found_empty[feed] += 1
             # Twice among shards: one may have looked before another's last job enqueued there.
             looks = min(2, len(self._feeds))

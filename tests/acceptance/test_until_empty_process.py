@@ -10,6 +10,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
 from tests.acceptance.jobs import enqueue_late, quick
 from tests.app.jobs import fail, noop
+from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process
 
@@ -37,3 +38,20 @@ def test_the_exit_code_says_that_a_job_has_died(processes):
     worker = processes.start("pgjobs_worker", "--until-empty")
 
     assert worker.wait() == 5, worker.output()
+
+
+def test_it_waits_for_a_job_that_another_process_is_unblocking(processes, connect):
+    parent, other = noop.enqueue(), connect()
+    child = noop.using(after=parent).enqueue()
+    looks = (
+        "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%%pgjobs find_work_' || 'left%%'"
+    )
+
+    with other.transaction():
+        other.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [child.id])
+        worker = processes.start("pgjobs_worker", "--until-empty")
+        processes.wait_for_status(parent.id, "completed")
+        wait_until(lambda: worker.popen.poll() is not None or processes.value(looks), "it looks")
+
+    assert worker.wait() == 0, worker.output()
+    assert processes.status_of(child.id) == "completed"

@@ -187,6 +187,21 @@ def test_a_worker_hands_a_place_under_a_cap_to_one_that_serves_another_queue(pro
     processes.wait_for_status(second.id, "completed")
 
 
+def test_a_job_that_is_blocked_leaves_its_place_under_a_cap_to_another_worker(processes, tmp_path):
+    configure(processes.connection, 7, cap=1)
+    for queue in ("a", "b"):
+        processes.worker("--queues", queue, durations=HARDLY_POLLS)
+    in_order = {"tenant": 7, "group": "account"}
+    first = gated.using(queue="a", **in_order).enqueue(gate=str(tmp_path / "gate"))
+    processes.wait_for_start(first.id)
+    *_, last = enqueue_many(quick.using(queue=queue, **in_order).prepare() for queue in "ba")
+    processes.wait_for_sleepers(2)
+
+    (tmp_path / "gate").touch()
+
+    processes.wait_for_status(last.id, "completed")
+
+
 def test_a_backlog_under_a_cap_leaves_a_place_to_the_worker_of_another_queue(processes):
     configure(processes.connection, 7, cap=1)
     for queue in ("default", "other"):

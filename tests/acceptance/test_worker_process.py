@@ -18,6 +18,7 @@ from django_pgjobs.administration import operations
 from django_pgjobs.conf import PgJobsSettings
 from tests.acceptance.jobs import (
     gated,
+    gated_apart,
     gated_async,
     gated_async_in_thread,
     gated_atomic,
@@ -213,6 +214,22 @@ def test_a_job_still_running_at_the_deadline_is_given_back_uncounted(processes, 
     processes.worker()
     processes.wait_for_status(job.id, "completed")
     processes.check_invariants([job.id])
+
+
+@pytest.mark.parametrize("job", [gated, gated_async, gated_apart], ids=lambda job: job.name)
+def test_a_job_that_must_not_run_twice_is_dead_after_the_deadline(processes, tmp_path, job):
+    once = job.using(max_attempts=1, queue="default")
+    started = once.enqueue(gate=str(tmp_path / "gate"))
+    waiting = once.using(after_ended=started).enqueue(gate=str(tmp_path / "gate"))
+    worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.2})
+    processes.wait_for_start(started.id)
+
+    worker.send(signal.SIGTERM)
+
+    assert worker.wait() == 0
+    assert (started.status, waiting.is_finished) == ("dead", False)
+    assert "max_attempts=1" in started.error
+    assert f"is not run again. id={started.id}" in worker.output()
 
 
 @pytest.mark.thorough

@@ -80,6 +80,17 @@ def test_events_of_a_key_are_sent_one_after_the_other(configure):
     assert [[event.data for event in call] for call in shelf.calls] == [[0, 1], [2]]
 
 
+def test_each_host_has_its_own_order(configure):
+    configure(BACKEND=WEBHOOKS, ADDRESS="https://a.example/")
+    addresses = [None, "https://a.example/x", "https://b.example/x", "https://b.example/y"]
+
+    events = [new_event("paid", 1, to="shelf", key="run 7", address=one) for one in addresses]
+
+    groups = [event.row.group_key for event in events]
+    # The first is the name of every release, so waiting events keep their order in an upgrade.
+    assert "shelf/run 7" == groups[0] == groups[1] != groups[2] == groups[3]
+
+
 def test_what_cannot_be_published_leaves_the_transaction_usable(configure, settings):
     configure()
     settings.PGJOBS["OUTBOX"]["customers"] = {"BACKEND": WEBHOOKS}

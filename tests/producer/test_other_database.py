@@ -7,7 +7,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import enqueue, enqueue_many
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.enqueueing import COPY_FROM
+from django_pgjobs.producer.inserting import COPY_FROM
 from tests.app.jobs import noop
 
 

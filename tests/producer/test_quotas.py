@@ -11,7 +11,7 @@ from django.db import connections, transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.exceptions import TooManyJobs
-from django_pgjobs.maintenance.quotas import QuotaKeeper
+from django_pgjobs.maintenance.quotas import BacklogCounter, QuotaKeeper
 from django_pgjobs.models import ActiveJob, Quota
 from tests import factories
 from tests.app.jobs import noop
@@ -171,3 +171,23 @@ def test_where_they_are_off_an_enqueue_is_one_statement(db, settings, django_ass
 
     with django_assert_num_queries(1):
         noop.enqueue()
+
+
+@pytest.mark.parametrize("scope", [{}, {"tenant_id": 7}, {"queue_name": "mail"}])
+def test_the_backlog_has_every_job_that_is_due_and_not_running(db, scope):
+    Quota.objects.create(max_backlog=5, **scope)
+    where = {"tenant_id": 7, "queue_name": "mail"}
+    factories.pending_job(**where)
+    factories.waiting_job("failed", due_in=MINUTE, **where)
+    factories.scheduled_job(**where)
+    factories.running_job(**where)
+    for gate in ("limit smtp", "breaker smtp"):
+        factories.pending_job(status="blocked", held_by=gate, **where)
+    mail = noop.using(tenant=7, queue="mail")
+
+    BacklogCounter().run_once(connections["default"].connection, batch_size=100)
+    assert (Quota.objects.get().backlog, is_refused(mail)) == (4, False)
+    BacklogCounter().run_once(connections["default"].connection, batch_size=100)
+
+    assert is_refused(mail)
+    assert is_refused(noop) is (not scope)

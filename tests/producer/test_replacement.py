@@ -179,8 +179,8 @@ class TestDebounce:
 
         GatePruner().run_once(connection, batch_size=100)
 
-        kept = connection.execute("SELECT idempotency_key FROM job_keys").fetchall()
-        assert kept == [("document=7",)]
+        assert connection.execute("SELECT job_id FROM job_places").fetchall() == [(job.id,)]
+        assert index.enqueue(7).id == job.id
 
 
 class TestReplace:
@@ -213,6 +213,8 @@ class TestReplace:
 
         jobs = [remind.using(replace=True).enqueue(7, text=text) for text in "bcd"]
 
+        assert [job.outcome for job in jobs] == ["added", "replaced", "replaced"]
+        assert remind.enqueue(7).id == jobs[0].id
         assert [job.created for job in jobs] == [True, False, False]
         assert first.id != jobs[0].id
         assert [one["text"] for one in enqueued(remind)] == ["a", "d"]

@@ -11,7 +11,6 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 import psycopg
-from django.db import connections, transaction
 
 from django_pgjobs.models import ActiveJob, JobAttempt, Quota
 from django_pgjobs.producer.dependents import unblock_dependents
@@ -146,13 +145,6 @@ def a_removed_schedule_does_not_fire(connection):
     assert schedules.lock_due_schedules(connection, limit=10) == []
 
 
-def one_is_alone_with_a_key(connection):
-    job = new_job(idempotency_key="k", key_policy=KeyPolicy(replaces=True))
-    with transaction.atomic():
-        assert keys.replace_jobs(connections["default"], [job])[0].is_alone
-        assert not keys.replace_jobs(connection, [job])[0].is_alone
-
-
 def a_key_is_kept_while_its_job_waits(connection):
     job = new_job(idempotency_key="k", key_policy=KeyPolicy())
     keys.keep_keys(connection, [job], [factories.pending_job().id])
@@ -188,6 +180,9 @@ def a_hook_follows(end):
 
 #: The statements that end a job without success.
 ENDS = {
+    "finish/complete_jobs": lambda connection: calls.complete(
+        connection, factories.running_job(cancel_requested=True)
+    ),
     "finish/end_attempts": lambda connection: calls.end(
         connection, factories.running_job(), may_retry=False
     ),
@@ -826,7 +821,7 @@ MUTANTS = [
     ),
     Mutant(
         "order a group by ids",
-        {"gates/take_turns": [("ORDER BY job_places.place", "ORDER BY job_places.job_id")]},
+        {"pgjobs_next_of_group": [("ORDER BY job_places.place", "ORDER BY job_places.job_id")]},
         ("three of a group ask",),
     ),
     Mutant(
@@ -878,13 +873,8 @@ MUTANTS = [
     ),
     Mutant(
         "give new arguments to who has begun",
-        {"keys/replace_jobs": [("AND jobs_active.claims = 0", "AND true")]},
+        {"keys/lock_debounced": [("AND jobs_active.started_at IS NULL", "AND true")]},
         ("a job gets new arguments while it is claimed",),
-    ),
-    Mutant(
-        "think to be alone with a key",
-        {"keys/replace_jobs": [(") AS is_alone", ") IS NOT NULL AS is_alone")]},
-        oracle=one_is_alone_with_a_key,
     ),
     Mutant(
         "forget the key of a job that waits",
@@ -949,22 +939,19 @@ MUTANTS = [
     *(
         Mutant(
             f"end a job without its hook in {statement}",
-            {
-                statement: [
-                    (
-                        "enqueue_hook(id, status, job_name, tenant_id, payload, "
-                        "payload_version, meta)",
-                        "NULL",
-                    )
-                ]
-            },
+            {statement: [("pgjobs_after_end(jobs_completed)", "NULL::bigint")]},
             oracle=a_hook_follows(end),
         )
         for statement, end in ENDS.items()
     ),
     Mutant(
         "expire what runs",
-        {"maintain/expire_jobs": [("AND jobs_active.status <> 'running'", "AND true")]},
+        {
+            "maintain/expire_jobs": [
+                ("AND jobs_active.status <> 'running'", ""),
+                ("AND jobs_active.started_at IS NULL", ""),
+            ]
+        },
         ("expire and claim",),
     ),
 ]

@@ -161,6 +161,7 @@ FUNCTION_PAUSES: dict[str, list[tuple[str, str]]] = {
         )
     ],
     "tenants_with_jobs": [],
+    "pgjobs_next_of_group": [],
 }
 
 

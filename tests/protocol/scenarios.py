@@ -204,6 +204,10 @@ def opening(connection, env):
     return True
 
 
+def unblocking_delayed(connection, env):
+    return unblock_dependents(connection, ["job 0"])
+
+
 def claiming_delayed(connection, env):
     (env["jobs"][1],) = calls.claim_jobs(connection).jobs
     return True
@@ -256,8 +260,9 @@ def taking_key(connection, env):
 def replacing(connection, env):
     policy = enqueue.KeyPolicy(replaces=True)
     job = new_job(idempotency_key="k", key_policy=policy, payload='{"text": "new"}')
-    (replaced,) = keys.replace_jobs(connection, [job])
-    return replaced.job_id is not None
+    with connection.transaction():
+        locked = keys.lock_debounced(connection, [job])
+        return bool(keys.replace_jobs(connection, dict.fromkeys(locked.values(), job)))
 
 
 def claiming_payload(connection, env):
@@ -312,7 +317,7 @@ WRITE_AGAIN = Operation(
 ASK_A, ASK_B, ASK_C = (
     Operation(f"ask {name}", [asking(index)], is_atomic=False) for index, name in enumerate("abc")
 )
-JOIN = Operation("join", [staging, claiming_delayed, asking(1)], is_atomic=False)
+JOIN = Operation("join", [unblocking_delayed, claiming_delayed, asking(1)], is_atomic=False)
 END_FIRST = Operation("end", [completing_first, opening], is_atomic=False)
 WAIT = Operation("wait", [asking(2), stepping_aside(2), opening], is_atomic=False)
 WAIT_BLINDLY = Operation("wait", [asking(2), stepping_aside(2)], is_atomic=False)
@@ -409,8 +414,8 @@ def in_a_group(connection) -> dict[str, Any]:
 
 
 def with_one_delayed(connection) -> dict[str, Any]:
-    """One that was just claimed. Another of its group, which comes first, is due now."""
-    delayed = factories.scheduled_job(due_in=-MINUTE, group_key="k")
+    """One that was just claimed. Another of its group, which comes first, waited for a parent."""
+    delayed = factories.pending_job(group_key="k", status="blocked", held_by="job 0")
     job = factories.running_job(group_key="k")
     gates.place_jobs(connection, [delayed.id, job.id])
     return {"jobs": [job, delayed], "gate": "group 0/k"}

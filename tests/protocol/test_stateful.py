@@ -194,6 +194,8 @@ class Protocol(RuleBasedStateMachine):
             MACHINE.met["a second claim of a job"] += job.claims > 0
             job.status, job.attempt, job.claims = JobStatus.RUNNING, found.attempt, found.claims
             job.token, job.worker, job.lease = found.fence_token, worker, self.now + LEASE
+            # Only the first start has a deadline.
+            job.expires = None
         assert set(self.rows("blocked").values()) <= {"breaker bank"}
 
     @precondition(lambda self: self.claims)

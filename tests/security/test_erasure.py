@@ -34,6 +34,10 @@ CANARY = "jane@example.com"
 
 #: Columns that an erasure empties, or whose rows it deletes, where they have the text in them.
 ERASED = {
+    "pgjobs_batch_outcomes.result",
+    "pgjobs_gate_changes.gate",
+    "pgjobs_reservations.costs",
+    "pgjobs_reservations.waits_for",
     *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "progress")),
     *(f"jobs_completed.{name}" for name in ("error_message", "log", "result")),
     *(

@@ -314,7 +314,8 @@ def test_no_table_shows_a_role_of_one_tenant_the_rows_of_another(cursor, role):
     # It lists the columns that the role has a right to.
     cursor.execute(
         "SELECT table_name FROM information_schema.columns "
-        "WHERE column_name IN ('tenant_id', 'tenants', 'gate')"
+        "WHERE column_name IN ('tenant_id', 'tenants', 'gate') "
+        "AND has_column_privilege(table_name, column_name, 'SELECT')"
     )
     seen = " UNION ".join(f"SELECT '{table}' FROM {table}" for (table,) in cursor.fetchall())
 

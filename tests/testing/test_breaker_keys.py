@@ -5,6 +5,8 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs import Breaker, get_job, models
+from django_pgjobs.administration.operations import open_breaker
+from django_pgjobs.administration.probes import probe_breaker
 from django_pgjobs.conf import get_settings
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.observability.health import read_health
@@ -155,3 +157,16 @@ def test_a_job_of_a_suspended_tenant_is_no_probe(post, down):
     advance("1m")
 
     assert [run.id for run in run_jobs()] == [other.id]
+
+
+def test_probes_close_a_breaker_that_was_opened_by_hand_for_all_keys(post):
+    open_breaker(None, "webhooks")
+    jobs = [post.enqueue(host=f"{number}.example") for number in range(10)]
+    assert run_jobs() == []
+
+    probe_breaker(None, "webhooks")
+    run_jobs()
+    run_jobs()
+
+    assert models.Breaker.objects.get(name="webhooks").state == "closed"
+    assert statuses(jobs) == ["completed"] * 10

@@ -15,8 +15,7 @@ from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
-from django_pgjobs.producer.dependents import unblock_after_commit
-from django_pgjobs.producer.unblocking import unblock_waiting_after_commit
+from django_pgjobs.producer.after_commit import unblock_after_commit
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.maintain import read_clock
 from django_pgjobs.store.partitions import create_partition
@@ -282,11 +281,28 @@ class TestRetention:
         assert ids(worker.begin()) == ([child.id, other.id] if ends is Turns.end else [child.id])
         assert parents_of(child.id)[0].status == ("completed" if ends is Turns.end else "dead")
 
+    @pytest.mark.parametrize("by_row", [False, True])
+    def test_a_redriven_callback_has_the_results_of_its_batch(self, worker, forget, by_row):
+        batch = enqueue_batch([noop.prepare(), noop.prepare()], on_success=noop.prepare())
+        members = worker.begin()
+        worker.end(*members, result="5")
+        (callback,) = worker.begin()
+        die(worker, callback)
+
+        operations.purge(None, ids(members)) if by_row else forget(*members)
+        operations.redrive(None, [callback.id])
+
+        assert ids(worker.begin()) == [callback.id]
+        assert [parent.result for parent in parents_of(callback.id)] == [5, 5]
+        assert batch.progress().completed == 2
+
     def test_nothing_is_kept_for_nobody(self, worker, forget):
         noop.using(after=noop.enqueue()).enqueue()
         enqueue_batch([noop.prepare()], always=noop.prepare())
         worker.drain()
 
+        forget()
+        # A batch goes one run after the last job that has waited for it.
         forget()
 
         with django_connection.cursor() as cursor:
@@ -545,7 +561,8 @@ class TestPurge:
         worker.end(second)
 
         assert ids(worker.drain()) == [pay.id if ends is Turns.end else alert.id]
-        assert batch.progress().cancelled == (ends is not Turns.end)
+        progress = batch.progress()
+        assert (progress.dead, progress.cancelled) == (ends is die, ends is Turns.fail)
 
     def test_an_unfinished_parent_counts_as_cancelled(self, worker):
         parent = noop.enqueue()
@@ -624,15 +641,14 @@ class TestRedrive:
         assert ids(worker.begin()) == [second.id]
 
 
-@pytest.mark.parametrize("look", [unblock_after_commit, unblock_waiting_after_commit])
-def test_a_connection_that_is_lost_after_the_commit_is_no_error_of_the_caller(connection, look):
+def test_a_connection_that_is_lost_after_the_commit_is_no_error_of_the_caller(connection):
     with transaction.atomic():
         job = noop.enqueue()
         pid = django_connection.connection.info.backend_pid
         transaction.on_commit(
             lambda: connection.execute("SELECT pg_terminate_backend(%s, 60000)", [pid])
         )
-        look([f"job {job.id}"])
+        unblock_after_commit([f"job {job.id}"])
     django_connection.close()
 
     assert ActiveJob.objects.get().id == job.id

@@ -11,7 +11,7 @@ from typing import Any, Final, Self, overload
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
-from ...producer.dependents import unblock_after_commit
+from ...producer.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
 from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
 from ...store.dependencies import find_dependents, hold_cancellations, hold_jobs

@@ -1,7 +1,7 @@
 -- cancel_jobs: cancel jobs that do not run, and request cancellation of running ones.
 --
 -- ids          bigint[]
--- reason       text
+-- reasons      text[]    of the same length
 -- error_class  text      null for a job that somebody has cancelled
 --
 -- A row that another session locks is skipped, because a transaction that holds row locks never
@@ -12,8 +12,9 @@
 -- Index   jobs_active_pkey
 WITH found AS MATERIALIZED (
     SELECT job.id,
-        job.status
-    FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+        job.status,
+        wanted.reason
+    FROM unnest(%(ids)s::bigint[], %(reasons)s::text[]) AS wanted (id, reason)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.status
@@ -26,7 +27,7 @@ WITH found AS MATERIALIZED (
 requested AS (
     UPDATE jobs_active
     SET cancel_requested = true,
-        cancel_reason = %(reason)s::text
+        cancel_reason = found.reason
     FROM found
     WHERE jobs_active.id = found.id
         AND jobs_active.status = 'running'
@@ -61,7 +62,8 @@ finished AS (
         jobs_active.group_key,
         jobs_active.batch_id,
         jobs_active.payload,
-        jobs_active.meta
+        jobs_active.meta,
+        found.reason
 ),
 buried AS (
     INSERT INTO jobs_completed (
@@ -115,14 +117,14 @@ buried AS (
         finished.group_key,
         finished.batch_id,
         %(error_class)s::text,
-        %(reason)s::text,
+        finished.reason,
         finished.payload,
         finished.meta
     FROM finished
     RETURNING id,
         tenant_id,
         status,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
+        pgjobs_after_end(jobs_completed) AS batch_id
 )
 SELECT requested.id,
     requested.tenant_id,

@@ -57,6 +57,16 @@ results AS (
     SET result = NULL
     WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
         AND job_dependencies.result IS NOT NULL
+),
+outcomes AS (
+    UPDATE pgjobs_batch_outcomes AS kept
+    SET result = NULL
+    WHERE kept.job_id = ANY (%(ids)s::bigint[])
+        AND kept.result IS NOT NULL
+),
+reservations AS (
+    DELETE FROM pgjobs_reservations
+    WHERE pgjobs_reservations.job_id = ANY (%(ids)s::bigint[])
 )
 SELECT count(*) AS jobs
 FROM jobs

@@ -61,6 +61,15 @@ results AS (
     SET result = NULL
     WHERE strpos(lower(job_dependencies.result::text), lower(%(text)s::text)) > 0
 ),
+batch_results AS (
+    UPDATE pgjobs_batch_outcomes AS kept
+    SET result = NULL
+    WHERE strpos(lower(kept.result::text), lower(%(text)s::text)) > 0
+),
+changes AS (
+    DELETE FROM pgjobs_gate_changes
+    WHERE strpos(lower(pgjobs_gate_changes.gate COLLATE "default"), lower(%(text)s::text)) > 0
+),
 -- It may quote a statement of the project. Maintenance soon writes it anew.
 facts AS (
     DELETE FROM database_state

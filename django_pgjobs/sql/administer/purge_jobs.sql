@@ -11,12 +11,16 @@
 WITH unfinished AS MATERIALIZED (
     SELECT job.id,
         job.tenant_id,
-        job.batch_id
+        job.batch_id,
+        job.job_name,
+        job.group_key
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.tenant_id,
-            jobs_active.batch_id
+            jobs_active.batch_id,
+            jobs_active.job_name,
+            jobs_active.group_key
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
@@ -29,6 +33,7 @@ finished AS MATERIALIZED (
         job.completed_at,
         job.tenant_id,
         job.batch_id,
+        job.job_name,
         job.status,
         job.result
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
@@ -37,6 +42,7 @@ finished AS MATERIALIZED (
             jobs_completed.completed_at,
             jobs_completed.tenant_id,
             jobs_completed.batch_id,
+            jobs_completed.job_name,
             jobs_completed.status,
             jobs_completed.result
         FROM jobs_completed
@@ -46,10 +52,11 @@ finished AS MATERIALIZED (
     ) AS job
 ),
 purged AS MATERIALIZED (
-    SELECT unfinished.id, unfinished.tenant_id, unfinished.batch_id, 'cancelled' AS status, NULL AS result
+    SELECT unfinished.id, unfinished.tenant_id, unfinished.batch_id, unfinished.job_name,
+        'cancelled' AS status, NULL AS result
     FROM unfinished
     UNION ALL
-    SELECT finished.id, finished.tenant_id, finished.batch_id, finished.status, finished.result
+    SELECT finished.id, finished.tenant_id, finished.batch_id, finished.job_name, finished.status, finished.result
     FROM finished
 ),
 gone_unfinished AS (
@@ -86,6 +93,29 @@ counted AS (
         SELECT count(*) FROM purged WHERE purged.batch_id = job_batches.id AND purged.status > 'completed'
     )
     WHERE job_batches.id = ANY (ARRAY(SELECT batches.id FROM batches))
+),
+opened AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT held.gate
+    FROM unfinished
+    CROSS JOIN pgjobs_gates_of(unfinished.id, unfinished.tenant_id, unfinished.batch_id, unfinished.group_key) AS held
+),
+readers AS MATERIALIZED (
+    SELECT job_batches.id,
+        pgjobs_batch_has_reader(job_batches.id) AS has_reader
+    FROM job_batches
+    WHERE job_batches.id = ANY (ARRAY(SELECT purged.batch_id FROM purged))
+),
+outcomes AS (
+    INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, job_name, result)
+    SELECT purged.batch_id,
+        purged.id,
+        purged.status,
+        purged.job_name,
+        CASE WHEN readers.has_reader THEN purged.result END
+    FROM purged
+    JOIN readers ON readers.id = purged.batch_id
+    ON CONFLICT (batch_id, job_id) DO NOTHING
 ),
 noted AS (
     UPDATE job_dependencies

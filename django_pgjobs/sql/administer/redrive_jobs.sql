@@ -17,7 +17,6 @@ WITH found AS MATERIALIZED (
         job.completed_at,
         job.tenant_id,
         job.created_at,
-        job.started_at,
         job.max_attempts,
         job.claims,
         job.generation,
@@ -41,7 +40,6 @@ WITH found AS MATERIALIZED (
             jobs_completed.completed_at,
             jobs_completed.tenant_id,
             jobs_completed.created_at,
-            jobs_completed.started_at,
             jobs_completed.max_attempts,
             jobs_completed.claims,
             jobs_completed.generation,
@@ -63,7 +61,7 @@ WITH found AS MATERIALIZED (
 ),
 -- Its generation grows by one, and claims goes on counting, so that the earlier attempts stay its
 -- history. An old expires_at is not kept, or the job would expire at once. A poison pill stays a
--- suspect and runs alone.
+-- suspect and runs alone. The job counts as not started, and gets back a key that it has given up.
 returned AS (
     INSERT INTO jobs_active (
         id,
@@ -71,7 +69,6 @@ returned AS (
         tenant_id,
         created_at,
         scheduled_at,
-        started_at,
         status,
         attempt,
         max_attempts,
@@ -94,7 +91,6 @@ returned AS (
         found.tenant_id,
         found.created_at,
         statement_timestamp(),
-        found.started_at,
         'pending',
         0,
         found.max_attempts,
@@ -113,14 +109,20 @@ returned AS (
         found.payload_version,
         found.job_name,
         found.queue_name,
-        found.idempotency_key,
+        coalesce(found.idempotency_key, found.meta ->> 'former_key'),
         found.group_key,
         found.batch_id,
         found.payload,
-        found.meta
+        found.meta - 'former_key'
     FROM found
     ON CONFLICT DO NOTHING
-    RETURNING id
+    RETURNING id,
+        meta ->> 'key_gate' AS key_gate
+),
+-- So that replace finds it again. Not a debounced job, which would count as the latest.
+shared AS (
+    INSERT INTO job_places (gate, job_id)
+    SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, 'key ')
 ),
 moved AS (
     DELETE FROM jobs_completed

@@ -5,13 +5,13 @@
 -- delay         interval     null for none: at once
 --
 -- A row that another session locks is skipped: call again for the ids that are missing from the result. A job
--- that waits in line stays there if its time has come. So look at held_by after the commit: unblocking passes
+-- that waits in line stays there if its time has come. So look at its gate after the commit: unblocking passes
 -- over a row while it is locked.
 --
 -- One that is put off loses its turn in its group: others run before it is due.
 --
 -- Returns `id` and `tenant_id` of each job found, and `is_rescheduled`: false where it would have expired by then, and stays
--- as it is. `queue_name` where it is pending now, `held_by` where it is in line.
+-- as it is. `queue_name` where it is pending now, and the `gate` to look at: its line, or else its group.
 -- Locks   jobs_active rows, SKIP LOCKED, and the places of those that lose their turn, until commit.
 -- Index   jobs_active_pkey, job_places_pkey
 WITH found AS MATERIALIZED (
@@ -19,7 +19,7 @@ WITH found AS MATERIALIZED (
         job.tenant_id,
         job.status,
         job.held_by,
-        job.expires_at <= due.scheduled_at AS is_expired,
+        job.expires_at <= due.scheduled_at AND job.started_at IS NULL AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
     FROM (
@@ -35,7 +35,8 @@ WITH found AS MATERIALIZED (
             jobs_active.tenant_id,
             jobs_active.status,
             jobs_active.held_by,
-            jobs_active.expires_at
+            jobs_active.expires_at,
+            jobs_active.started_at
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
@@ -86,6 +87,6 @@ SELECT found.id,
     found.tenant_id,
     moved.id IS NOT NULL AS is_rescheduled,
     CASE WHEN moved.status = 'pending' THEN moved.queue_name END AS queue_name,
-    moved.held_by
+    coalesce(moved.held_by, 'group ' || moved.tenant_id || '/' || moved.group_key) AS gate
 FROM found
 LEFT JOIN moved ON moved.id = found.id

@@ -44,7 +44,7 @@ near AS MATERIALIZED (
             AND job.tenant_id = fronts.tenant_id
             AND job.status = 'pending'
             AND (job.claim_order, job.id) >= (fronts.claim_order, fronts.job_id)
-            AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock))
+            AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock) OR job.started_at IS NOT NULL)
         ORDER BY job.claim_order, job.id
         LIMIT %(reach)s::integer
     ) AS urgent

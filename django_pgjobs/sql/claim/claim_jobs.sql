@@ -166,7 +166,7 @@ picked AS MATERIALIZED (
                     CASE WHEN NOT %(first_takes_all)s::boolean THEN quotas.claim_orders[n + 1] END,
                     9223372036854775807
                 )
-                AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock))
+                AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock) OR job.started_at IS NOT NULL)
             ORDER BY job.claim_order, job.id
             LIMIT quotas.quota
             FOR NO KEY UPDATE SKIP LOCKED

@@ -47,7 +47,7 @@ picked AS MATERIALIZED (
             AND job.status = 'pending'
             AND (job.claim_order, job.id) >= (fronts.claim_order, fronts.job_id)
             AND job.claim_order <= fronts.last
-            AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock))
+            AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock) OR job.started_at IS NOT NULL)
         ORDER BY job.claim_order, job.id
         LIMIT %(limit)s::integer
         FOR NO KEY UPDATE SKIP LOCKED

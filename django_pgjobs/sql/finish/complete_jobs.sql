@@ -150,4 +150,7 @@ SELECT finished.id,
 FROM finished
 RETURNING id,
     status,
-    batch_id
+    -- It has nothing to do for an ordinary success, so the call is saved.
+    CASE
+        WHEN status <> 'completed' OR batch_id IS NOT NULL OR group_key IS NOT NULL THEN pgjobs_after_end(jobs_completed)
+    END AS batch_id

@@ -14,10 +14,12 @@
 -- fingerprints    text[]
 -- logs            text[]      what the handlers have logged, where that is kept
 -- breakers        text[]      the circuit breaker of each job, where that has keys
+-- has_started     boolean[]   of a released attempt: whether its handler was called
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
 --     cancel was requested, or outcome is cancelled    -> cancelled  (history)
+--     released before it ever started, and replaced    -> cancelled  (history)
 --     released without a delay                         -> pending, the attempt given back
 --     snoozed, released                                -> retryable, the attempt given back
 --     failed, timeout, lost: not retryable             -> dead       (history)
@@ -62,7 +64,8 @@ WITH given AS MATERIALIZED (
         unordered.traceback,
         unordered.fingerprint,
         unordered.log,
-        unordered.breaker
+        unordered.breaker,
+        unordered.outcome = 'released' AND NOT unordered.has_started AS is_unstarted
     FROM unnest(
         %(ids)s::bigint[],
         %(fence_tokens)s::bigint[],
@@ -77,7 +80,8 @@ WITH given AS MATERIALIZED (
         %(tracebacks)s::text[],
         %(fingerprints)s::text[],
         %(logs)s::text[],
-        %(breakers)s::text[]
+        %(breakers)s::text[],
+        %(has_started)s::boolean[]
     ) AS unordered (
         id,
         fence_token,
@@ -92,7 +96,8 @@ WITH given AS MATERIALIZED (
         traceback,
         fingerprint,
         log,
-        breaker
+        breaker,
+        has_started
     )
     ORDER BY unordered.id
 ),
@@ -113,13 +118,17 @@ owned AS MATERIALIZED (
         given.backoff_cap,
         given.spread,
         given.error_class,
-        given.error_message,
+        CASE WHEN given.is_unstarted AND job.is_superseded THEN 'Replaced by a newer job before it started.'
+            ELSE given.error_message
+        END AS error_message,
+        given.is_unstarted,
         given.traceback,
         given.fingerprint,
         given.log,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         CASE
             WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
+            WHEN given.is_unstarted AND job.is_superseded THEN 'cancelled'
             WHEN given.outcome = 'released' AND given.delay = interval '0' THEN 'pending'
             WHEN given.outcome IN ('snoozed', 'released') THEN 'retryable'
             WHEN NOT given.may_retry THEN 'dead'
@@ -153,6 +162,8 @@ owned AS MATERIALIZED (
             jobs_active.claims,
             jobs_active.generation,
             jobs_active.cancel_requested,
+            -- A replace took this claim for a start, and has added another job: see give_up_keys.
+            jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded,
             jobs_active.job_name,
             jobs_active.queue_name
         FROM jobs_active
@@ -232,6 +243,10 @@ waiting AS (
             WHEN 'lost' THEN jobs_active.losses + 1
             WHEN 'released' THEN jobs_active.losses
             ELSE 0
+        END,
+        started_at = CASE
+            WHEN owned.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
+            ELSE jobs_active.started_at
         END,
         is_probe = false,
         locked_by = NULL,
@@ -344,8 +359,7 @@ buried AS (
     FROM finished
     RETURNING id,
         status,
-        batch_id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
+        pgjobs_after_end(jobs_completed) AS batch_id
 )
 SELECT waiting.id,
     waiting.status,

@@ -2,7 +2,8 @@
 --
 -- batch_id  bigint
 --
--- Jobs that held the keys of members count too. Members that were purged without success count as cancelled.
+-- Jobs that held the keys of members count too. Members that format 2 has deleted without
+-- keeping their outcome count as cancelled, unless they had succeeded.
 --
 -- Returns `unfinished`, `completed`, `dead` and `cancelled`: how many of its members are so.
 -- Index   jobs_active_batch, jobs_completed_batch, in every partition
@@ -12,7 +13,12 @@ WITH batch AS MATERIALIZED (
     FROM job_batches
     WHERE job_batches.id = %(batch_id)s::bigint
 ),
+kept AS MATERIALIZED (
+    SELECT outcome.status FROM pgjobs_batch_outcomes AS outcome WHERE outcome.batch_id = %(batch_id)s::bigint
+),
 members AS (
+    SELECT kept.status FROM kept
+    UNION ALL
     SELECT 'pending'::job_status AS status
     FROM jobs_active
     WHERE jobs_active.batch_id = %(batch_id)s::bigint
@@ -32,5 +38,6 @@ SELECT count(*) FILTER (WHERE members.status = 'pending')::integer AS unfinished
     count(*) FILTER (WHERE members.status = 'completed')::integer AS completed,
     count(*) FILTER (WHERE members.status = 'dead')::integer AS dead,
     count(*) FILTER (WHERE members.status = 'cancelled')::integer
-        + coalesce((SELECT batch.purged FROM batch), 0) AS cancelled
+        + greatest(0, (SELECT batch.purged FROM batch) - (SELECT count(*)::integer FROM kept WHERE kept.status > 'completed'))
+        AS cancelled
 FROM members

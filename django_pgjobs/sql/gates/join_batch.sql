@@ -3,7 +3,7 @@
 -- batch_id  bigint
 -- ids       bigint[]
 --
--- In the transaction that writes the jobs, so that no claim has met them. The handler finds the
+-- In the transaction that writes the jobs, so that no claim has met them, and after hold_batch. The handler finds the
 -- batch in `meta`.
 --
 -- A member may wait for other members, and for what is older than the batch. Anything else might
@@ -17,7 +17,10 @@ WITH batch AS MATERIALIZED (
     SELECT found.is_over
             AND (SELECT job_batches.id FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint) IS NULL AS is_unknown,
         found.is_over
-            AND EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint) AS has_ended
+            AND (
+                (SELECT job_batches.is_closed FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint)
+                OR EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint)
+            ) AS has_ended
     FROM (
         -- A job that others wait for has its own id there.
         SELECT (

@@ -2,7 +2,7 @@
 --
 -- job_id  bigint
 --
--- Of a batch, every member that is in the history.
+-- Of a batch, every member: in the history, or as it was kept when it was deleted.
 --
 -- Returns `id`, `name`, `status`, `result` (JSON text or null) and `error` of each, in any order.
 -- The status is null of a job that is in the history no more and was not kept.
@@ -22,6 +22,14 @@ CROSS JOIN LATERAL (
     FROM (SELECT) AS one
     LEFT JOIN jobs_completed AS ended ON ended.id = job_dependencies.parent_id
     WHERE NOT job_dependencies.is_batch
+    UNION ALL
+    SELECT kept.job_id,
+        kept.job_name,
+        kept.status,
+        kept.result::text,
+        NULL
+    FROM pgjobs_batch_outcomes AS kept
+    WHERE kept.batch_id = job_dependencies.parent_id
     UNION ALL
     SELECT member.id,
         member.job_name,

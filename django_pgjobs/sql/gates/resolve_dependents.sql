@@ -14,24 +14,36 @@
 -- Returns `id` of up to 500 jobs that were found waiting, with `queue_name` (it was unblocked), `gate`
 -- (for what it waits now) or `reason` (it is not wanted any more, and has to be cancelled); with none
 -- of them, its time has not come.
--- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
 WITH hint AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
 ),
-waiting AS MATERIALIZED (
-    SELECT job.id
+-- CASE, so that only a batch that jobs wait for and that has no unfinished member is closed.
+ended AS MATERIALIZED (
+    SELECT named.gate
     FROM hint
     CROSS JOIN unnest(
         %(gates)s::text[],
         %(ids)s::bigint[]
     ) AS named (gate, id)
+    WHERE CASE
+        WHEN starts_with(named.gate, 'job ')
+            THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
+        WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NOT NULL
+            THEN false
+        WHEN (SELECT job.id FROM jobs_active AS job WHERE job.held_by = named.gate ORDER BY job.tenant_id LIMIT 1) IS NULL
+            THEN false
+        ELSE pgjobs_close_batch(named.id)
+    END
+),
+waiting AS MATERIALIZED (
+    SELECT job.id
+    FROM ended
     CROSS JOIN LATERAL (
         SELECT jobs_active.id
         FROM jobs_active
-        WHERE jobs_active.held_by = named.gate
-            AND (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
-            AND (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NULL
+        WHERE jobs_active.held_by = ended.gate
         LIMIT 500
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
@@ -45,10 +57,14 @@ next AS MATERIALIZED (
         SELECT CASE WHEN edge.is_batch THEN 'batch ' ELSE 'job ' END || edge.parent_id AS gate
         FROM job_dependencies AS edge
         WHERE edge.job_id = waiting.id
-            AND coalesce(
-                (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id),
-                (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = edge.parent_id ORDER BY member.id LIMIT 1)
-            ) IS NOT NULL
+            AND CASE
+                WHEN NOT edge.is_batch
+                    THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id) IS NOT NULL
+                WHEN 'batch ' || edge.parent_id IN (SELECT ended.gate FROM ended) THEN false
+                WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = edge.parent_id ORDER BY member.id LIMIT 1) IS NOT NULL
+                    THEN true
+                ELSE NOT pgjobs_close_batch(edge.parent_id)
+            END
         ORDER BY edge.parent_id DESC
         LIMIT 1
     ) AS unfinished ON true
@@ -135,6 +151,11 @@ sent AS (
         jobs_active.status,
         jobs_active.queue_name,
         jobs_active.held_by
+),
+-- The next parent needs a mark, which the caller may fail to leave.
+noted AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT DISTINCT sent.held_by FROM sent WHERE sent.held_by IS NOT NULL
 )
 SELECT sent.id,
     CASE WHEN sent.status = 'pending' THEN sent.queue_name END AS queue_name,

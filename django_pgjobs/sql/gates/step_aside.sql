@@ -9,7 +9,7 @@
 -- No claim meets a blocked job before it is unblocked. There may have been room just before it was
 -- in line, so look at its gate afterwards: unblock_limits, unblock_groups.
 --
--- Returns `id` of each. Missing are those whose lease is lost, whose cancellation was requested, or
+-- Returns `id` of each. Missing are those whose lease is lost, that are cancelled or replaced, or
 -- whose row somebody has locked: they have to be released like any other attempt.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
@@ -31,8 +31,14 @@ WITH held AS MATERIALIZED (
             AND jobs_active.locked_by = %(worker_id)s::text
             AND jobs_active.status = 'running'
             AND NOT jobs_active.cancel_requested
+            AND (jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at) IS NOT TRUE
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
+),
+-- In case the worker dies before it has looked. Maintenance opens breakers itself.
+noted AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT DISTINCT held.gate FROM held WHERE NOT starts_with(held.gate, 'breaker ')
 )
 UPDATE jobs_active
 SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_status,

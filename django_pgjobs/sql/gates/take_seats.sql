@@ -7,7 +7,7 @@
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Runs after lock_gates in the same transaction: that makes limits strict. A job gets all of its
--- seats or none, so it never holds a limit while it waits for another.
+-- seats or none. Room that other jobs have reserved does not count: see reserve_limits.
 --
 -- A job does not overtake those of its tenant that are in line before it, unless it has been in a
 -- line itself (held_cost). Else a steady stream of new jobs would keep the oldest waiting for ever.
@@ -16,7 +16,7 @@
 --
 -- Returns `id`, `gate` and `cost` of each job that may not begin, with a limit that has no room for
 -- it, and whether that `has_row`. One whose lease is lost may not begin either.
--- Locks   only new rows.
+-- Locks   new rows, and the reservations of jobs that begin.
 -- Index   jobs_active_pkey, jobs_active_lines
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
@@ -48,6 +48,14 @@ asked AS MATERIALIZED (
         LIMIT 1
     ) AS job ON true
 ),
+reserved AS MATERIALIZED (
+    SELECT reservation.job_id,
+        reservation.gate,
+        reservation.cost,
+        reservation.job_id = ANY (%(ids)s::bigint[]) AS is_asking
+    FROM clock
+    CROSS JOIN pgjobs_reserved(clock.now) AS reservation
+),
 -- The first in each line. Looked up once, not for each job: every look reads a whole page of the index.
 heads AS MATERIALIZED (
     SELECT line.gate, line.tenant_id, head.claim_order, head.id
@@ -68,6 +76,8 @@ rooms AS MATERIALIZED (
         room.most,
         room.period,
         room.total,
+        (SELECT coalesce(sum(reserved.cost), 0) FROM reserved WHERE reserved.gate = named.gate AND NOT reserved.is_asking)
+            AS reserved,
         greatest(room.used_at, clock.now) AS now
     FROM clock
     CROSS JOIN (SELECT DISTINCT asked.gate FROM asked) AS named
@@ -82,8 +92,10 @@ judged AS MATERIALIZED (
         asked.is_owned
             AND heads.id IS NULL
             AND rooms.period IS NOT NULL
-            AND sum(least(asked.cost, rooms.most)) OVER (PARTITION BY asked.gate ORDER BY asked.position)
-                <= coalesce(least(rooms.seats, rooms.uses), 9223372036854775807) AS is_open
+            AND sum(least(asked.cost, rooms.most)) OVER (
+                PARTITION BY asked.gate
+                ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position
+            ) <= coalesce(least(rooms.seats, rooms.uses) - rooms.reserved, 9223372036854775807) AS is_open
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
     LEFT JOIN heads ON heads.gate = asked.gate
@@ -107,6 +119,10 @@ passed AS MATERIALIZED (
         judged.cost
     FROM judged
     WHERE judged.id NOT IN (SELECT closed.id FROM closed)
+),
+redeemed AS (
+    DELETE FROM pgjobs_reservations
+    WHERE pgjobs_reservations.job_id = ANY (ARRAY(SELECT passed.id FROM passed))
 ),
 seated AS (
     INSERT INTO job_seats (gate, fence_token, job_id, cost)

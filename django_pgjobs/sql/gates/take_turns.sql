@@ -4,9 +4,7 @@
 -- fence_tokens  bigint[]  of the same length, as the next
 -- gates         text[]    'group TENANT/KEY'
 --
--- Runs after lock_gates in the same transaction, so that two jobs of a group never both begin. The
--- next is the one that has begun and has not ended, over all its attempts, or else the first by the
--- order of commits. One whose time has not come, or that waits for other jobs, is passed over.
+-- Runs after lock_gates in the same transaction, so that two jobs of a group never both begin.
 --
 -- Returns `id` and `gate` of each job that may not begin. One whose lease is lost may not either.
 -- Locks   job_places rows of jobs that begin, until commit.
@@ -33,19 +31,7 @@ nexts AS MATERIALIZED (
         next.job_id,
         next.place
     FROM (SELECT DISTINCT asked.gate FROM asked) AS named
-    CROSS JOIN LATERAL (
-        SELECT job_places.job_id,
-            job_places.place
-        FROM job_places
-        WHERE job_places.gate = named.gate
-            AND (
-                SELECT jobs_active.status <> 'scheduled' AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
-                FROM jobs_active
-                WHERE jobs_active.id = job_places.job_id
-            )
-        ORDER BY job_places.place
-        LIMIT 1
-    ) AS next
+    CROSS JOIN pgjobs_next_of_group(named.gate) AS next
 ),
 begun AS (
     UPDATE job_places

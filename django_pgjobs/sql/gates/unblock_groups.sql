@@ -20,19 +20,7 @@ nexts AS MATERIALIZED (
         next.place
     FROM hint
     CROSS JOIN unnest(%(gates)s::text[]) AS named (gate)
-    LEFT JOIN LATERAL (
-        SELECT job_places.job_id,
-            job_places.place
-        FROM job_places
-        WHERE job_places.gate = named.gate
-            AND (
-                SELECT jobs_active.status <> 'scheduled' AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
-                FROM jobs_active
-                WHERE jobs_active.id = job_places.job_id
-            )
-        ORDER BY job_places.place
-        LIMIT 1
-    ) AS next ON true
+    LEFT JOIN LATERAL pgjobs_next_of_group(named.gate) AS next ON true
 ),
 gone AS MATERIALIZED (
     SELECT place.ctid

@@ -22,10 +22,17 @@ WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
         set_config('synchronous_commit', 'off', true)
 ),
+reserved AS MATERIALIZED (
+    SELECT reservation.gate,
+        sum(reservation.cost)::bigint AS cost
+    FROM clock
+    CROSS JOIN pgjobs_reserved(clock.now) AS reservation
+    GROUP BY reservation.gate
+),
 rooms AS MATERIALIZED (
     SELECT named.gate,
         named.after_tenant,
-        coalesce(least(room.seats, room.uses), 9223372036854775807) AS size,
+        coalesce(least(room.seats, room.uses) - coalesce(reserved.cost, 0), 9223372036854775807) AS size,
         -- How many jobs to look at. Each may need more than one.
         least(room.seats, room.uses, 1000) AS reach,
         coalesce(room.most, 2147483647) AS most,
@@ -36,6 +43,7 @@ rooms AS MATERIALIZED (
         %(after_tenants)s::bigint[]
     ) AS named (gate, after_tenant)
     LEFT JOIN LATERAL room_of_limit(named.gate, clock.now) AS room ON true
+    LEFT JOIN reserved ON reserved.gate = named.gate
 ),
 tenants AS MATERIALIZED (
     SELECT rooms.gate,

@@ -3,7 +3,7 @@
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- A running job is left alone: only the start has a deadline.
+-- Only the first start has a deadline: a job that runs, backs off or was snoozed is left alone.
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -13,6 +13,7 @@ WITH expired AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.expires_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
         AND jobs_active.status <> 'running'
+        AND jobs_active.started_at IS NULL
     ORDER BY jobs_active.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
@@ -103,7 +104,7 @@ buried AS (
         finished.meta
     FROM finished
     RETURNING id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
+        pgjobs_after_end(jobs_completed) AS batch_id
 )
 SELECT buried.id
 FROM buried

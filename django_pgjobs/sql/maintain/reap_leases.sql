@@ -271,7 +271,7 @@ buried AS (
         finished.meta
     FROM finished
     RETURNING id,
-        enqueue_hook(id, status, job_name, tenant_id, payload, payload_version, meta) AS hook_id
+        pgjobs_after_end(jobs_completed) AS batch_id
 )
 SELECT expired.id,
     expired.job_name,

@@ -72,8 +72,11 @@ runs AS (
     WHERE kept.schedule_id IN (SELECT schedules.id FROM schedules)
 ),
 quotas AS (
-    INSERT INTO enqueue_quotas (tenant_id, queue_name, below_priority, max_enqueue_per_minute, max_pending_jobs)
-    SELECT kept.tenant_id, kept.queue_name, kept.below_priority, kept.max_enqueue_per_minute, kept.max_pending_jobs
+    INSERT INTO enqueue_quotas (
+        tenant_id, queue_name, below_priority, max_enqueue_per_minute, max_pending_jobs, max_backlog
+    )
+    SELECT kept.tenant_id, kept.queue_name, kept.below_priority, kept.max_enqueue_per_minute, kept.max_pending_jobs,
+        kept.max_backlog
     FROM unnest(%(quotas)s::text[]) AS given, jsonb_populate_record(NULL::enqueue_quotas, given::jsonb) AS kept
     WHERE NOT EXISTS (SELECT FROM enqueue_quotas AS here WHERE here.tenant_id = kept.tenant_id)
 ),

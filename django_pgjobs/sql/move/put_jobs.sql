@@ -5,6 +5,7 @@
 -- attempts      text[]  of job_attempts
 -- cursors       text[]  of job_cursors
 -- dependencies  text[]  of job_dependencies
+-- outcomes      text[]  of pgjobs_batch_outcomes
 -- batches       text[]  of job_batches
 --
 -- Returns `id` of each job that has lost its idempotency key, because a job here has it too.
@@ -19,6 +20,11 @@ WITH arrived AS MATERIALIZED (
                 AND holder.idempotency_key = job.idempotency_key
         ) AS is_twin
     FROM unnest(%(active)s::text[]) AS given, jsonb_populate_record(NULL::jobs_active, given::jsonb) AS job
+),
+-- The parent of a job may have ended just before the move.
+noted AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT DISTINCT (job).held_by FROM arrived WHERE arrived.has_parents
 ),
 -- Limits, groups and breakers are judged anew by a claim here. What is due is pending at once: the stager
 -- may not look so far back.
@@ -60,6 +66,10 @@ cursors AS (
 dependencies AS (
     INSERT INTO job_dependencies SELECT (kept).*
     FROM unnest(%(dependencies)s::text[]) AS given, jsonb_populate_record(NULL::job_dependencies, given::jsonb) AS kept
+),
+outcomes AS (
+    INSERT INTO pgjobs_batch_outcomes SELECT (kept).*
+    FROM unnest(%(outcomes)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_batch_outcomes, given::jsonb) AS kept
 ),
 batches AS (
     INSERT INTO job_batches SELECT (kept).*

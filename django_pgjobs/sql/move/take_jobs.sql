@@ -25,6 +25,9 @@ cursors AS (
 dependencies AS (
     DELETE FROM job_dependencies AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
+outcomes AS (
+    DELETE FROM pgjobs_batch_outcomes AS gone WHERE gone.batch_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
+),
 batches AS (
     DELETE FROM job_batches AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 )
@@ -33,4 +36,5 @@ SELECT ARRAY(TABLE active) AS active,
     ARRAY(TABLE attempts) AS attempts,
     ARRAY(TABLE cursors) AS cursors,
     ARRAY(TABLE dependencies) AS dependencies,
+    ARRAY(TABLE outcomes) AS outcomes,
     ARRAY(TABLE batches) AS batches

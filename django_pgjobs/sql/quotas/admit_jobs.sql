@@ -8,10 +8,10 @@
 --
 -- Each server process has counters of its own, one a second, so that no producer waits for another. What
 -- others have not committed yet is not seen: a quota may be exceeded by that, and what is rolled back
--- does not count. Pending jobs are counted by maintenance (count_pending_jobs); no count of the last minute,
--- no refusal.
+-- does not count. Maintenance counts pending jobs and backlogs; without a count from the last minute they
+-- refuse nothing.
 --
--- Returns the quotas that refuse: `quota_id`, `tenant_id`, `queue_name`, `most`, `is_rate`, and
+-- Returns the quotas that refuse: `quota_id`, `tenant_id`, `queue_name`, `most`, `exceeded` (rate, pending or backlog), and
 -- `retry_after` (null where so many at once are always refused). No row: all jobs are admitted.
 -- Locks   the counters of its own server process, until commit.
 -- Index   enqueue_quotas_tenant, enqueue_counts_pkey
@@ -47,8 +47,9 @@ asked AS (
         quota.queue_name,
         quota.max_enqueue_per_minute,
         quota.max_pending_jobs,
-        quota.pending_jobs,
-        quota.counted_at,
+        quota.max_backlog,
+        CASE WHEN quota.counted_at > statement_timestamp() - interval '1 minute' THEN quota.pending_jobs END AS pending_jobs,
+        CASE WHEN quota.backlog_counted_at > statement_timestamp() - interval '1 minute' THEN quota.backlog END AS backlog,
         matched.jobs
     FROM matched
     JOIN enqueue_quotas AS quota ON quota.id = matched.id
@@ -58,6 +59,7 @@ asked AS (
         config.tenant_id,
         '',
         config.max_enqueue_per_minute,
+        NULL,
         NULL,
         NULL,
         NULL,
@@ -73,10 +75,13 @@ judged AS MATERIALIZED (
         quota.queue_name,
         quota.max_enqueue_per_minute,
         quota.max_pending_jobs,
+        quota.max_backlog,
         quota.jobs,
-        coalesce(used.jobs, 0) + quota.jobs > quota.max_enqueue_per_minute AS is_fast,
-        quota.counted_at > statement_timestamp() - interval '1 minute'
-            AND quota.pending_jobs + quota.jobs > quota.max_pending_jobs AS is_full
+        CASE
+            WHEN coalesce(used.jobs, 0) + quota.jobs > quota.max_enqueue_per_minute THEN 'rate'
+            WHEN quota.pending_jobs + quota.jobs > quota.max_pending_jobs THEN 'pending'
+            WHEN quota.backlog + quota.jobs > quota.max_backlog THEN 'backlog'
+        END AS exceeded
     FROM asked AS quota
     LEFT JOIN LATERAL (
         SELECT sum(enqueue_counts.jobs) AS jobs
@@ -94,18 +99,22 @@ counted AS (
         judged.jobs
     FROM judged
     WHERE judged.max_enqueue_per_minute IS NOT NULL
-        AND NOT EXISTS (SELECT FROM judged AS refused WHERE refused.is_fast OR refused.is_full)
+        AND NOT EXISTS (SELECT FROM judged AS refused WHERE refused.exceeded IS NOT NULL)
     ON CONFLICT (quota_id, counted_at, backend) DO UPDATE
     SET jobs = own.jobs + excluded.jobs
 )
 SELECT judged.id AS quota_id,
     judged.tenant_id,
     judged.queue_name,
-    CASE WHEN judged.is_fast THEN judged.max_enqueue_per_minute ELSE judged.max_pending_jobs END AS most,
-    coalesce(judged.is_fast, false) AS is_rate,
+    CASE judged.exceeded
+        WHEN 'rate' THEN judged.max_enqueue_per_minute
+        WHEN 'pending' THEN judged.max_pending_jobs
+        ELSE judged.max_backlog
+    END AS most,
+    judged.exceeded,
     CASE
-        WHEN judged.jobs > least(judged.max_enqueue_per_minute, judged.max_pending_jobs) THEN NULL
-        WHEN judged.is_fast THEN (
+        WHEN judged.jobs > least(judged.max_enqueue_per_minute, judged.max_pending_jobs, judged.max_backlog) THEN NULL
+        WHEN judged.exceeded = 'rate' THEN (
             -- When enough of the oldest counts are a minute old.
             SELECT min(aging.counted_at) + interval '61 seconds' - statement_timestamp()
             FROM (
@@ -121,6 +130,5 @@ SELECT judged.id AS quota_id,
         ELSE interval '5 seconds'
     END AS retry_after
 FROM judged
-WHERE judged.is_fast
-    OR judged.is_full
+WHERE judged.exceeded IS NOT NULL
 ORDER BY judged.id

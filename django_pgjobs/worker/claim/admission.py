@@ -12,6 +12,7 @@ A job that steps aside is blocked, and in nobody's way, until it is unblocked.
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable, Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from time import monotonic
@@ -32,10 +33,12 @@ from ...store.gates import (
     admit_by_groups,
     admit_by_limits,
     declare_limits,
+    reserve_limits,
     step_aside,
 )
 from ...store.hooks import DeclaredHook, declare_hooks
 from ..unblocker import StrayFinder, Unblocker
+from .outdated import update_outdated
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -88,6 +91,7 @@ class Admission:
         # First: what is added from now on is read the next time.
         self._version = self._registry.version
         self._limited = {one.name: one for one in self._registry if one.limits}
+        self._debounced = {one.name for one in self._registry if one.debounce}
         self._guarded = {
             one.name: one for one in self._registry if one.breaker and one.breaker.has_keys
         }
@@ -177,6 +181,8 @@ class Admission:
         self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
     ) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
+        if self._debounced:
+            update_outdated(connection, [job for job in jobs if job.job_name in self._debounced])
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
         # Also behind an open breaker: only the next of a group could be its probe.
@@ -201,6 +207,7 @@ class Admission:
         if limits:
             closed = self._ask_gates(admit_by_limits, connection, jobs, limits)
             self._note_missing(jobs, closed)
+            _reserve(connection, limits, closed)
             refusals |= closed
         return refusals
 
@@ -237,15 +244,16 @@ class Admission:
         }
         if not guarded:
             return
+        names, declared = {}, {}
         for job in guarded.values():
             definition = self._guarded[job.job_name]
             if definition.breaker is not None:
                 arguments = definition.encoded_arguments(job.payload)
                 job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
-        names = {job.id: job.breaker for job in guarded.values() if job.breaker is not None}
-        for watched in check_breakers(connection, names):
+                names[job.id], declared[job.id] = job.breaker, definition.breaker.name
+        for watched in check_breakers(connection, names, declared):
             job = guarded[watched.id]
-            job.is_watched = True
+            job.is_watched, job.is_probing_all = watched.is_watched, watched.is_probing_all
             if watched.is_held:
                 job.refused_by = f"{BREAKER}{job.breaker}"
 
@@ -296,6 +304,17 @@ class Admission:
         # There may have been room before they were in line; and what one of them could not use,
         # another may.
         self._unblocker.unblock_after(connection, jobs)
+
+
+def _reserve(
+    connection: psycopg.Connection[Any], limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
+) -> None:
+    """Keep refused jobs with several limits from starving."""
+    # Without a cost, it is not a limit that has refused the job, but a lock timeout.
+    refused = [one for one in limits if one.id in closed and closed[one.id].cost is not None]
+    counts = Counter(one.id for one in refused)
+    if entries := [one for one in refused if counts[one.id] > 1]:
+        reserve_limits(connection, entries, closed)
 
 
 def _note_gates(jobs: Sequence[ClaimedJob], entries: Sequence[Entry]) -> None:

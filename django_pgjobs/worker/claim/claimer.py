@@ -12,6 +12,7 @@ from typing import Final
 from ...conf import PgJobsSettings
 from ...store.claim import (
     ClaimedJob,
+    find_work_left,
     list_queues,
     list_queues_below_caps,
     list_queues_of_others,
@@ -173,6 +174,11 @@ class Claimer(ServiceThread):
         self._woken_for.add(queue)
         self.prefer(queue)
 
+    def has_work_left(self) -> bool:
+        """Return whether a job could run, although no claim has found it. For ``on_empty``."""
+        queues = None if self._discovers_queues else self._order.names
+        return find_work_left(self._session.connection, queues)
+
     def _step(self) -> None:
         """Wait for room and claim once; if there is no job, sleep until there may be one."""
         self._do_chores()
@@ -234,9 +240,8 @@ class Claimer(ServiceThread):
             self._begin(admitted)
             self._idle.note_work()
             is_at_cap = self._walker.walks[jobs[0].queue_name].is_at_cap
-            if is_at_cap and len(admitted) < len(jobs):
-                # Those that have stepped aside take no place.
-                self._order.note_refilled(jobs[0].queue_name)
+            if len(admitted) < len(jobs):
+                self._note_blocked(jobs, admitted)
             # Yield the GIL, or the handlers would begin only after the next statement.
             if is_at_cap:
                 self._stopping.wait(_BEGIN_FIRST_AT_CAP)
@@ -247,6 +252,13 @@ class Claimer(ServiceThread):
                 self._withdraw()
             self._measurements.note_claim(jobs[0].queue_name, admitted, seconds)
         return jobs
+
+    def _note_blocked(self, jobs: list[ClaimedJob], admitted: list[ClaimedJob]) -> None:
+        """Treat the slots of blocked jobs under caps as freed: other workers may wait for them."""
+        running = {job.id for job in admitted}
+        self._in_hand.note_below_caps(
+            {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
+        )
 
     def _note_places(self, tenant_ids: set[int]) -> None:
         """Favour the queues of capped tenants with a free place; share the places when due."""

@@ -82,6 +82,7 @@ class OrphanedClaims:
                         fence_token=attempt.fence_token,
                         outcome=Outcome.RELEASED,
                         delay=timedelta(0),
+                        has_started=False,
                     )
                     for attempt in lost
                 ],

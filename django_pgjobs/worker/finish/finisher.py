@@ -34,8 +34,8 @@ from ...store.finish import (
 from ...store.sessions import Session
 from ..attempts import Attempt, AttemptsInHand
 from ..outages import describe, is_transient
-from ..run.endings import released
-from ..run.reporting import cancel_lost
+from ..run.endings import is_interrupted, released, settled
+from ..run.reporting import cancel_lost, report_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker
 from .handover import Ended, Handover
@@ -125,6 +125,8 @@ class Finisher(ServiceThread):
         """
         with self._submitting:
             is_first, attempt.has_ended = not attempt.has_ended, True
+        if isinstance(outcome, Ending):
+            outcome = settled(attempt, outcome)
         if is_first and not self.handover.offer(attempt, outcome):
             self._submitted.put((attempt, outcome))
 
@@ -274,6 +276,10 @@ class Finisher(ServiceThread):
             backoff_cap=self._backoff_cap,
         )
         self.deaths += sum(job.status == JobStatus.DEAD for job in ended)
+        statuses = {job.id: job.status for job in ended}
+        for attempt, outcome in batch:
+            if is_interrupted(outcome) and attempt.job.id in statuses:
+                report_interrupted(attempt, statuses[attempt.job.id], self._worker_id)
         return ended
 
     def _resolve(self, refused: Sequence[Attempt]) -> None:
@@ -302,7 +308,9 @@ class Finisher(ServiceThread):
             return [[(attempt, Success(*attempt.key, _REFUSED))]]
         if isinstance(outcome, Ending) and outcome.error_message is not None:
             # A failure without its error would be unexplained: the job runs again, much later.
-            return [[(attempt, released(attempt, delay=self._backoff_cap))]]
+            instead = settled(attempt, released(attempt, delay=self._backoff_cap))
+            if instead != outcome:
+                return [[(attempt, instead)]]
         self._in_hand.remove([attempt])
         return []
 

@@ -134,6 +134,8 @@ class Tally:
             breaker = definition.breaker
             if breaker is None:
                 return
+            if job.is_probing_all:
+                self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
             if not breaker.has_keys:
                 count = self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
             elif job.breaker is not None and (has_failed or job.is_watched):

@@ -6,7 +6,7 @@ import logging
 import signal
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from time import monotonic
 from typing import Final
@@ -128,7 +128,7 @@ class ProcessRunner:
             self._attempt, self._is_unwanted = attempt, False
         try:
             # Checked only now that interrupt() finds the attempt: one of the two is in time.
-            if attempt.context.is_cancelled or attempt.context.is_stopping:
+            if attempt.context.is_cancelled or attempt.context.is_stopping or not attempt.begin():
                 return released(attempt)
             outcome = self._run_in(process, attempt)
             self._last_was_innocent = attempt.is_suspect and not isinstance(outcome, Ending)
@@ -189,7 +189,7 @@ class ProcessRunner:
             with self._lock:
                 self._process = None
             if end.killed is Killed.STOPPED or not end.has_begun:
-                return released(attempt)
+                return replace(released(attempt), has_started=end.has_begun)
             return self._report(definition, attempt, end, monotonic() - began, is_first=is_first)
         finally:
             if alarm is not None:

@@ -23,6 +23,7 @@ from ...definitions.errors import (
 from ...definitions.retries import Backoff, chosen_delay, may_succeed
 from ...exceptions import (
     EncryptionKeyMissing,
+    JobInterrupted,
     JobTimeout,
     NewerPayload,
     PoisonPill,
@@ -31,7 +32,7 @@ from ...exceptions import (
 )
 from ...outcomes import Cancel, Retry, Snooze
 from ...states import Outcome
-from ...store.finish import Ending
+from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
 from .reporting import FAILURES, log
 
@@ -48,7 +49,8 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
     like any other: it must neither end the worker nor come back for ever.
     """
     try:
-        ending = _classify(definition, attempt, error)
+        is_too_late = attempt.has_ended and isinstance(error, JobInterrupted)
+        ending = released(attempt) if is_too_late else _classify(definition, attempt, error)
     except BaseException as failure:
         ending = _unexaminable(attempt, failure)
     kept = attempt.context.log
@@ -83,7 +85,9 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
     if isinstance(error, TypeError):
         refusal = definition.refusal_of(attempt.context.arguments)
         if refusal is not None:
-            return for_newer_code(attempt, class_path(refusal), str(refusal))
+            # The call has failed before the first line of the handler.
+            ending = for_newer_code(attempt, class_path(refusal), str(refusal))
+            return replace(ending, has_started=False)
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     return Ending(
         id=job_id,
@@ -139,6 +143,34 @@ def released(attempt: Attempt, *, delay: timedelta = timedelta(0)) -> Ending:
     return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
 
 
+def settled(attempt: Attempt, ending: Ending) -> Ending:
+    """Return an ending as it is recorded. A job that must not run twice is not requeued."""
+    if ending.outcome is not Outcome.RELEASED:
+        return ending
+    if not (ending.has_started and attempt.has_begun):
+        return replace(ending, has_started=False)
+    if attempt.job.max_attempts > 1:
+        return ending
+    cause = ending.error_message or "Its worker stopped, or could not record its error."
+    error = JobInterrupted(
+        "The job was interrupted after it had started, and has max_attempts=1, so it is not run "
+        f"again. Check what it has done before you redrive it. {cause}"
+    )
+    return replace(
+        ending,
+        outcome=Outcome.LOST,
+        may_retry=False,
+        error_class=class_path(error),
+        error_message=message_of(error),
+        fingerprint=fingerprint_of(error),
+    )
+
+
+def is_interrupted(outcome: AttemptOutcome) -> bool:
+    """Return whether ``settled`` has turned a release into this outcome."""
+    return isinstance(outcome, Ending) and outcome.error_class == class_path(JobInterrupted())
+
+
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
     """Return the ending of an attempt that only other code or settings can run, after a deploy.
 
@@ -165,6 +197,7 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
         error_class=error_class,
         error_message=storable(problem, MAX_MESSAGE),
         fingerprint=NEEDS_NEWER_CODE,
+        has_started=attempt.has_begun,
     )
 
 

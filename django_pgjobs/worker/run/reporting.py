@@ -23,8 +23,10 @@ from ... import signals
 from ...definitions.context import JobContext
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
-from ...states import Outcome
+from ...states import JobStatus, Outcome
+from ...store.execute import WorkerId
 from ...store.finish import Ending
+from ...store.maintain import ReapedAttempt
 from ..attempts import Attempt
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -159,6 +161,19 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
         return
     with errors_logged(_RAISED):
         signal.send_robust(sender, **named)
+
+
+def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId) -> None:
+    """Report the end of a job that was stopped in the middle and must not run twice."""
+    job = attempt.job
+    log(
+        logging.ERROR,
+        "A job with max_attempts=1 was interrupted, and is not run again. id=%s name=%s",
+        job.id,
+        job.job_name,
+    )
+    lost = ReapedAttempt(job.id, job.job_name, job.queue_name, worker_id, job.attempt, status)
+    signals.attempt_lost.send_robust(None, attempt=lost)
 
 
 def cancel_lost(attempt: Attempt) -> None:

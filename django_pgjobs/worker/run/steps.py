@@ -18,7 +18,7 @@ from ...definitions.middleware import GetResult
 from ...definitions.payload_files import FILE_MARK
 from ...definitions.payloads import encode_result, encode_unkept
 from ...definitions.registry import Registry
-from ...exceptions import NewerPayload, StorageUnavailable, UnknownJob
+from ...exceptions import JobInterrupted, NewerPayload, StorageUnavailable, UnknownJob
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
@@ -65,6 +65,7 @@ class Steps:
             UndecodablePayload: they cannot be decoded.
             EncryptionKeyMissing: they are encrypted with a key of others.
             StorageUnavailable: their files cannot be read now.
+            JobInterrupted: the worker has released the job meanwhile.
         """
         job = attempt.job
         if job.payload_version > definition.payload_version:
@@ -75,6 +76,8 @@ class Steps:
         arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
         attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
         attempt.context.begin(definition.timeout, definition.progress_timeout)
+        if not attempt.begin():
+            raise JobInterrupted("The job was released before its handler was called.")
 
     def success(self, attempt: Attempt, result: Any) -> Success:
         """Return the outcome of an attempt whose handler has returned ``result``."""

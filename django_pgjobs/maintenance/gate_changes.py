@@ -1,0 +1,76 @@
+"""Unblock jobs at the gates that have changed, at a cost that does not depend on how many wait."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+
+from ..producer.dependents import watch
+from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
+from ..store.dependencies import find_unsettled
+from ..store.gate_changes import list_limit_values, list_vacated_limits, take_changes
+from ..store.gate_names import BATCH, JOB, LIMIT
+from ..store.gates import list_lines
+from .gates import report_unblocked
+from .service import Report
+
+
+@dataclass(slots=True, kw_only=True)
+class GateWatcher:
+    """Looks at the gates that were recorded as changed, and at limits that have new room.
+
+    The process that opens a gate usually unblocks its jobs itself. This service covers those that
+    died first, met a locked row, or lack the privilege.
+
+    Args:
+        listen: wake sleeping workers for the jobs that are unblocked.
+        interval: between two runs.
+    """
+
+    listen: bool = True
+    interval: timedelta = timedelta(milliseconds=250)
+    name: str = "gate changes"
+    #: Taken from the table and not settled yet, oldest first.
+    _gates: dict[str, None] = field(default_factory=dict, init=False)
+    _limit_values: dict[str, str] | None = field(default=None, init=False)
+    #: For each limit with a new value, the last of its keys that was looked at.
+    _cursors: dict[str, str] = field(default_factory=dict, init=False)
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Unblock jobs at some of the gates that have changed."""
+        retried = list(self._gates)[:GATES_AT_MOST]
+        changed = take_changes(connection, limit=GATES_AT_MOST)
+        self._gates |= dict.fromkeys(changed)
+        limits = list_vacated_limits(connection, limit=GATES_AT_MOST) + self._new_room(connection)
+        gates = dict.fromkeys([*retried, *changed, *limits], 0)
+        parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
+        watch(connection, parents)
+        unblocked = unblock_waiting(connection, gates).queues
+        unsettled = find_unsettled(connection, parents) if parents else []
+        for gate in gates:
+            self._gates.pop(gate, None)
+        self._gates |= dict.fromkeys(unsettled)
+        is_busy = bool(unsettled and unblocked)
+        is_full = len(changed) >= GATES_AT_MOST or bool(self._cursors) or is_busy
+        return report_unblocked(connection, unblocked, listen=self.listen, is_full=is_full)
+
+    def _new_room(self, connection: psycopg.Connection[Any]) -> list[str]:
+        """Return the next gates of limits whose values were changed."""
+        values = list_limit_values(connection)
+        before, self._limit_values = self._limit_values, values
+        names = [
+            name for name in values if before is not None and before.get(name) != values[name]
+        ]
+        self._cursors |= {f"{LIMIT}{name}/": f"{LIMIT}{name}/" for name in names}
+        gates = [f"{LIMIT}{name}" for name in names]
+        if self._cursors:
+            prefix, after = self._cursors.popitem()
+            lines = list_lines(connection, after=after, limit=GATES_AT_MOST)
+            keyed = [gate for gate in lines if gate.startswith(prefix)]
+            if len(keyed) >= GATES_AT_MOST:
+                self._cursors[prefix] = keyed[-1]
+            gates += keyed
+        return gates

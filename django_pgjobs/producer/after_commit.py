@@ -1,0 +1,43 @@
+"""Unblock jobs when the caller's transaction, which may have opened their gates, has committed."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Iterable
+from typing import Any, Final
+
+from django.db import connections, transaction
+
+from ..conf import get_settings
+from ..store.gate_changes import note_changes
+from .dependents import watch
+from .rights import may_unblock_jobs
+from .unblocking import unblock_waiting
+from .waking import wake_queues
+
+#: Attempts to mark a parent that is locked, as during its claim, and the seconds between them.
+_TRIES: Final = 10
+_PAUSE: Final = 0.01
+
+
+def unblock_after_commit(gates: Iterable[str]) -> None:
+    """Look at some gates after the commit. If this process cannot, maintenance does."""
+    wanted = set(gates)
+    if not wanted:
+        return
+    alias = get_settings().database
+    note_changes(connections[alias], wanted)
+    # No partial(): Django logs the error of a robust hook by its name, and fails without one.
+    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
+
+
+def _unblock(alias: str, gates: set[str]) -> None:
+    connection: Any = connections[alias]
+    # In a transaction, the locks would stay until the caller's next commit.
+    if not connection.get_autocommit() or not may_unblock_jobs(connection):
+        return
+    for _ in range(_TRIES):
+        if watch(connection, gates):
+            break
+        time.sleep(_PAUSE)
+    wake_queues(connection, unblock_waiting(connection, dict.fromkeys(gates, 0)).queues)

@@ -1,0 +1,98 @@
+"""Take the keys of many jobs in one order, so that concurrent calls cannot deadlock.
+
+A call may wait for a key only while it holds no higher one. One statement that inserts in key
+order keeps that rule. If the call then has to go back to a lower key, because the holder has just
+finished or is locked, it releases what it took and does each half of its keys on its own. A call
+with a single key may wait and retry freely.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from ..exceptions import EnqueueError
+from ..store.enqueue import NewJob, reserve_ids
+from ..store.execute import JobId, open_transaction
+from .enqueued import EnqueuedJob
+
+#: Jobs of one INSERT: bounds the size of a statement.
+INSERT_AT_MOST: Final = 10_000
+
+#: Attempts at a single key. Each fails only if another transaction changed its holder meanwhile.
+_TRIES: Final = 100
+
+
+class ContendedKeyError(Exception):
+    """An attempt cannot go on without going back to a key."""
+
+
+#: Writes jobs and returns one handle for each, or raises ``ContendedKeyError``.
+Attempt = Callable[[Any, Sequence[NewJob]], list[EnqueuedJob]]
+
+
+def in_key_order(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob]:
+    """Write jobs in as few attempts as possible, in the open transaction.
+
+    Raises:
+        EnqueueError: a key is taken, but its holder was never found.
+    """
+    if not any(job.idempotency_key for job in jobs):
+        return attempt(connection, jobs) if jobs else []
+    if (written := _try(connection, jobs, attempt)) is not None:
+        return written
+    # Ids and due times follow the order that was given: they decide what is claimed first.
+    reserved = reserve_ids(connection, count=len(jobs))
+    pinned = [_pin(*pair, reserved.now) for pair in zip(jobs, reserved.ids, strict=True)]
+    order = sorted(range(len(jobs)), key=lambda index: _sort_key(jobs[index]))
+    written = _in_halves(connection, [pinned[index] for index in order], attempt)
+    return [one for _, one in sorted(zip(order, written, strict=True), key=lambda pair: pair[0])]
+
+
+def _in_halves(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob]:
+    middle = len(jobs) // 2
+    return [
+        one
+        for half in (jobs[:middle], jobs[middle:])
+        for one in _try(connection, half, attempt) or _in_halves(connection, half, attempt)
+    ]
+
+
+def _try(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob] | None:
+    """Return the handles, or None if the jobs have to be split. One job is never split."""
+    if len(jobs) > INSERT_AT_MOST:
+        return None
+    is_single = len(jobs) == 1
+    # A single plain insert that fails has taken nothing.
+    needs_savepoint = not is_single or jobs[0].key_policy is not None
+    for _ in range(_TRIES):
+        try:
+            with open_transaction(connection) if needs_savepoint else nullcontext():
+                return attempt(connection, jobs)
+        except ContendedKeyError:
+            if not is_single:
+                return None
+    raise holder_not_found(jobs[0])
+
+
+def holder_not_found(job: NewJob) -> EnqueueError:
+    """Return the error for a key that stays taken by a job that cannot be found."""
+    return EnqueueError(
+        f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but the "
+        "unfinished job that holds it was not found in many attempts. Either such jobs come and "
+        "go very fast, or a row security policy hides them."
+    )
+
+
+def _sort_key(job: NewJob) -> tuple[int, str, bool, str]:
+    """Return what the statements sort by. Code points are in the order of UTF-8's bytes."""
+    key = job.idempotency_key
+    return (job.tenant_id, job.job_name, key is None, key or "")
+
+
+def _pin(job: NewJob, job_id: JobId, now: datetime) -> NewJob:
+    due = job.scheduled_at or now + (job.delay or timedelta(0))
+    return replace(job, id=job_id, scheduled_at=due)

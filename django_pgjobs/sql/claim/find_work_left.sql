@@ -1,0 +1,53 @@
+-- find_work_left: find out whether any job could run now, before a worker exits because none can.
+--
+-- queues  text[]  that the worker serves; null for all
+--
+-- A claim, a stage and an unblock each skip locked rows, and each has its own snapshot, so all can come back
+-- empty while another process moves a job from one state to the next. This is one snapshot, and skips
+-- nothing. It reads the whole table.
+--
+-- Returns one boolean.
+SELECT EXISTS (
+    SELECT FROM jobs_active AS job
+    WHERE job.status NOT IN ('running', 'blocked')
+        AND job.scheduled_at <= statement_timestamp()
+        AND (job.expires_at IS NULL OR job.expires_at > statement_timestamp() OR job.started_at IS NOT NULL)
+        AND (%(queues)s::text[] IS NULL OR job.queue_name = ANY (%(queues)s::text[]))
+        AND job.queue_name NOT IN (SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
+        AND job.tenant_id NOT IN (
+            SELECT config.tenant_id
+            FROM tenant_config AS config
+            WHERE config.max_concurrent_jobs <= (
+                SELECT count(*) FROM jobs_active AS other WHERE other.tenant_id = config.tenant_id AND other.status = 'running'
+            )
+        )
+        -- Only maintenance brings back rows that claims or stages no longer read.
+        AND CASE
+            WHEN job.status = 'pending' THEN job.epoch
+                BETWEEN (SELECT last_value FROM jobs_epoch_low) AND (SELECT last_value FROM jobs_epoch)
+            ELSE extract(epoch FROM job.scheduled_at) * 1000000 >= (SELECT last_value FROM jobs_waiting_floor)
+        END
+)
+-- An open gate counts whatever the queue of its jobs: unblocking empties it, and may enqueue hooks.
+OR EXISTS (
+    SELECT FROM (
+        SELECT job.held_by AS gate,
+            max(job.held_cost) AS cost
+        FROM jobs_active AS job
+        WHERE job.held_by IS NOT NULL
+        GROUP BY job.held_by
+    ) AS line
+    WHERE CASE
+        WHEN line.gate ~ '^(job|batch) ' THEN
+            (SELECT id FROM jobs_active WHERE id = split_part(line.gate, ' ', 2)::bigint) IS NULL
+            AND (SELECT id FROM jobs_active WHERE batch_id = split_part(line.gate, ' ', 2)::bigint ORDER BY id LIMIT 1) IS NULL
+        WHEN starts_with(line.gate, 'group ') THEN line.gate = (
+            SELECT (SELECT held_by FROM jobs_active WHERE id = next.job_id)
+            FROM pgjobs_next_of_group(line.gate) AS next
+        )
+        WHEN starts_with(line.gate, 'limit ') THEN (
+            SELECT least(room.seats, room.uses) >= least(greatest(line.cost, 1), room.most)
+            FROM room_of_limit(line.gate, statement_timestamp()) AS room
+        )
+    END
+) AS is_left

@@ -1,0 +1,21 @@
+-- find_unsettled: find the jobs and batches whose dependents nobody is going to unblock.
+--
+-- gates  text[]    'job ID' or 'batch ID'
+-- ids    bigint[]  the same numbers
+--
+-- Jobs still wait there, although the parent has ended, or has no mark (see watch_jobs). A row was locked,
+-- or a transaction that adds to the batch is open: look again later.
+--
+-- Returns `gate` of each.
+-- Index   jobs_active_lines, jobs_active_pkey, jobs_active_batch
+SELECT named.gate
+FROM unnest(%(gates)s::text[], %(ids)s::bigint[]) AS named (gate, id)
+WHERE (
+        SELECT waiting.id
+        FROM jobs_active AS waiting
+        WHERE waiting.held_by = named.gate
+        ORDER BY waiting.tenant_id
+        LIMIT 1
+    ) IS NOT NULL
+    AND (SELECT parent.batch_id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
+    AND (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NULL

@@ -1,0 +1,49 @@
+-- lock_descendants: lock the jobs that need the success of some others, and those behind them.
+--
+-- ids    bigint[]  jobs that are about to be cancelled
+-- limit  int       at least 1
+--
+-- So that a long chain is cancelled by two statements, and not by several for each link.
+--
+-- Returns `id` of each in ascending order, which has parents first; `needs`, the jobs that must succeed for
+-- it to run; and `awaits`, its unfinished parents and its batches.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH RECURSIVE behind AS (
+    SELECT unnest(%(ids)s::bigint[]) AS id
+    UNION
+    SELECT child.id
+    FROM behind
+    CROSS JOIN LATERAL (
+        SELECT edge.job_id AS id
+        FROM job_dependencies AS edge
+        WHERE edge.parent_id = behind.id
+            AND edge.wants = 'success'
+        LIMIT %(limit)s::integer
+    ) AS child
+),
+locked AS MATERIALIZED (
+    SELECT job.id
+    FROM (
+        SELECT behind.id FROM behind WHERE behind.id <> ALL (%(ids)s::bigint[]) LIMIT %(limit)s::integer
+    ) AS wanted
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = wanted.id
+            AND coalesce(jobs_active.held_by, '') ~ '^(job|batch) '
+        FOR UPDATE SKIP LOCKED
+    ) AS job
+)
+SELECT locked.id,
+    ARRAY(
+        SELECT edge.parent_id FROM job_dependencies AS edge WHERE edge.job_id = locked.id AND edge.wants = 'success'
+    ) AS needs,
+    ARRAY(
+        SELECT edge.parent_id
+        FROM job_dependencies AS edge
+        WHERE edge.job_id = locked.id
+            AND (edge.is_batch OR (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id) IS NOT NULL)
+    ) AS awaits
+FROM locked
+ORDER BY locked.id

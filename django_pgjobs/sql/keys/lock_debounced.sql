@@ -1,0 +1,57 @@
+-- lock_debounced: lock one job for each key that has not started, and that no other session has locked.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]    of the same length, as all that follow
+-- idempotency_keys  text[]    no key of a tenant and name twice
+-- key_gates         text[]    see pgjobs_jobs_with_key
+--
+-- Never waits. A caller that gets no job writes one: a run too many perhaps, and never one too few. A job
+-- that waits for others is left alone, because the new one does not.
+--
+-- Returns `position` (from 1) and `id`.
+-- Locks   jobs_active rows, and job_places rows of jobs that are gone, SKIP LOCKED, until commit.
+-- Index   jobs_active_idempotency, jobs_active_pkey
+WITH gone AS MATERIALIZED (
+    SELECT job_places.gate,
+        job_places.place
+    FROM job_places
+    WHERE job_places.gate = ANY (%(key_gates)s::text[])
+        AND (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = job_places.job_id) IS NULL
+    FOR UPDATE SKIP LOCKED
+),
+swept AS (
+    DELETE FROM job_places
+    USING gone
+    WHERE job_places.gate = gone.gate
+        AND job_places.place = gone.place
+),
+locked AS MATERIALIZED (
+    SELECT wanted.position,
+        job.id
+    FROM unnest(
+        %(tenant_ids)s::bigint[],
+        %(job_names)s::text[],
+        %(idempotency_keys)s::text[],
+        %(key_gates)s::text[]
+    ) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, position)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = ANY (
+                ARRAY(
+                    SELECT twin.id
+                    FROM pgjobs_jobs_with_key(
+                        wanted.tenant_id, wanted.job_name, wanted.idempotency_key, wanted.key_gate
+                    ) AS twin
+                )
+            )
+            AND jobs_active.started_at IS NULL
+            AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
+            AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
+        LIMIT 1
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+)
+SELECT locked.position,
+    locked.id
+FROM locked
