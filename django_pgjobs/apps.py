@@ -7,6 +7,7 @@ from typing import Any
 
 from django.apps import AppConfig
 from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import CommandError
 from django.db import connections, router
 from django.db.models.signals import post_migrate, pre_migrate
 from django.utils.module_loading import autodiscover_modules
@@ -80,6 +81,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .administration.declared_schedules import synchronise  # noqa: PLC0415
     from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
+    from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
     from .store.hooks import declare_hooks  # noqa: PLC0415
@@ -90,6 +92,12 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
         return
     settings, connection = get_settings(), connections[using]
+    if find_own_schema(connection) is None:
+        raise CommandError(
+            f"The tables of django_pgjobs are not in the search_path of the database {using!r}. "
+            "If they have a schema of their own, set the search_path again: pg_dump does not copy "
+            "it. See docs/how-to/use-another-database.md."
+        )
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)
     advanced = advance_sequences(connection)

@@ -24,7 +24,7 @@ from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
 
 from ..conf import get_shards
 from ..exceptions import OperationError
-from ..models import ActiveJob, AuditEntry, CronSchedule
+from ..models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ..shards import on_shard, shard_of_tenant
 from ..store import moves
 from ..store.administer import limit_lock_wait
@@ -117,6 +117,7 @@ class TenantMove:
                 f"The server of {self.source!r} does not allow two-phase commit, which a move "
                 "needs. Set max_prepared_transactions = 2 there, and restart it."
             )
+        self._check_stops()
         for alias in self._both:
             self._hold_on(alias)
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
@@ -162,6 +163,28 @@ class TenantMove:
     @property
     def _prefix(self) -> str:
         return f"{moves.MOVE} {self.tenant} to "
+
+    def _check_stops(self) -> None:
+        """Refuse to move jobs that an operator has stopped to a shard where they would run."""
+        jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
+        jobs = jobs.exclude(queue_name__in=_pinned_queues())
+        stops = [
+            f"the queue {name!r} is paused"
+            for name in sorted(_paused_queues(self.source) - _paused_queues(self.target))
+            if jobs.filter(queue_name=name).exists()
+        ]
+        opened_there = _opened_by_hand(self.target)
+        stops += [
+            f"the circuit breaker {name!r} was opened by hand"
+            for name, job_names in sorted(_opened_by_hand(self.source).items())
+            if name not in opened_there and jobs.filter(job_name__in=job_names).exists()
+        ]
+        if stops:
+            raise OperationError(
+                f"Jobs of tenant {self.tenant} would run after the move: {' and '.join(stops)} on "
+                f"{self.source!r}, but not on {self.target!r}. Pause or open it again, which "
+                "reaches all shards, or end that on all of them."
+            )
 
     def _hold_on(self, alias: str) -> None:
         seconds = max(1, round(self.patience.total_seconds()))
@@ -305,3 +328,13 @@ def _is_contention(error: BaseException | None) -> bool:
 
 def _pinned_queues() -> list[str]:
     return [queue for shard in get_shards().values() for queue in shard.queues]
+
+
+def _paused_queues(alias: str) -> set[str]:
+    return set(QueueConfig.objects.using(alias).filter(paused=True).values_list("pk", flat=True))
+
+
+def _opened_by_hand(alias: str) -> dict[str, list[str]]:
+    """Return the declared breakers that only an operator can close, with their jobs."""
+    opened = Breaker.objects.using(alias).filter(state="open", retry_at=None, keyed_by=None)
+    return dict(opened.values_list("name", "job_names"))

@@ -100,6 +100,7 @@ def test_a_copy_without_sequences_is_repaired(site, copy, repair):
 
     repair(copy)
 
+    assert copy.values("SELECT DISTINCT epoch FROM jobs_active WHERE status = 'pending'") == [1]
     assert lagging(copy) == []
     copy.finish(ids)
 

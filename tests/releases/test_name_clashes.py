@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from textwrap import indent
 
 import pytest
 
@@ -15,6 +16,11 @@ OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
     for block in blocks_of(DOCS / "how-to/use-another-database.md")
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
+)
+(RENAME,) = (
+    block.code
+    for block in blocks_of(DOCS / "how-to/use-another-database.md")
+    if "ALTER INDEX" in block.code
 )
 THEIRS = "CREATE TABLE limits (amount integer); CREATE TABLE job_status (name text)"
 
@@ -115,3 +121,42 @@ def test_a_worker_refuses_to_start_where_a_table_hides_one_of_ours(site):
     site.settings = "DATABASES['default']['OPTIONS'] = {'options': '-c search_path=public,pgjobs'}"
 
     assert "public.limits" in site.manage("pgjobs_worker", "--until-empty", fails=True)
+
+
+def test_roles_are_granted_in_a_schema_of_our_own(site, role):
+    site.manage("migrate", "auth")
+    give_own_schema(site)
+    site.manage("migrate")
+
+    site.connection.execute(site.manage("pgjobs_roles", "--worker", role))
+
+    query = "SELECT has_table_privilege(%s, %s, 'SELECT')"
+    for table in ("public.django_migrations", "pgjobs.jobs_active"):
+        assert site.values(query, role, table) == [True]
+    site.connection.execute(f"DROP OWNED BY {role}")
+
+
+def test_a_copy_that_has_lost_its_search_path_gets_a_clear_error(site, copy):
+    site.manage("migrate", "auth")
+    give_own_schema(site)
+    site.manage("migrate")
+    copy.restore(site.client("pg_dump"))
+
+    output = copy.manage("migrate", fails=True)
+
+    assert "search_path" in output
+    assert "Traceback" not in output
+
+
+def test_renaming_a_managed_model_ends_the_clash(site, tmp_path):
+    add_app(site, tmp_path, "limits")
+    migrations = tmp_path / "shop/migrations"
+    site.settings += "; INSTALLED_APPS.remove('django_pgjobs')"
+    site.manage("migrate", "shop", "--skip-checks")
+    add_app(site, tmp_path, "shop_limits")
+    (rename,) = migrations.glob("0002*.py")
+    rename.write_text(rename.read_text() + indent(RENAME, "    "))
+
+    site.manage("migrate")
+
+    assert site.values("SELECT to_regclass('shop_limits_pkey')::text") == ["shop_limits_pkey"]

@@ -13,12 +13,20 @@ from django.db import Error, IntegrityError, connections
 
 from django_pgjobs import enqueue_batch, get_job, schedule
 from django_pgjobs.administration.declared_schedules import synchronise
-from django_pgjobs.administration.operations import redrive
+from django_pgjobs.administration.operations import open_breaker, pause, redrive
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.administration.tenant_moves import TenantMove
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired, PgJobsError
-from django_pgjobs.models import ActiveJob, CronSchedule, JobAttempt, Quota, TenantConfig
+from django_pgjobs.models import (
+    ActiveJob,
+    Breaker,
+    CronSchedule,
+    JobAttempt,
+    QueueConfig,
+    Quota,
+    TenantConfig,
+)
 from django_pgjobs.shards import ask_each, shard_of
 from django_pgjobs.sql import statement
 from django_pgjobs.store.moves import list_prepared
@@ -55,6 +63,24 @@ def test_a_job_arrives_as_it_was(switch):
     assert switch().run().unfinished == 1
 
     assert ask_each(lambda: list(ActiveJob.objects.values())) == {"home": [before], "eu": []}
+
+
+@pytest.mark.parametrize(("stop", "model"), [(pause, QueueConfig), (open_breaker, Breaker)])
+def test_jobs_that_an_operator_has_stopped_stay_stopped(switch, declare, stop, model):
+    @declare(queue="bank", breaker="bank")
+    def transfer(): ...
+
+    transfer.using(tenant=ABROAD).enqueue()
+    stop(None, "bank")
+    # As on a shard that was added afterwards.
+    model.objects.using("home").all().delete()
+
+    with pytest.raises(OperationError, match="'bank'"):
+        switch().run()
+
+    stop(None, "bank")
+    assert switch().run().unfinished == 1
+    assert run_jobs() == []
 
 
 def test_no_column_is_forgotten():

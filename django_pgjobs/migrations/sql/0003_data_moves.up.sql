@@ -67,8 +67,8 @@ BEGIN
 END
 $$;
 
--- The sequences that are behind the rows, with the highest value in use. Maintenance corrects the
--- sequences of epochs by moving the rows instead.
+-- The sequences that are behind the rows, with the highest value in use. For the sequences of
+-- epochs, the rows are moved instead.
 CREATE FUNCTION pgjobs_lagging_sequences() RETURNS TABLE (name text, highest bigint)
 LANGUAGE sql SET search_path FROM CURRENT AS $$
     -- No index has the fencing tokens, so of the history only the newest jobs are read.
@@ -117,5 +117,9 @@ $$;
 
 -- Run this after rows were copied without their sequences. Returns those that it has moved.
 CREATE FUNCTION pgjobs_advance_sequences() RETURNS SETOF text LANGUAGE sql SET search_path FROM CURRENT AS $$
+    -- No claim reads an epoch that has not begun.
+    UPDATE jobs_active
+    SET epoch = (SELECT last_value FROM jobs_epoch)
+    WHERE status = 'pending' AND epoch > (SELECT last_value FROM jobs_epoch);
     SELECT name FROM pgjobs_lagging_sequences() WHERE pgjobs_advance_sequence(name::regclass, highest)
 $$;
