@@ -1,0 +1,13 @@
+"""Seeded property test: job options in random combinations keep the promises of the docs.
+
+::
+
+    make combinations SEED="1 2 3"
+    python -m tests.combinations --help
+
+``plan`` draws scenarios from a seed. ``driver`` plays them against real workers: ``scenario`` has
+the events, ``client`` the requests, and ``jobs`` the handlers. All of them write to a ``ledger``,
+which ``history`` reads and ``promises`` checks. ``run`` puts these together.
+
+A seed fixes the jobs and the events, but not the timing, so a race may need several runs.
+"""

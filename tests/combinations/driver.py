@@ -1,0 +1,113 @@
+"""Start workers and maintenance, and play scenarios against them.
+
+This is a process of its own, so that it can import another revision of the package. Its arguments
+are the numbers of the scenarios.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from time import monotonic, sleep
+
+import django
+from django.core.management import call_command
+from django.db import connection
+
+from tests.combinations import ledger
+from tests.combinations.plan import draw_scenario
+from tests.fix_workers import PATIENCE, Processes
+
+CONCURRENT_SCENARIOS = 8
+
+
+class Workers:
+    """Two workers and the maintenance process."""
+
+    def __init__(self, folder):
+        self.processes = Processes(
+            folder,
+            os.environ["DATABASE_URL"],
+            connection=None,
+            environment={"DJANGO_SETTINGS_MODULE": os.environ["DJANGO_SETTINGS_MODULE"]},
+            code=folder,
+        )
+        self.restarting = threading.Lock()
+        self.maintenance = self.processes.start("pgjobs_maintain")
+        self.running = [self._start(), self._start()]
+
+    def _start(self):
+        name = self.processes.environment[ledger.WORKER] = str(len(self.processes.started))
+        return name, self.processes.worker()
+
+    def restart(self, number, *, gracefully):
+        """Replace a worker, unless another one is being replaced."""
+        if not self.restarting.acquire(blocking=False):
+            return
+        try:
+            name, worker = self.running.pop(number % len(self.running))
+            sent = signal.SIGTERM if gracefully else signal.SIGKILL
+            ledger.write("signal", None, worker=name, signal=sent.name)
+            worker.send(sent)
+            self.running.append(self._start())
+        finally:
+            self.restarting.release()
+
+    def check_alive(self):
+        for process in [self.maintenance, *(worker for _, worker in self.running)]:
+            assert process.popen.poll() is None, process.output()[-5000:]
+
+
+def wait_for_jobs():
+    """Wait until all jobs have finished, or none has for a long time; log those that are left."""
+    from django_pgjobs.models import ActiveJob
+
+    left, deadline = None, None
+    while jobs := set(ActiveJob.objects.values_list("id", flat=True)):
+        if jobs != left:
+            left, deadline = jobs, monotonic() + PATIENCE
+        if monotonic() > deadline:
+            break
+        sleep(0.1)
+    for row in ActiveJob.objects.all():
+        ledger.write("stuck", row.tenant_id, job=row.id, status=row.status, held_by=row.held_by)
+
+
+def main(numbers):
+    django.setup()
+    import django_pgjobs
+    from django_pgjobs.models import TenantConfig
+    from tests.combinations.scenario import ScenarioPlayer
+
+    seed = os.environ[ledger.SEED]
+    ledger.write("run", None, seed=seed, path=str(Path(django_pgjobs.__file__).parent))
+    call_command("migrate", verbosity=0)
+    connection.cursor().execute("CREATE TABLE effects (tenant bigint, job bigint)")
+    scenarios = [draw_scenario(seed, number) for number in numbers]
+    # A claim that is in flight does not see a tenant's first cap, so caps precede the workers.
+    for scenario in scenarios:
+        if scenario.cap:
+            TenantConfig.objects.create(
+                tenant_id=scenario.tenant, max_concurrent_jobs=scenario.cap
+            )
+            ledger.write("cap", scenario.tenant, cap=scenario.cap)
+    workers = Workers(Path(os.environ[ledger.FOLDER]))
+    players = [ScenarioPlayer(scenario, workers) for scenario in scenarios]
+    with ThreadPoolExecutor(CONCURRENT_SCENARIOS) as pool:
+        list(pool.map(ScenarioPlayer.play, players))
+    workers.check_alive()
+    wait_for_jobs()
+    for player in players:
+        player.observe()
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT tenant, job FROM effects")
+        for tenant, job in cursor.fetchall():
+            ledger.write("effect", tenant, job=job)
+
+
+if __name__ == "__main__":
+    main([int(number) for number in sys.argv[1:]])

@@ -1,0 +1,301 @@
+"""What the ledger proves about the jobs of one scenario.
+
+The ledger does not have the instant of a commit or a claim, only times before and after it. Each
+attribute below says which of the two it is. A check reports a violation only if every timing
+within those bounds breaks the promise, so a slow machine finds less but raises no false alarm.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from dataclasses import dataclass, field
+from math import inf
+from types import SimpleNamespace
+
+from tests.combinations.plan import Kind
+
+
+@dataclass(eq=False, kw_only=True)
+class Enqueue:
+    """One job of one call. Most attributes are those of its ``Spec``."""
+
+    request: str
+    call: str
+    function: str
+    label: str
+    kind: Kind
+    key: int
+    account: int
+    has_explicit_key: bool
+    replace: bool
+    if_started: str | None
+    group: str | None
+    delay: float | None
+    expires: float | None
+    priority: int | None
+    max_attempts: int
+    batch: int | None
+    is_callback: bool
+    wants: str
+    parents: list
+    error: str | None
+    job: int | None = None
+    created: bool = False
+    outcome: str | None = None
+    #: Before and after the call.
+    began: float
+    returned: float
+    #: The order of the enqueues within a request.
+    position: int
+    #: Before and after the commit or rollback.
+    closing: float = 0
+    closed: float = inf
+    is_committed: bool = False
+
+    @property
+    def identity(self):
+        """Equal for jobs with the same key, and None without a key."""
+        has_key = self.kind.uniqueness or self.has_explicit_key
+        return (self.kind.name, self.has_explicit_key, self.key) if has_key else None
+
+    @property
+    def takes_key(self):
+        """Whether a plain enqueue finds its job, unlike most jobs that wait for others."""
+        is_unique = self.kind.uniqueness != "debounce" and self.identity is not None
+        return is_unique and (self.has_explicit_key or not self.wants)
+
+    @property
+    def debounces(self):
+        return self.kind.uniqueness == "debounce" and not self.wants
+
+    @property
+    def overwrites(self):
+        return self.replace or self.debounces
+
+    @property
+    def group_key(self):
+        return self.group or (f"account {self.account}" if self.kind.is_grouped else None)
+
+    def commits_before(self, other):
+        if self.request == other.request:
+            return self.position < other.position
+        return self.closed < other.closing
+
+    def __str__(self):
+        return f"enqueue {self.label}"
+
+
+@dataclass(eq=False, kw_only=True)
+class Run:
+    """One call of a handler."""
+
+    job: int
+    claim: int
+    kind: str
+    label: str
+    account: int | None
+    #: Before the claim, and after the handler was called.
+    claimed: float
+    started: float
+    #: The run had its lease from ``started`` at least until this time, which may be earlier.
+    owned_until: float
+    #: None if the process ended first.
+    ending: str | None
+    #: The id, status and result of each of ``context.parents``, if the handler read them.
+    parents: list | None
+
+    def __str__(self):
+        return f"job {self.job} claim {self.claim}"
+
+
+@dataclass(eq=False, kw_only=True)
+class Life:
+    """One generation of a job: from its enqueue or a redrive to its end."""
+
+    job: int
+    generation: int
+    creator: Enqueue
+    #: Before it was written, and before that was committed.
+    began: float
+    committing: float
+    #: After it was written, and after that was committed.
+    written: float
+    committed: float
+    #: It had not started until this time.
+    waiting_until: float = -inf
+    #: Before and after its end. Both are infinite if it never ended.
+    ended: float = inf
+    gone: float = inf
+    status: str | None = None
+    result: object = None
+    runs: list = field(default_factory=list)
+    attempts: list = field(default_factory=list)
+    cancels: list = field(default_factory=list)
+    next: Life | None = None
+
+    @property
+    def started(self):
+        """After the first call of its handler."""
+        return self.runs[0].started if self.runs else inf
+
+    @property
+    def has_failed(self):
+        return self.status in {"dead", "cancelled"}
+
+    @property
+    def is_due_at_once(self):
+        """Whether it holds up its group from its commit until its end."""
+        creator = self.creator
+        is_delayed = creator.delay or creator.wants or creator.kind.uniqueness == "debounce"
+        return not is_delayed and (bool(self.runs) or not creator.expires)
+
+    def precedes(self, enqueue):
+        """Return whether the job was visible to the transaction of a call when the call began."""
+        if self.generation == 0 and self.creator.request == enqueue.request:
+            return self.written <= enqueue.began and self.creator.call != enqueue.call
+        return self.committed < enqueue.began
+
+    def __str__(self):
+        return f"job {self.job}" + (f" generation {self.generation}" if self.generation else "")
+
+
+class History:
+    """The enqueues, jobs and runs of one scenario.
+
+    Attributes:
+        calls: all enqueues, including those that failed or were rolled back.
+        enqueues: the committed ones.
+        jobs: the lives of each job that a committed enqueue has created, by id.
+        backdated: when each job became old enough for retention, by id.
+    """
+
+    def __init__(self, lines):
+        self.lines = lines
+        self._events = defaultdict(list)
+        for line in lines:
+            self._events[line["event"]].append(SimpleNamespace(**line))
+        self.cap = next((line.cap for line in self.events("cap")), None)
+        self.backdated = {line.job: line.at for line in reversed(self.events("backdate"))}
+        self.calls = [self._enqueue(*pair) for pair in enumerate(self.events("enqueue"))]
+        self.by_label = {enqueue.label: enqueue for enqueue in self.calls}
+        self.enqueues = [enqueue for enqueue in self.calls if enqueue.is_committed]
+        self.runs = [self._run(line) for line in self.events("start")]
+        self.jobs = {one.job: self._lives(one) for one in self.enqueues if one.created}
+        self.lives = [life for lives in self.jobs.values() for life in lives]
+
+    def events(self, event, **values):
+        """Return the lines of an event that have some values."""
+        lines = self._events[event]
+        return [line for line in lines if values.items() <= vars(line).items()]
+
+    def lives_with_key(self, enqueue):
+        """Return the lives of all jobs that have the key of an enqueue."""
+        key = enqueue.identity
+        return [life for life in self.lives if key and life.creator.identity == key]
+
+    def enqueues_with_key(self, enqueue):
+        """Return all committed enqueues that have the key of an enqueue."""
+        return [one for one in self.enqueues if one.identity and one.identity == enqueue.identity]
+
+    def group_of(self, life):
+        """Return the group of a job, or None if new arguments may have moved it to another."""
+        changes = [one for one in self.enqueues_with_key(life.creator) if one.overwrites]
+        groups = {one.group_key for one in [life.creator, *changes]}
+        return groups.pop() if len(groups) == 1 else None
+
+    def members(self, batch):
+        """Return the enqueues that created the members of a batch."""
+        return [one for one in self.enqueues if one.batch == batch and one.created]
+
+    def _enqueue(self, position, line):
+        fields = {k: v for k, v in vars(line).items() if k not in {"event", "tenant", "at"}}
+        fields["kind"] = Kind(**line.kind)
+        enqueue = Enqueue(**fields, returned=line.at, closing=line.at, position=position)
+        # A handler can be killed between its commit and the line about it.
+        enqueue.is_committed = enqueue.created and bool(self.events("finished", job=enqueue.job))
+        for close in self.events("close", request=line.request):
+            enqueue.closing, enqueue.closed = close.began, close.at
+            enqueue.is_committed = close.committed
+        return enqueue
+
+    def _run(self, start):
+        same = {"job": start.job, "claim": start.claim}
+        end = next(iter(self.events("end", **same)), None)
+        attempts = self.events("attempt", **same)
+        # A worker that was signaled can lose its jobs while their handlers still run.
+        bounds = [line.at for line in self.events("signal", worker=start.worker)]
+        if any(
+            one.outcome == "lost" and one.ended_at < min(bounds, default=inf) for one in attempts
+        ):
+            bounds.append(-inf)
+        claims = [line.claimed_at for line in attempts or self.events("finished", **same)]
+        return Run(
+            **same,
+            kind=start.kind,
+            label=start.label,
+            account=start.account,
+            claimed=min(filter(None, claims), default=-inf),
+            started=start.at,
+            owned_until=min([end.at if end else inf, *bounds]),
+            ending=end and end.ending,
+            parents=next((line.parents for line in self.events("parents", **same)), None),
+        )
+
+    def _lives(self, creator):
+        job = creator.job
+        times = [(creator.began, creator.closing, creator.returned, creator.closed)]
+        times += [
+            (one.began, one.began, one.at, one.at) for one in self.events("redrive", job=job)
+        ]
+        lives = [
+            Life(
+                job=job,
+                generation=generation,
+                creator=creator,
+                began=began,
+                committing=committing,
+                written=written,
+                committed=committed,
+            )
+            for generation, (began, committing, written, committed) in enumerate(times)
+        ]
+        for life, following in zip(lives, [*lives[1:], None], strict=True):
+            life.next = following
+            self._fill(life)
+        return lives
+
+    def _fill(self, life):
+        same = {"job": life.job, "generation": life.generation}
+        since = life.began if life.generation else -inf
+        until = life.next.began if life.next else inf
+        life.attempts = self.events("attempt", **same)
+        life.cancels = [
+            one for one in self.events("cancel", job=life.job) if since < one.at < until
+        ]
+        life.runs = [
+            run
+            for run in self.runs
+            if run.job == life.job
+            and since <= (run.claimed if run.claimed > -inf else run.started) < until
+        ]
+        if life.next:
+            # A dependent can be cancelled and redriven before the scenario has seen its end.
+            life.status, life.ended, life.gone = "cancelled", -inf, life.next.committed
+        for line in self.events("finished", **same):
+            life.status, life.result, life.gone = line.status, line.result, line.at
+            life.ended = max([line.ended_at, *(run.owned_until for run in life.runs)])
+        # A job that was claimed and never ran may have counted as started, unless it was still
+        # waiting when the scenario cancelled it.
+        claims = [run.claimed for run in life.runs] + [one.claimed_at for one in life.attempts]
+        if not life.creator.expires:
+            claims += [one.began for one in life.cancels if not one.was_running]
+        life.waiting_until = min(claims, default=-inf)
+
+
+def histories(lines):
+    """Return the history of each scenario of a ledger, by its number."""
+    by_tenant = defaultdict(list)
+    for line in lines:
+        by_tenant[line["tenant"]].append(line)
+    shared = by_tenant.pop(None, [])
+    return {tenant: History(own + shared) for tenant, own in sorted(by_tenant.items())}

@@ -1,0 +1,143 @@
+"""Declare the jobs of a seed. Their handlers do what their arguments say, and log it."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from datetime import timedelta
+from pathlib import Path
+from time import sleep
+
+from django.db import connection
+
+from django_pgjobs import Cancel, Limit, Snooze, job
+from tests.combinations import ledger
+from tests.combinations.client import Client
+from tests.combinations.plan import DEBOUNCE, LIMITS, SPAWNED, Call, Request, Spec, draw_kinds
+
+UNIQUENESS = {
+    "": {},
+    "unique": {"unique_by": "key"},
+    "unique_for": {"unique_by": "key", "unique_for": timedelta(hours=1)},
+    "debounce": {"unique_by": "key", "debounce": timedelta(seconds=DEBOUNCE)},
+}
+
+ERRORS = {
+    "fail": ConnectionError,
+    "discard": PermissionError,
+    "cancel": Cancel,
+    "snooze": lambda: Snooze(timedelta(seconds=0.2)),
+}
+
+
+def release(tenant, *, forever=False):
+    """Let the handlers of a tenant that are holding now continue, or all future ones too."""
+    ledger.append(f"marks/{'open' if forever else 'releases'} {tenant}", ".")
+
+
+def _count(mark):
+    with suppress(FileNotFoundError):
+        return Path(os.environ[ledger.FOLDER], "marks", mark).stat().st_size
+    return 0
+
+
+def _hold(context, on_cancel):
+    """Wait for the next release; return whether a cancellation came first."""
+    releases, forever = f"releases {context.tenant_id}", f"open {context.tenant_id}"
+    seen = _count(releases)
+    while _count(releases) == seen and not _count(forever):
+        if context.is_cancelled and on_cancel != "ignore":
+            return True
+        sleep(0.02)
+    return False
+
+
+def _note(event, context, **fields):
+    ledger.write(event, context.tenant_id, job=context.id, claim=context.claims, **fields)
+
+
+def _start(context):
+    arguments = context.arguments
+    _note(
+        "start",
+        context,
+        kind=context.name,
+        label=arguments["label"],
+        account=arguments.get("account"),
+        worker=os.environ[ledger.WORKER],
+    )
+
+
+def _note_parents(context):
+    try:
+        parents = [[parent.id, parent.status, parent.result] for parent in context.parents]
+    except LookupError:
+        parents = []
+    _note("parents", context, parents=parents)
+
+
+def _spawn(context):
+    call = Call("enqueue", (Spec(SPAWNED, batch_pick=0),))
+    client = Client(context.tenant_id, JOBS, batches=[context.batch])
+    client.send(Request((call,)), name=f"job{context.id}/{context.claims}")
+
+
+def _work(context):
+    """Do the work of one job; return the error to end it with, or None."""
+    arguments = context.arguments
+    calls = ledger.append(f"marks/calls {context.id}", ".")
+    endings = arguments["endings"]
+    ending = endings[calls - 1] if calls <= len(endings) else "return"
+    if arguments["reads_parents"]:
+        _note_parents(context)
+    if arguments["hold"] and _hold(context, arguments["hold"]):
+        ending = arguments["hold"]
+    if connection.in_atomic_block:
+        with connection.cursor() as cursor:
+            cursor.execute("INSERT INTO effects VALUES (%s, %s)", [context.tenant_id, context.id])
+    elif arguments["spawns"] and context.batch:
+        _spawn(context)
+    # Long enough for jobs that wrongly run together to overlap in the ledger.
+    sleep(0.01)
+    _note("end", context, ending=ending)
+    return ERRORS[ending]() if ending in ERRORS else None
+
+
+def handle(context, *, label, key, account, endings, hold, spawns, reads_parents):
+    _start(context)
+    if error := _work(context):
+        raise error
+    return label
+
+
+def handle_chunk(jobs):
+    for context in jobs:
+        _start(context)
+    for context in jobs:
+        if error := _work(context):
+            context.end(error)
+        else:
+            context.complete(context.arguments["label"])
+
+
+@job(name="hook", max_attempts=20)
+def hook(context, *, label):
+    _start(context)
+    _note_parents(context)
+    _note("end", context, ending="return")
+
+
+def _declare(kind):
+    return job(
+        name=kind.name,
+        discard_on=PermissionError,
+        limits=[Limit(name, per_tenant=True, **LIMITS[name]) for name in kind.limits],
+        group_by="account" if kind.is_grouped else (),
+        on_failure=hook if kind.has_hook else None,
+        atomic=kind.mode == "atomic",
+        chunk=3 if kind.mode == "chunk" else None,
+        **UNIQUENESS[kind.uniqueness],
+    )(handle_chunk if kind.mode == "chunk" else handle)
+
+
+JOBS = {kind.name: _declare(kind) for kind in [SPAWNED, *draw_kinds(os.environ[ledger.SEED])]}

@@ -1,0 +1,264 @@
+"""Draw job definitions and scenarios from a seed.
+
+Each scenario uses a random subset of the features (swarm testing). With all features at once,
+most jobs would be cancelled or rejected before two features could interact.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from random import Random
+
+#: Each tenant has these limits for itself. The values are arguments of ``Limit``.
+LIMITS = {
+    "one": {"at_a_time": 1},
+    "two per account": {"at_a_time": 2, "by": "account"},
+    "rate": {"per_second": 4},
+}
+
+#: Seconds.
+DEBOUNCE = 0.3
+
+#: How often each feature applies in a scenario that uses it.
+FEATURES = {
+    "idempotency_key": 0.7,
+    "replace": 0.5,
+    "group": 0.7,
+    "after": 0.3,
+    "batch": 0.4,
+    "delay": 0.3,
+    "expires": 0.2,
+    "priority": 0.5,
+    "max_attempts": 0.5,
+    "failure": 0.4,
+    "hold": 0.5,
+    "many": 0.6,
+    "overlap": 0.6,
+    "rollback": 0.2,
+    "cap": 0.7,
+}
+
+#: The weights of the events between requests; see the methods of ``ScenarioPlayer``.
+EVENTS = {"pause": 2, "release": 2, "drain": 2, "cancel": 2, "cancel_running": 2, "redrive": 2}
+
+ENDINGS = ["fail", "fail", "snooze", "snooze", "discard", "cancel"]
+
+
+@dataclass(frozen=True)
+class Kind:
+    """The options of one ``@job``."""
+
+    name: str
+    #: Empty, ``unique``, ``unique_for`` or ``debounce``.
+    uniqueness: str = ""
+    #: Empty, ``atomic`` or ``chunk``.
+    mode: str = ""
+    limits: tuple = ()
+    is_grouped: bool = False
+    has_hook: bool = False
+    has_retention: bool = False
+
+
+@dataclass(frozen=True)
+class Spec:
+    """One job to enqueue.
+
+    A *pick* selects among the jobs or batches that exist when the request runs; 0 is the newest.
+    """
+
+    kind: Kind
+    key: int = 0
+    account: int = 0
+    #: How the first calls of the handler end. Later ones return.
+    endings: tuple = ()
+    #: The handler waits for the next release. If it is cancelled first, it does this: ``return``,
+    #: ``cancel``, ``fail`` or ``ignore``.
+    hold: str = ""
+    #: The handler adds a job to its batch.
+    spawns: bool = False
+    has_explicit_key: bool = False
+    replace: bool = False
+    if_started: str | None = None
+    group: str | None = None
+    delay: float | None = None
+    expires: float | None = None
+    priority: int | None = None
+    max_attempts: int = 3
+    #: Empty, ``after``, ``after_ended`` or ``after_failed``.
+    wants: str = ""
+    parent_picks: tuple = ()
+    batch_pick: int | None = None
+
+
+@dataclass(frozen=True)
+class Call:
+    """One call of ``enqueue``, ``enqueue_many`` or ``enqueue_batch``."""
+
+    function: str
+    specs: tuple
+    #: Pairs of an argument of ``enqueue_batch`` and a spec.
+    callbacks: tuple = ()
+
+
+@dataclass(frozen=True)
+class Request:
+    """One transaction, which stays open during the next ``open_for`` steps."""
+
+    calls: tuple
+    open_for: int = 0
+    commits: bool = True
+
+
+@dataclass(frozen=True)
+class Event:
+    """A step that is not a request."""
+
+    name: str
+    pick: int = 0
+
+
+@dataclass(frozen=True)
+class Scenario:
+    """The steps of one tenant. Scenarios share workers, but no keys, groups, limits or caps."""
+
+    tenant: int
+    cap: int | None
+    steps: tuple
+
+
+#: The jobs that handlers add to their batches.
+SPAWNED = Kind("spawned")
+
+
+def draw_kinds(seed):
+    """Return the job definitions of a seed."""
+    random = Random(f"kinds {seed}")
+    return [
+        Kind(
+            name=f"job{number}",
+            uniqueness=random.choice(["", "", "unique", "unique", "unique_for", "debounce"]),
+            mode=random.choice(["", "", "atomic", "chunk"]),
+            limits=tuple(name for name in LIMITS if random.random() < 0.2),
+            is_grouped=random.random() < 0.4,
+            has_hook=random.random() < 0.5,
+            has_retention=random.random() < 0.5,
+        )
+        for number in range(100)
+    ]
+
+
+def draw_scenario(seed, number):
+    """Return one scenario of a seed. Its number is also its tenant."""
+    return _Draw(Random(f"scenario {seed} {number}"), draw_kinds(seed)).scenario(number)
+
+
+class _Draw:
+    def __init__(self, random, kinds):
+        self.random = random
+        self.kinds = random.sample(kinds, random.choice([1, 2, 2, 3]))
+        self.keys = random.choice([1, 1, 2, 4])
+        self.features = {name for name in FEATURES if random.random() < 0.5}
+        self.events = {name: weight for name, weight in EVENTS.items() if random.random() < 0.7}
+
+    def uses(self, feature):
+        return feature in self.features and self.random.random() < FEATURES[feature]
+
+    def either(self, feature, values, default=None):
+        return self.random.choice(values) if self.uses(feature) else default
+
+    def pick(self):
+        return self.random.choice([0, 0, 0, 1, 1, 2, 3, 5])
+
+    def scenario(self, number):
+        steps = [self.request()]
+        for _ in range(self.random.randint(8, 16)):
+            steps += self.steps()
+        if self.random.random() < 0.15:
+            steps += [Event("drain"), Event("retention"), Event("redrive"), *self.steps()]
+        if self.random.random() < 0.1:
+            event = Event(self.random.choice(["kill_worker", "stop_worker"]), self.pick())
+            steps.insert(self.random.randint(2, len(steps)), event)
+        return Scenario(number, self.either("cap", [1, 2]), tuple(steps))
+
+    def steps(self):
+        if not self.events or self.random.random() < 0.55:
+            return [self.request()]
+        (name,) = self.random.choices(list(self.events), list(self.events.values()))
+        return [Event(name, self.pick())]
+
+    def request(self):
+        return Request(
+            calls=tuple(self.call() for _ in range(self.random.choice([1, 1, 1, 2]))),
+            open_for=self.either("overlap", [1, 2, 3, 4], 0),
+            commits=not self.uses("rollback"),
+        )
+
+    def call(self):
+        if self.uses("batch"):
+            return self.batch()
+        if not self.uses("many"):
+            return Call("enqueue", (self.spec(),))
+        specs = [self.spec() for _ in range(self.random.randint(2, 5))]
+        return Call("enqueue_many", tuple(_with_equal_options(specs)))
+
+    def batch(self):
+        members = [replace(self.spec(), batch_pick=None) for _ in range(self.random.randint(1, 3))]
+        # enqueue_batch returns no ids, so the client could not tell equal members apart.
+        members = {(spec.kind, spec.key): spec for spec in members}.values()
+        names = self.random.sample(
+            ["on_success", "on_failure", "always"], self.random.randint(1, 3)
+        )
+        callbacks = tuple((name, self.independent_spec()) for name in names)
+        return Call("enqueue_batch", tuple(members), callbacks)
+
+    def independent_spec(self):
+        random = self.random
+        return Spec(
+            kind=random.choice(self.kinds),
+            key=random.randrange(self.keys),
+            account=int(random.random() < 0.1),
+            endings=tuple(random.choices(ENDINGS, k=self.either("failure", [1, 1, 2, 3], 0))),
+            hold=self.either("hold", ["return", "return", "cancel", "fail", "ignore"], ""),
+            spawns=random.random() < 0.1,
+            group=self.either("group", ["shared"]),
+            delay=self.either("delay", [0.2, 0.6, 1.5]),
+            expires=self.either("expires", [0.3, 1.0, 3.0]),
+            priority=self.either("priority", [-5, 5, 10]),
+            max_attempts=self.either("max_attempts", [1, 1, 2], 3),
+        )
+
+    def spec(self):
+        spec = replace(
+            self.independent_spec(),
+            has_explicit_key=self.uses("idempotency_key"),
+            batch_pick=self.pick() if self.uses("batch") else None,
+        )
+        uniqueness = spec.kind.uniqueness
+        if self.uses("after"):
+            return replace(
+                spec,
+                wants=self.random.choice(["after", "after", "after_ended", "after_failed"]),
+                parent_picks=tuple(self.pick() for _ in range(self.random.choice([1, 1, 2]))),
+                has_explicit_key=spec.has_explicit_key and uniqueness in {"", "unique"},
+            )
+        has_key = uniqueness or spec.has_explicit_key
+        if has_key and uniqueness != "unique_for" and self.uses("replace"):
+            choice = self.random.choice([None, None, "enqueue", "skip", "raise"])
+            return replace(
+                spec, replace=True, if_started=None if uniqueness == "debounce" else choice
+            )
+        return spec
+
+
+def _with_equal_options(specs):
+    """Give equal jobs of one call the same options: the docs do not say whose options count."""
+    firsts = {}
+    for spec in specs:
+        if not (spec.kind.uniqueness or spec.has_explicit_key):
+            yield spec
+            continue
+        first = firsts.setdefault((spec.kind, spec.key, spec.has_explicit_key), spec)
+        if first.wants:
+            yield first
+        else:
+            yield replace(first, replace=spec.replace, if_started=spec.if_started)

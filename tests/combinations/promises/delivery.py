@@ -1,0 +1,182 @@
+"""Promises about single jobs: delivery, retries, time, cancellation and hooks."""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from tests.combinations.plan import DEBOUNCE
+
+
+def committed_job_finishes(history):
+    """A job whose transaction has committed will be run until an attempt has succeeded, or all
+    have been used up, or it was cancelled or expired."""
+    for life in history.lives:
+        has_returned = any(run.ending == "return" for run in life.runs)
+        if life.status is None or (life.status == "completed" and not has_returned):
+            yield (life,)
+    for line in history.events("stuck"):
+        if line.job not in history.jobs:
+            yield (f"job {line.job} is {line.status}",)
+
+
+def rollback_leaves_nothing(history):
+    """Jobs are written in the caller's transaction: nothing runs before it or without it."""
+    for run in history.runs:
+        source = history.by_label[run.label]
+        is_known = run.kind == "hook" or run.job in history.jobs
+        if not (is_known and source.is_committed and source.closing < run.started):
+            yield source, run
+
+
+def enqueue_fails_only_as_documented(history):
+    """Two transactions that enqueue equal jobs at the same time do not fail."""
+    for line in history.events("error"):
+        yield (line.error,)
+    for call in _failed_calls(history):
+        name = call[0].error.partition(":")[0]
+        if name == "JobAlreadyStarted":
+            is_documented = any(one.if_started == "raise" for one in call)
+        else:
+            is_documented = name in {"EnqueueError", "InvalidOption"} and any(
+                _may_be_rejected(history, one) for one in call
+            )
+        if not (is_documented or "deadlock detected" in call[0].error):
+            yield tuple(call)
+
+
+def one_call_per_transaction_never_deadlocks(history):
+    """One enqueue_many per transaction never deadlocks with another such transaction."""
+    for call in _failed_calls(history):
+        victim = call[0]
+        overlapping = [
+            one
+            for one in history.calls
+            if one.began < victim.returned and victim.began < one.closed
+        ]
+        is_single = len({one.call for one in overlapping}) == len({o.request for o in overlapping})
+        if "deadlock detected" in victim.error and is_single:
+            yield tuple(overlapping)
+
+
+def attempts_are_limited(history):
+    """A job runs again after a failure until it has used up its attempts; then it is dead."""
+    for life in history.lives:
+        outcomes = Counter(attempt.outcome for attempt in life.attempts)
+        endings = {run.ending for run in life.runs}
+        may_die_early = "discard" in endings or outcomes["lost"] or outcomes["released"]
+        left = life.creator.max_attempts - outcomes["failed"]
+        if left < 0 or (life.status == "dead" and left > 0 and not may_die_early):
+            yield (life,)
+
+
+def single_attempt_job_runs_once(history):
+    """A job with max_attempts=1 never has its handler called twice per generation, except after
+    its own Snooze."""
+    for life in history.lives:
+        if life.creator.max_attempts == 1 and sum(r.ending != "snooze" for r in life.runs) > 1:
+            yield (life,)
+
+
+def atomic_job_takes_effect_once(history):
+    """An atomic handler runs exactly once for what it does in the job's database."""
+    for job, (*_, life) in history.jobs.items():
+        effects = len(history.events("effect", job=job))
+        if life.creator.kind.mode == "atomic" and effects != int(life.status == "completed"):
+            yield (life,)
+
+
+def job_does_not_start_early(history):
+    """The delay is the earliest start. A replaced job keeps its time, and a debounced one runs
+    after the debounce period of its last enqueue."""
+    for life, *_ in history.jobs.values():
+        if life.runs:
+            source = history.by_label[life.runs[0].label]
+            if source.debounces and not source.replace and not life.creator.wants:
+                earliest = source.began + (source.delay or DEBOUNCE)
+            elif life.creator.kind.uniqueness != "debounce":
+                earliest = life.began + (life.creator.delay or 0)
+            else:
+                continue
+            if life.started < earliest:
+                yield life, source
+
+
+def expired_job_never_starts(history):
+    """A job that has not started by the time it expires never starts."""
+    for life, *_ in history.jobs.values():
+        creator = life.creator
+        if creator.expires and life.runs and creator.kind.uniqueness != "debounce":
+            deadline = life.written + (creator.delay or 0) + creator.expires
+            if life.waiting_until > deadline:
+                yield (life,)
+
+
+def started_job_does_not_expire(history):
+    """expires applies only until the job has started once."""
+    for life in _cancelled_by_the_package(history):
+        if life.runs and _may_expire(history, life):
+            yield (life,)
+
+
+def job_is_cancelled_only_for_a_reason(history):
+    """A job is cancelled on request, when it expires, or when the jobs that it waits for have not
+    ended as it wants."""
+    for life in _cancelled_by_the_package(history):
+        # A claimed job that counted as started gives way to the job that was added beside it.
+        is_superseded = any(
+            one.replace and one.created and one.job != life.job and one.returned > life.began
+            for one in history.enqueues_with_key(life.creator)
+        )
+        is_unwanted = life.creator.wants in {"after", "after_failed"}
+        if not (_may_expire(history, life) or (not life.runs and (is_superseded or is_unwanted))):
+            yield (life,)
+
+
+def cancellation_is_final(history):
+    """A job that does not run is cancelled at once. However the attempt of a running one ends, the
+    job is cancelled, and it is never retried."""
+    for life in history.lives:
+        for cancel in life.cancels:
+            if life.status != "cancelled" or any(run.claimed > cancel.at for run in life.runs):
+                yield (life,)
+
+
+def one_hook_for_each_unsuccessful_end(history):
+    """There is exactly one on_failure hook for each end without success, by every path."""
+    hooks = {
+        run.job: run.parents[0][0] for run in history.runs if run.kind == "hook" and run.parents
+    }
+    counts = Counter(hooks.values())
+    for job, lives in history.jobs.items():
+        ends = sum(life.has_failed for life in lives) if lives[0].creator.kind.has_hook else 0
+        if counts[job] != ends:
+            yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"
+
+
+def _failed_calls(history):
+    calls = {}
+    for enqueue in history.calls:
+        if enqueue.error:
+            calls.setdefault(enqueue.call, []).append(enqueue)
+    return calls.values()
+
+
+def _may_be_rejected(history, enqueue):
+    """Return whether a job joins a batch, or has a parent that retention may have deleted."""
+    has_lost_parent = enqueue.parents and any(
+        at < enqueue.returned for at in history.backdated.values()
+    )
+    return enqueue.batch is not None or has_lost_parent
+
+
+def _cancelled_by_the_package(history):
+    for life in history.lives:
+        is_requested = life.cancels or any(run.ending == "cancel" for run in life.runs)
+        if life.status == "cancelled" and not is_requested:
+            yield life
+
+
+def _may_expire(history, life):
+    if life.creator.kind.uniqueness == "debounce":
+        return any(one.expires for one in history.enqueues_with_key(life.creator))
+    return life.creator.expires and life.generation == 0

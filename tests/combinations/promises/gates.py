@@ -1,0 +1,88 @@
+"""Promises about groups, limits and the caps of tenants."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from itertools import permutations
+
+from tests.combinations.plan import LIMITS
+
+
+def group_runs_one_job_at_a_time(history):
+    """Jobs of a group run one at a time. A job that fails holds it up until an attempt has
+    succeeded or the job is dead."""
+    for first, second in _pairs_in_groups(history):
+        starts = [run.started for run in second.runs if run.started < run.owned_until]
+        if any(first.started < start < first.ended for start in starts):
+            yield first, second
+
+
+def group_runs_in_commit_order(history):
+    """Jobs of a group run in the order in which their transactions were committed. A redriven job
+    goes to the end of its group."""
+    for first, second in _pairs_in_groups(history):
+        if first.generation or second.generation:
+            is_earlier = first.committed < second.committing
+        else:
+            # Equal jobs of one call become one job, which may have the position of any of them.
+            is_earlier = all(
+                one.commits_before(other)
+                for one in _enqueues_of_call(history, first)
+                for other in _enqueues_of_call(history, second)
+            )
+        if is_earlier and first.is_due_at_once and second.started < first.ended:
+            yield first, second
+
+
+def concurrency_limit_is_never_exceeded(history):
+    """All workers and jobs share a limit, and it is never exceeded. Limits count jobs, not calls
+    of a chunk handler."""
+    for limit, runs in _runs_by_limit(history):
+        if "at_a_time" in limit:
+            yield from _overlaps(runs, limit["at_a_time"])
+
+
+def rate_limit_is_never_exceeded(history):
+    """In no period do more jobs begin than the limit allows, whenever that period begins."""
+    for limit, runs in _runs_by_limit(history):
+        for first in runs if "per_second" in limit else ():
+            window = [
+                r for r in runs if first.claimed <= r.claimed and r.started < first.claimed + 1
+            ]
+            if len(window) > limit["per_second"]:
+                yield tuple(window)
+
+
+def tenant_cap_is_never_exceeded(history):
+    """Never more of a tenant's jobs run at once than its cap, in all workers together."""
+    if history.cap:
+        yield from _overlaps(history.runs, history.cap)
+
+
+def _pairs_in_groups(history):
+    groups = defaultdict(list)
+    for life in history.lives:
+        if group := history.group_of(life):
+            groups[group].append(life)
+    for lives in groups.values():
+        yield from permutations(lives, 2)
+
+
+def _enqueues_of_call(history, life):
+    return [e for e in history.enqueues if e.job == life.job and e.call == life.creator.call]
+
+
+def _runs_by_limit(history):
+    shares = defaultdict(list)
+    for life in history.lives:
+        for run in life.runs:
+            for name in life.creator.kind.limits:
+                shares[name, run.account if "by" in LIMITS[name] else None].append(run)
+    return [(LIMITS[name], runs) for (name, _), runs in shares.items()]
+
+
+def _overlaps(runs, most):
+    for run in runs:
+        running = [other for other in runs if other.started <= run.started < other.owned_until]
+        if len(running) > most:
+            yield tuple(running)

@@ -1,0 +1,202 @@
+"""Promises about jobs with keys: unique, unique_for, idempotency_key, replace and debounce."""
+
+from __future__ import annotations
+
+from itertools import combinations
+from math import inf
+
+
+def key_never_has_two_waiting_jobs(history):
+    """A unique key never has two jobs that have not started."""
+    lives = [life for life in history.lives if life.creator.takes_key]
+    for pair in combinations(lives, 2):
+        first, second = sorted(pair, key=lambda life: life.written)
+        is_always_written = second.creator.wants and second.generation == 0
+        if first.creator.identity == second.creator.identity and not is_always_written:
+            since = max(first.committed, second.committed)
+            if since < min(first.waiting_until, second.waiting_until):
+                yield first, second
+
+
+def enqueue_returns_the_unfinished_job(history):
+    """While a job with the key is unfinished, another enqueue writes nothing and returns it."""
+    for enqueue in history.enqueues:
+        if enqueue.takes_key and enqueue.job and not (enqueue.replace or enqueue.wants):
+            # With unique_for, a completed job and a redriven one may both count.
+            may_differ = enqueue.kind.uniqueness == "unique_for" and not enqueue.created
+            for holder in _holders(history, enqueue):
+                if enqueue.job != holder.job and not may_differ:
+                    yield holder, enqueue
+
+
+def finished_job_frees_its_key(history):
+    """A job counts until it has finished; with unique_for, unless it is cancelled or dead."""
+    for enqueue in history.enqueues:
+        if enqueue.job in history.jobs and not enqueue.created:
+            life = [one for one in history.jobs[enqueue.job] if one.began < enqueue.returned][-1]
+            counts = enqueue.kind.uniqueness == "unique_for" and not life.has_failed
+            if life.gone < enqueue.began and not counts:
+                yield life, enqueue
+
+
+def completed_job_counts_for_its_period(history):
+    """Until the period is over an enqueue returns that job, also when it has finished."""
+    for enqueue in history.enqueues:
+        if enqueue.kind.uniqueness == "unique_for" and enqueue.takes_key and enqueue.created:
+            for life in history.lives_with_key(enqueue):
+                is_kept = history.backdated.get(life.job, inf) > enqueue.returned
+                counts = life.creator.takes_key and life.generation == 0 and is_kept
+                if counts and life.status == "completed" and life.precedes(enqueue):
+                    yield life, enqueue
+
+
+def bulk_writes_one_of_equal_jobs(history):
+    """Of equal jobs in a bulk one is written: with debounce and replace the last, else the
+    first."""
+    labels = {run.label for run in history.runs}
+    for first, second in combinations(history.enqueues, 2):
+        is_equal = first.identity and first.identity == second.identity
+        if is_equal and first.call == second.call and not (first.wants or second.wants):
+            loser = first if second.overwrites else second
+            # A replacement that skips a started job does not overwrite the earlier ones.
+            has_run = loser.label in labels and second.if_started != "skip"
+            if has_run or (first.created and second.created):
+                yield first, second
+
+
+def dependent_job_is_always_written(history):
+    """A job that waits for others, and a callback of a batch, is always written."""
+    for enqueue in history.enqueues:
+        if enqueue.wants and not enqueue.has_explicit_key and not enqueue.created:
+            yield (enqueue,)
+
+
+def replace_adds_no_job_beside_a_waiting_one(history):
+    """replace=True changes the job that has not started, which keeps its time and dependencies."""
+    for enqueue, life in _replaced(history):
+        is_skipped = enqueue.outcome == "found" and not _has_equal_in_call(history, enqueue)
+        if enqueue.created or is_skipped:
+            yield life, enqueue
+
+
+def replace_reaches_every_waiting_job(history):
+    """Every job with the key that has not started gets the new arguments."""
+    for enqueue, life in _replaced(history):
+        if life.runs and history.by_label[life.runs[0].label].returned < enqueue.began:
+            yield life, enqueue
+
+
+def started_job_keeps_its_arguments(history):
+    """A job that has started is not changed any more, also while it backs off or snoozes."""
+    for life in history.lives:
+        if len({run.label for run in life.runs}) > 1:
+            yield (life,)
+
+
+def only_replace_and_debounce_change_arguments(history):
+    """The arguments of a job are what was enqueued, or those of a replacement with its key."""
+    for life in history.lives:
+        for source in {history.by_label[run.label] for run in life.runs} - {life.creator}:
+            if not source.overwrites or source.identity != life.creator.identity:
+                yield life, source
+
+
+def if_started_decides_about_a_started_job(history):
+    """If the holder has started, if_started chooses between a new job, the started job and
+    JobAlreadyStarted."""
+    for enqueue in history.enqueues:
+        if enqueue.replace and enqueue.outcome and not _has_equal_in_call(history, enqueue):
+            expected = {"skip": "found", "raise": "an error"}.get(enqueue.if_started, "added")
+            for holder in _holders(history, enqueue):
+                is_alone = all(
+                    life is holder or life.gone < enqueue.began or life.began > enqueue.returned
+                    for life in history.lives_with_key(enqueue)
+                    if life.creator is not enqueue
+                )
+                if holder.started < enqueue.began and is_alone and enqueue.outcome != expected:
+                    yield holder, enqueue
+
+
+def outcome_matches_the_call(history):
+    """outcome is "created" or "added" for a new job, and "found" or "replaced" for another."""
+    for enqueue in history.enqueues:
+        outcomes = ["created", "added"] if enqueue.created else ["found", "replaced"]
+        if enqueue.outcome and enqueue.outcome not in outcomes[: 2 if enqueue.overwrites else 1]:
+            yield (enqueue,)
+
+
+def debounce_runs_the_last_arguments_last(history):
+    """No change is missed: the last run to start uses the arguments of the last committed
+    enqueue."""
+    for enqueues, lives in _debounced(history):
+        last = {e.label for e in enqueues if not any(e.commits_before(o) for o in enqueues)}
+        fresh = max((one.started for one in lives if one.runs[0].label in last), default=-inf)
+        for life in lives:
+            if life.runs[0].label not in last and life.waiting_until > fresh:
+                yield life, *(history.by_label[label] for label in sorted(last))
+
+
+def debounce_runs_after_its_group(history):
+    """With a group, the last run comes after every job of the group that was committed before the
+    last enqueue."""
+    for enqueues, lives in _debounced(history):
+        last_run = max(lives, key=lambda life: life.started)
+        group = history.group_of(last_run)
+        if not group or {one.group_key for one in enqueues} != {group}:
+            continue
+        for life in history.lives:
+            if life.is_due_at_once and history.group_of(life) == group:
+                later = [one for one in enqueues if life.precedes(one) and not one.replace]
+                if later and last_run.started < life.ended:
+                    yield life, later[-1], last_run
+
+
+def _holders(history, enqueue):
+    """Yield the jobs that certainly held the key throughout a call."""
+    for life in history.lives_with_key(enqueue):
+        # A call that creates a job has waited for any open transaction with the key.
+        has_waited = enqueue.created and life.creator.request != enqueue.request
+        is_earlier = life.precedes(enqueue) or (has_waited and life.written < enqueue.began)
+        may_be_taken_over = any(
+            one.replace and one.created and one.job != life.job and one is not enqueue
+            for one in history.enqueues_with_key(enqueue)
+            if one.began < enqueue.returned and one.returned > max(life.waiting_until, life.began)
+        )
+        is_unfinished = is_earlier and life.ended > enqueue.returned
+        if life.creator.takes_key and is_unfinished and not may_be_taken_over:
+            yield life
+
+
+def _replaced(history):
+    """Yield each replacement with each job that had its key and certainly had not started."""
+    for enqueue in history.enqueues:
+        if not enqueue.replace or enqueue.debounces:
+            continue
+        lives = history.lives_with_key(enqueue)
+        for life in lives:
+            if life.waiting_until < enqueue.returned or life.creator.is_callback:
+                continue
+            if life.creator.takes_key:
+                is_earlier = life.written < enqueue.began
+            else:
+                # Beside a holder that has started, if_started decides.
+                is_earlier = life.precedes(enqueue) and not any(
+                    one.creator.takes_key and one.creator is not enqueue
+                    for one in lives
+                    if max(one.began, one.waiting_until) < enqueue.returned
+                    and one.gone > enqueue.began
+                )
+            if is_earlier:
+                yield enqueue, life
+
+
+def _has_equal_in_call(history, enqueue):
+    return sum(one.call == enqueue.call for one in history.enqueues_with_key(enqueue)) > 1
+
+
+def _debounced(history):
+    """Yield the enqueues and lives of each debounced key whose jobs all ran, without redrives."""
+    for one in {one.identity: one for one in history.enqueues if one.debounces}.values():
+        enqueues, lives = history.enqueues_with_key(one), history.lives_with_key(one)
+        if all(e.debounces for e in enqueues) and all(one.runs and not one.next for one in lives):
+            yield enqueues, lives

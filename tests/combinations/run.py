@@ -1,0 +1,65 @@
+"""Run the driver with a PostgreSQL server of its own and a chosen copy of the package."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import suppress
+from pathlib import Path
+
+import django_pgjobs
+from tests.combinations import ledger
+from tests.fix_workers import ROOT
+from tools.postgres import PostgresServer
+from tools.postgres_binaries import DEFAULT_VERSION
+
+CURRENT_CODE = Path(django_pgjobs.__file__).parent.parent
+
+
+def play(folder, seed, scenarios, code=CURRENT_CODE):
+    """Play some scenarios of a seed; return the lines of the ledger.
+
+    Args:
+        folder: for the ledger and the logs.
+        seed: of the plan.
+        scenarios: their numbers, from 1.
+        code: the folder that contains ``django_pgjobs``.
+    """
+    (folder / "marks").mkdir(parents=True)
+    version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
+    settings = {"fsync": False, "full_page_writes": False}
+    with PostgresServer.ephemeral(version=version, settings=settings) as server:
+        environment = os.environ | {
+            "DATABASE_URL": server.url(),
+            "DJANGO_SETTINGS_MODULE": "tests.combinations.settings",
+            "PYTHONPATH": os.pathsep.join([str(code), str(ROOT)]),
+            ledger.FOLDER: str(folder),
+            ledger.SEED: str(seed),
+        }
+        _run_driver(folder, environment, scenarios)
+    lines = ledger.read(folder)
+    assert Path(lines[0]["path"]).parent == code, f"the driver imported {lines[0]['path']}"
+    return lines
+
+
+def _run_driver(folder, environment, scenarios):
+    log = folder / "driver.log"
+    with log.open("wb") as output:
+        driver = subprocess.Popen(
+            [sys.executable, "-m", "tests.combinations.driver", *map(str, scenarios)],
+            cwd=folder,
+            env=environment,
+            stdout=output,
+            stderr=output,
+            start_new_session=True,
+        )
+    try:
+        driver.wait()
+    finally:
+        # The workers and maintenance are in the driver's process group.
+        with suppress(ProcessLookupError):
+            os.killpg(driver.pid, signal.SIGKILL)
+        driver.wait()
+    assert driver.returncode == 0, log.read_text(encoding="utf-8")[-5000:]
