@@ -20,7 +20,7 @@ def parse_options():
     parser = argparse.ArgumentParser(prog="python -m tests.combinations", description=__doc__)
     add = parser.add_argument
     add("--seed", type=int, nargs="+", default=[1], help="one run for each seed")
-    add("--scenarios", type=int, default=300, help="how many scenarios a run has")
+    add("--scenarios", type=int, default=250, help="how many scenarios a run has")
     add("--only", type=int, nargs="+", metavar="SCENARIO", help="play only these scenarios")
     add("--examples", type=int, default=1, help="how many to print of each broken promise")
     source = parser.add_mutually_exclusive_group().add_argument

@@ -91,7 +91,8 @@ class Client:
         rows = ActiveJob.objects.filter(
             tenant_id=self.tenant, payload__label__in=[item.label for item in items]
         )
-        by_label = {row.payload["label"]: row for row in rows}
+        # A replacement can also give its label to older jobs, so the newest row wins.
+        by_label = {row.payload["label"]: row for row in rows.order_by("id")}
         for item in items:
             item.note_in_batch(batch, by_label.get(item.label))
         return [batch]

@@ -22,7 +22,7 @@ from tests.combinations import ledger
 from tests.combinations.plan import draw_scenario
 from tests.fix_workers import PATIENCE, Processes
 
-CONCURRENT_SCENARIOS = 8
+CONCURRENT_SCENARIOS = 6
 
 
 class Workers:

@@ -1,7 +1,8 @@
 """Draw job definitions and scenarios from a seed.
 
 Each scenario uses a random subset of the features (swarm testing). With all features at once,
-most jobs would be cancelled or rejected before two features could interact.
+most jobs would be cancelled or rejected before two features could interact. Most scenarios also
+have a focus, a few features that they always use, because some states need four or five at once.
 """
 
 from __future__ import annotations
@@ -25,7 +26,8 @@ FEATURES = {
     "replace": 0.5,
     "group": 0.7,
     "after": 0.3,
-    "batch": 0.4,
+    "batch": 0.3,
+    "join": 0.3,
     "delay": 0.3,
     "expires": 0.2,
     "priority": 0.5,
@@ -33,13 +35,32 @@ FEATURES = {
     "failure": 0.4,
     "hold": 0.5,
     "many": 0.6,
-    "overlap": 0.6,
+    "several_calls": 0.4,
+    "overlap": 0.7,
+    "rush": 0.7,
     "rollback": 0.2,
     "cap": 0.7,
 }
 
-#: The weights of the events between requests; see the methods of ``ScenarioPlayer``.
-EVENTS = {"pause": 2, "release": 2, "drain": 2, "cancel": 2, "cancel_running": 2, "redrive": 2}
+#: What happens between requests; see the methods of ``ScenarioPlayer``.
+EVENTS = ["pause", "release", "drain", "cancel", "cancel_running", "redrive"]
+
+#: The features and events of each focus, and the options of its first job definitions.
+FOCUSES = [
+    ("", []),
+    ("", []),
+    ("replace overlap delay", [{"uniqueness": "unique"}]),
+    ("replace after hold", [{"uniqueness": "unique"}]),
+    ("replace failure redrive idempotency_key", []),
+    ("group hold release", [{"uniqueness": "debounce"}, {"uniqueness": ""}]),
+    ("group hold overlap", [{"uniqueness": "debounce", "is_grouped": True}, {"is_grouped": True}]),
+    ("many overlap rush", [{"uniqueness": "unique", "limits": (), "is_grouped": False}]),
+    ("many overlap rush replace", [{"uniqueness": "unique"}, {"uniqueness": "unique_for"}]),
+    ("batch join overlap hold drain", [{"uniqueness": ""}]),
+    ("batch failure max_attempts retention", [{"has_retention": True}, {"has_retention": False}]),
+    ("after failure cancel redrive drain", [{"uniqueness": ""}]),
+    ("hold failure max_attempts cancel_running restart", [{"has_hook": True}]),
+]
 
 ENDINGS = ["fail", "fail", "snooze", "snooze", "discard", "cancel"]
 
@@ -107,6 +128,8 @@ class Request:
     calls: tuple
     open_for: int = 0
     commits: bool = True
+    #: The next step begins at once, instead of after the request's calls.
+    is_rushed: bool = False
 
 
 @dataclass(frozen=True)
@@ -155,10 +178,18 @@ def draw_scenario(seed, number):
 class _Draw:
     def __init__(self, random, kinds):
         self.random = random
-        self.kinds = random.sample(kinds, random.choice([1, 2, 2, 3]))
-        self.keys = random.choice([1, 1, 2, 4])
-        self.features = {name for name in FEATURES if random.random() < 0.5}
-        self.events = {name: weight for name, weight in EVENTS.items() if random.random() < 0.7}
+        names, options = random.choice(FOCUSES)
+        self.kinds = [
+            random.choice([kind for kind in kinds if wanted.items() <= vars(kind).items()])
+            for wanted in options
+        ]
+        self.kinds += random.sample(kinds, random.choice([0, 0, 1] if options else [1, 2, 3]))
+        self.features = set(names.split())
+        self.features |= {name for name in FEATURES if random.random() < (0.3 if names else 0.5)}
+        self.features |= {name for name in EVENTS if random.random() < 0.5}
+        self.features |= {name for name in ("retention", "restart") if random.random() < 0.05}
+        self.events = [name for name in EVENTS if name in self.features]
+        self.keys = random.choice([1, 3, 5, 5] if "many" in self.features else [1, 1, 2])
 
     def uses(self, feature):
         return feature in self.features and self.random.random() < FEATURES[feature]
@@ -170,27 +201,26 @@ class _Draw:
         return self.random.choice([0, 0, 0, 1, 1, 2, 3, 5])
 
     def scenario(self, number):
-        steps = [self.request()]
-        for _ in range(self.random.randint(8, 16)):
-            steps += self.steps()
-        if self.random.random() < 0.15:
-            steps += [Event("drain"), Event("retention"), Event("redrive"), *self.steps()]
-        if self.random.random() < 0.1:
+        steps = [self.request(), *(self.step() for _ in range(self.random.randint(8, 14)))]
+        if "retention" in self.features:
+            steps += [Event("drain"), Event("retention")]
+            steps += [*(Event("redrive", self.pick()) for _ in range(4)), self.step()]
+        if "restart" in self.features:
             event = Event(self.random.choice(["kill_worker", "stop_worker"]), self.pick())
             steps.insert(self.random.randint(2, len(steps)), event)
         return Scenario(number, self.either("cap", [1, 2]), tuple(steps))
 
-    def steps(self):
-        if not self.events or self.random.random() < 0.55:
-            return [self.request()]
-        (name,) = self.random.choices(list(self.events), list(self.events.values()))
-        return [Event(name, self.pick())]
+    def step(self):
+        if not self.events or self.random.random() < 0.65:
+            return self.request()
+        return Event(self.random.choice(self.events), self.pick())
 
     def request(self):
         return Request(
-            calls=tuple(self.call() for _ in range(self.random.choice([1, 1, 1, 2]))),
+            calls=tuple(self.call() for _ in range(self.either("several_calls", [2], 1))),
             open_for=self.either("overlap", [1, 2, 3, 4], 0),
             commits=not self.uses("rollback"),
+            is_rushed=self.uses("rush"),
         )
 
     def call(self):
@@ -231,7 +261,7 @@ class _Draw:
         spec = replace(
             self.independent_spec(),
             has_explicit_key=self.uses("idempotency_key"),
-            batch_pick=self.pick() if self.uses("batch") else None,
+            batch_pick=self.either("join", [0, 0, 0, 1]),
         )
         uniqueness = spec.kind.uniqueness
         if self.uses("after"):

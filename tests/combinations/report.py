@@ -36,8 +36,10 @@ class Violation:
             or (line["event"] == "close" and line["request"] in requests)
         ]
         workers = {line.get("worker") for line in own}
-        signals = [vars(one) for one in self.history.events("signal") if one.worker in workers]
-        return sorted(own + signals, key=lambda line: line["at"])
+        end = max((line.get("ended_at", 0) for line in own), default=0)
+        signals = self.history.events("signal")
+        own += [vars(one) for one in signals if one.worker in workers and one.at < end]
+        return sorted(own, key=lambda line: line["at"])
 
     def describe(self, seed):
         """Return the seed, the promise and the lines, with times from the scenario's start."""
@@ -87,7 +89,7 @@ def _format(line, start):
             words.append(f"{name}={value - start:.3f}")
         elif name == "kind" and isinstance(value, dict):
             words.append(f"kind=({_format_kind(value)})")
-        elif name not in HIDDEN and (value or name in {"created", "committed", "key", "parents"}):
+        elif name not in HIDDEN and (value or name in {"created", "committed", "key"}):
             words.append(f"{name}={value}")
     return f"  {line['at'] - start:8.3f} {line['event']:<9} {' '.join(words)}"
 

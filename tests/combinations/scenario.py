@@ -58,7 +58,7 @@ class ScenarioPlayer:
         self.tenant = scenario.tenant
         self.workers = workers
         self.client = Client(self.tenant, JOBS)
-        self.requests = []
+        self.threads = []
         self.noted = set()
 
     def play(self):
@@ -74,21 +74,21 @@ class ScenarioPlayer:
         finally:
             release(self.tenant, forever=True)
             self._close_requests(float("inf"))
-        for request in self.requests:
-            request.join(PATIENCE)
-            assert not request.is_alive(), f"request {request.name} of {self.tenant} hangs"
+        for thread in self.threads:
+            thread.join(PATIENCE)
+            assert not thread.is_alive(), f"request {thread.name} of scenario {self.tenant} hangs"
 
     def _open(self, request, number):
         thread = RequestThread(self.client, request, number)
-        self.requests.append(thread)
+        self.threads.append(thread)
         thread.start()
-        thread.is_ready.wait(0.2)
+        thread.is_ready.wait(0.01 if request.is_rushed else 0.2)
 
     def _close_requests(self, number):
-        for request in self.requests:
-            if request.last_step <= number and not request.may_close.is_set():
-                request.may_close.set()
-                request.join(0.2)
+        for thread in self.threads:
+            if thread.last_step <= number and not thread.may_close.is_set():
+                thread.may_close.set()
+                thread.join(0 if thread.request.is_rushed else 0.2)
 
     def _jobs(self, model, **filters):
         jobs = model.objects.filter(tenant_id=self.tenant, **filters).exclude(job_name="hook")

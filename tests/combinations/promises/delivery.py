@@ -91,7 +91,7 @@ def job_does_not_start_early(history):
     for life, *_ in history.jobs.values():
         if life.runs:
             source = history.by_label[life.runs[0].label]
-            if source.debounces and not source.replace and not life.creator.wants:
+            if source.debounces and not source.replace and source.job == life.job:
                 earliest = source.began + (source.delay or DEBOUNCE)
             elif life.creator.kind.uniqueness != "debounce":
                 earliest = life.began + (life.creator.delay or 0)

@@ -67,7 +67,9 @@ def context_has_the_results_of_parents(history):
         if any(lives[0].next for lives in parents):
             continue
         for run in life.runs:
-            for (parent,) in parents if run.parents is not None else ():
+            # LookupError is documented for a parent that has left the history.
+            may_be_gone = run.parents == [] and _may_have_lost_a_parent(history, life)
+            for (parent,) in () if run.parents is None or may_be_gone else parents:
                 is_kept = history.backdated.get(parent.job, inf) > life.creator.closed
                 is_missing = [parent.job, parent.status, parent.result] not in run.parents
                 if is_kept and parent.ended < run.started and is_missing:
@@ -127,12 +129,23 @@ def _awaited(history, life):
     return jobs + [job for batch in batches for job in _members_before_redrives(history, batch)]
 
 
-def _is_fully_known(history, life):
-    """Return whether ``_awaited`` has all that a job waits for, untouched by retention.
+def _has_unknown_parents(history, life):
+    """Return whether a job waits for more than ``_awaited``.
 
     A batch also waits for the jobs that held the keys of its first members.
     """
     awaited = _awaited(history, life)
     joined = [one for one in history.enqueues if one.batch in life.creator.parents]
-    is_complete = all(one.created and one.job in awaited for one in joined)
-    return is_complete and not history.backdated.keys() & {life.job, *awaited}
+    return not all(one.created and one.job in awaited for one in joined)
+
+
+def _is_fully_known(history, life):
+    """Return whether all parents of a job are known, and retention has spared it and them."""
+    is_spared = history.backdated.keys().isdisjoint([life.job, *_awaited(history, life)])
+    return is_spared and not _has_unknown_parents(history, life)
+
+
+def _may_have_lost_a_parent(history, life):
+    """Return whether a parent is unknown, or was old enough to delete before the job's commit."""
+    backdated = [history.backdated.get(job, inf) for job in life.creator.parents]
+    return min(backdated) < life.creator.closed or _has_unknown_parents(history, life)

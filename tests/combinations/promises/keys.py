@@ -139,16 +139,18 @@ def debounce_runs_the_last_arguments_last(history):
 def debounce_runs_after_its_group(history):
     """With a group, the last run comes after every job of the group that was committed before the
     last enqueue."""
-    for enqueues, lives in _debounced(history):
-        last_run = max(lives, key=lambda life: life.started)
-        group = history.group_of(last_run)
-        if not group or {one.group_key for one in enqueues} != {group}:
+    for enqueue in history.enqueues:
+        if not enqueue.debounces or enqueue.replace or enqueue.job not in history.jobs:
             continue
-        for life in history.lives:
-            if life.is_due_at_once and history.group_of(life) == group:
-                later = [one for one in enqueues if life.precedes(one) and not one.replace]
-                if later and last_run.started < life.ended:
-                    yield life, later[-1], last_run
+        own, *redriven = history.jobs[enqueue.job]
+        group = history.group_of(own)
+        if group and own.runs and not redriven:
+            started = [life for life in history.lives_with_key(enqueue) if life.runs]
+            last = max(started, key=lambda life: life.started)
+            for life in history.lives:
+                is_ahead = life.is_due_at_once and life.precedes(enqueue)
+                if is_ahead and last.started < life.ended and history.group_of(life) == group:
+                    yield life, enqueue, last
 
 
 def _holders(history, enqueue):

@@ -1,0 +1,57 @@
+"""A short run of random combinations; ``make combinations`` makes long ones."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.combinations.plan import Event, draw_scenario
+from tests.combinations.report import count_events, describe, find_violations
+from tests.combinations.run import play
+from tests.releases.catalog import RELEASES, extract
+
+SEED = 1
+SCENARIOS = range(1, 41)
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_random_combinations_keep_the_promises(tmp_path):
+    lines = play(tmp_path, SEED, SCENARIOS)
+
+    violations = find_violations(lines)
+
+    if violations:
+        pytest.fail(f"{describe(violations, SEED)}\nLedger and logs: {tmp_path}", pytrace=False)
+    # A run in which nothing happens would keep every promise.
+    assert {"completed", "cancelled", "failed", "snoozed", "backdate"} <= set(count_events(lines))
+
+
+@pytest.mark.thorough
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_known_faults_of_an_old_release_are_found(tmp_path):
+    (release,) = [release for release in RELEASES if str(release) == "83bd9a3"]
+    code = extract(release, tmp_path / "code")
+
+    lines = play(tmp_path / "run", SEED, range(1, 101), code)
+
+    assert {violation.promise.__name__ for violation in find_violations(lines)} >= {
+        "one_hook_for_each_unsuccessful_end",
+        "replace_adds_no_job_beside_a_waiting_one",
+    }
+
+
+def test_a_seed_gives_the_same_scenarios():
+    assert draw_scenario(3, 1) == draw_scenario(3, 1)
+    assert draw_scenario(3, 1) != draw_scenario(4, 1)
+
+
+def test_the_short_run_has_every_event():
+    steps = [step for number in SCENARIOS for step in draw_scenario(SEED, number).steps]
+
+    assert {step.name for step in steps if isinstance(step, Event)} == {
+        *("pause", "release", "drain", "cancel", "cancel_running", "redrive"),
+        *("retention", "kill_worker", "stop_worker"),
+    }
