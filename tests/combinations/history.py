@@ -51,6 +51,8 @@ class Enqueue:
     closing: float = 0
     closed: float = inf
     is_committed: bool = False
+    #: Whether it or an equal job of its call has ``replace``: they may be written as one.
+    call_replaces: bool = False
 
     @property
     def identity(self):
@@ -177,6 +179,9 @@ class History:
         self.cap = next((line.cap for line in self.events("cap")), None)
         self.backdated = {line.job: line.at for line in reversed(self.events("backdate"))}
         self.calls = [self._enqueue(*pair) for pair in enumerate(self.events("enqueue"))]
+        replacing = {(one.call, one.identity) for one in self.calls if one.replace}
+        for one in self.calls:
+            one.call_replaces = (one.call, one.identity) in replacing and not one.wants
         self.by_label = {enqueue.label: enqueue for enqueue in self.calls}
         self.enqueues = [enqueue for enqueue in self.calls if enqueue.is_committed]
         self.runs = [self._run(line) for line in self.events("start")]

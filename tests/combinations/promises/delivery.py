@@ -91,7 +91,7 @@ def job_does_not_start_early(history):
     for life, *_ in history.jobs.values():
         if life.runs:
             source = history.by_label[life.runs[0].label]
-            if source.debounces and not source.replace and source.job == life.job:
+            if source.debounces and not source.call_replaces and source.job == life.job:
                 earliest = source.began + (source.delay or DEBOUNCE)
             elif life.creator.kind.uniqueness != "debounce":
                 earliest = life.began + (life.creator.delay or 0)
@@ -124,7 +124,7 @@ def job_is_cancelled_only_for_a_reason(history):
     for life in _cancelled_by_the_package(history):
         # A claimed job that counted as started gives way to the job that was added beside it.
         is_superseded = any(
-            one.replace and one.created and one.job != life.job and one.returned > life.began
+            one.call_replaces and one.created and one.job != life.job and one.returned > life.began
             for one in history.enqueues_with_key(life.creator)
         )
         is_unwanted = life.creator.wants in {"after", "after_failed"}

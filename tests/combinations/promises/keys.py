@@ -21,7 +21,7 @@ def key_never_has_two_waiting_jobs(history):
 def enqueue_returns_the_unfinished_job(history):
     """While a job with the key is unfinished, another enqueue writes nothing and returns it."""
     for enqueue in history.enqueues:
-        if enqueue.takes_key and enqueue.job and not (enqueue.replace or enqueue.wants):
+        if enqueue.takes_key and enqueue.job and not (enqueue.call_replaces or enqueue.wants):
             # With unique_for, a completed job and a redriven one may both count.
             may_differ = enqueue.kind.uniqueness == "unique_for" and not enqueue.created
             for holder in _holders(history, enqueue):
@@ -60,7 +60,8 @@ def bulk_writes_one_of_equal_jobs(history):
             loser = first if second.overwrites else second
             # A replacement that skips a started job does not overwrite the earlier ones.
             has_run = loser.label in labels and second.if_started != "skip"
-            if has_run or (first.created and second.created):
+            # If the holder ends during the call, equal jobs may find it or a new job.
+            if (has_run and first.job == second.job) or (first.created and second.created):
                 yield first, second
 
 
@@ -121,7 +122,8 @@ def outcome_matches_the_call(history):
     """outcome is "created" or "added" for a new job, and "found" or "replaced" for another."""
     for enqueue in history.enqueues:
         outcomes = ["created", "added"] if enqueue.created else ["found", "replaced"]
-        if enqueue.outcome and enqueue.outcome not in outcomes[: 2 if enqueue.overwrites else 1]:
+        allowed = outcomes if enqueue.call_replaces or enqueue.debounces else outcomes[:1]
+        if enqueue.outcome and enqueue.outcome not in allowed:
             yield (enqueue,)
 
 
@@ -140,7 +142,7 @@ def debounce_runs_after_its_group(history):
     """With a group, the last run comes after every job of the group that was committed before the
     last enqueue."""
     for enqueue in history.enqueues:
-        if not enqueue.debounces or enqueue.replace or enqueue.job not in history.jobs:
+        if not enqueue.debounces or enqueue.call_replaces or enqueue.job not in history.jobs:
             continue
         own, *redriven = history.jobs[enqueue.job]
         group = history.group_of(own)
@@ -160,7 +162,7 @@ def _holders(history, enqueue):
         has_waited = enqueue.created and life.creator.request != enqueue.request
         is_earlier = life.precedes(enqueue) or (has_waited and life.written < enqueue.began)
         may_be_taken_over = any(
-            one.replace and one.created and one.job != life.job and one is not enqueue
+            one.call_replaces and one.created and one.job != life.job and one is not enqueue
             for one in history.enqueues_with_key(enqueue)
             if one.began < enqueue.returned and one.returned > max(life.waiting_until, life.began)
         )
@@ -172,7 +174,7 @@ def _holders(history, enqueue):
 def _replaced(history):
     """Yield each replacement with each job that had its key and certainly had not started."""
     for enqueue in history.enqueues:
-        if not enqueue.replace or enqueue.debounces:
+        if not enqueue.call_replaces or enqueue.debounces:
             continue
         lives = history.lives_with_key(enqueue)
         for life in lives:
