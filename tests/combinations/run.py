@@ -28,19 +28,22 @@ def play(folder, seed, scenarios, code=CURRENT_CODE):
         code: the folder that contains ``django_pgjobs``.
     """
     (folder / "marks").mkdir(parents=True)
+    # Only the package goes on the path: another checkout has tests of its own.
+    package = folder / "django_pgjobs"
+    package.symlink_to(code / "django_pgjobs")
     version = os.environ.get("PGJOBS_TEST_PG_VERSION") or DEFAULT_VERSION
     settings = {"fsync": False, "full_page_writes": False}
     with PostgresServer.ephemeral(version=version, settings=settings) as server:
         environment = os.environ | {
             "DATABASE_URL": server.url(),
             "DJANGO_SETTINGS_MODULE": "tests.combinations.settings",
-            "PYTHONPATH": os.pathsep.join([str(code), str(ROOT)]),
+            "PYTHONPATH": os.pathsep.join([str(folder), str(ROOT)]),
             ledger.FOLDER: str(folder),
             ledger.SEED: str(seed),
         }
         _run_driver(folder, environment, scenarios)
     lines = ledger.read(folder)
-    assert Path(lines[0]["path"]).parent == code, f"the driver imported {lines[0]['path']}"
+    assert package.samefile(lines[0]["path"]), f"the driver imported {lines[0]['path']}"
     return lines
 
 
