@@ -139,11 +139,11 @@ def _measure_chains(context: Context, connection: psycopg.Connection[Any]) -> No
             first = last = refuse.enqueue()
             for _ in range(_CHAIN):
                 last = nothing.using(after=last).enqueue()
-        began = monotonic()
+            began = monotonic()
         while not connection.execute(_STEPS, [[last.id]]).fetchall():
             sleep(0.01)
         cancelled = monotonic() - began
-    assert (first.status, last.status) == ("dead", "cancelled")
+    assert (first.status, last.status) == ("cancelled", "cancelled")
     for what, seconds in (
         ("a step, median", median(steps)),
         ("a step, slowest", max(steps)),

@@ -6,7 +6,7 @@ from time import sleep
 
 from django.db import transaction
 
-from django_pgjobs import JobContext, Limit, job
+from django_pgjobs import Cancel, JobContext, Limit, job
 
 from .models import Order
 from .peers.probe import note_start
@@ -23,10 +23,10 @@ async def nothing_async() -> None:
     """Do nothing, in the event loop."""
 
 
-@job(max_attempts=1)
+@job
 def refuse() -> None:
-    """Fail for good."""
-    raise ValueError("As the benchmark wants.")
+    """End without success, and without a traceback in the log."""
+    raise Cancel("As the benchmark wants.")
 
 
 @job
