@@ -5,8 +5,10 @@ from __future__ import annotations
 import time
 from collections.abc import Iterable
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 from django.db import connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..store.gate_changes import note_changes
@@ -19,6 +21,10 @@ from .waking import wake_queues
 _TRIES: Final = 10
 _PAUSE: Final = 0.01
 
+#: The gates of each connection's transaction. Its first commit hook looks at all of them together.
+#: Those of work that was rolled back stay, which is harmless.
+_noted: WeakKeyDictionary[BaseDatabaseWrapper, set[str]] = WeakKeyDictionary()
+
 
 def unblock_after_commit(gates: Iterable[str]) -> None:
     """Look at some gates after the commit. If this process cannot, maintenance does."""
@@ -27,14 +33,16 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
         return
     alias = get_settings().database
     note_changes(connections[alias], wanted)
+    _noted.setdefault(connections[alias], set()).update(wanted)
     # No partial(): Django logs the error of a robust hook by its name, and fails without one.
-    transaction.on_commit(lambda: _unblock(alias, wanted), using=alias, robust=True)
+    transaction.on_commit(lambda: _unblock(alias), using=alias, robust=True)
 
 
-def _unblock(alias: str, gates: set[str]) -> None:
+def _unblock(alias: str) -> None:
     connection: Any = connections[alias]
+    gates = _noted.pop(connection, None)
     # In a transaction, the locks would stay until the caller's next commit.
-    if not connection.get_autocommit() or not may_unblock_jobs(connection):
+    if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
     for _ in range(_TRIES):
         if watch(connection, gates):
