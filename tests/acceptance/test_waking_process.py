@@ -194,7 +194,7 @@ def test_a_job_that_is_blocked_leaves_its_place_under_a_cap_to_another_worker(pr
     in_order = {"tenant": 7, "group": "account"}
     first = gated.using(queue="a", **in_order).enqueue(gate=str(tmp_path / "gate"))
     processes.wait_for_start(first.id)
-    *_, last = enqueue_many(quick.using(queue=queue, **in_order).prepare() for queue in "ba")
+    *_, last = enqueue_many(quick.using(queue=queue, **in_order).prepare() for queue in "ba" * 20)
     processes.wait_for_sleepers(2)
 
     (tmp_path / "gate").touch()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import timedelta
+from itertools import count
 
 import pytest
 from django.db import connection as django_connection
@@ -14,6 +15,7 @@ from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted
 from django_pgjobs.maintenance.gates import GatePruner
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.producer import replacement
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, enqueued, run_jobs
 from tests.app.jobs import noop
@@ -50,6 +52,19 @@ def request_(background):
 def wait_for_a_waiter(observer):
     pid = django_connection.connection.info.backend_pid
     wait_until(lambda: observer.execute(WAITERS, [pid]).fetchall(), "the other request waits")
+
+
+def after_look(number, act):
+    """Call ``act`` when replace has looked for its job this many times."""
+    looks = count(1)
+
+    def wrapper(execute, sql, params, many, context):
+        result = execute(sql, params, many, context)
+        if "find_twins" in sql and next(looks) == number:
+            act()
+        return result
+
+    return django_connection.execute_wrapper(wrapper)
 
 
 def amounts(pay):
@@ -121,24 +136,30 @@ class TestReplace:
 
         assert pay.using(replace=True).enqueue(7, 3100).id == first.id
 
-    def test_it_waits_until_a_claimed_job_is_admitted_or_blocked(self, connection, pay):
+    def test_it_waits_until_a_claimed_job_is_admitted_or_blocked(
+        self, connection, pay, monkeypatch
+    ):
         worker = Turns(connection, registry)
         pay.enqueue(1)
         worker.begin()
         first = pay.enqueue(7, 3000)
-        claimed = [worker.claims.claim(connection, 1)]
-
-        def admit_meanwhile(execute, sql, params, many, context):
-            result = execute(sql, params, many, context)
-            if "find_twins" in sql and claimed:
-                assert worker.admission.admit(connection, claimed.pop()) == []
-            return result
-
+        claimed = worker.claims.claim(connection, 1)
         # The claim stays fresh however slow this machine is.
-        with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("django_pgjobs.producer.replacement.STARTS_WITHIN", DAY)
-            with django_connection.execute_wrapper(admit_meanwhile):
-                assert pay.using(replace=True).enqueue(7, 3100).id == first.id
+        monkeypatch.setattr(replacement, "STARTS_WITHIN", DAY)
+
+        with after_look(5, lambda: worker.admission.admit(connection, claimed)):
+            assert pay.using(replace=True).enqueue(7, 3100).id == first.id
+
+    @pytest.mark.parametrize(("look", "outcome"), [(1, "added"), (2, "replaced")])
+    def test_a_claim_comes_before_or_after_it(self, connection, pay, monkeypatch, look, outcome):
+        monkeypatch.setattr(replacement, "STARTS_WITHIN", timedelta(0))
+        pay.enqueue(7, 3000)
+        claimed = []
+
+        with after_look(look, lambda: claimed.extend(calls.claim_jobs(connection).jobs)):
+            job = pay.using(replace=True).enqueue(7, 3100)
+
+        assert (job.outcome, len(claimed)) == (outcome, outcome == "added")
 
     def test_a_job_taken_for_started_is_cancelled_if_it_was_not(self, connection, pay):
         pay.enqueue(7, 3000)
