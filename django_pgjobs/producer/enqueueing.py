@@ -190,7 +190,7 @@ def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
     """Write many jobs as ``enqueue_all``, but return the holder of a key whatever its batch."""
     if not prepared:
         return []
-    if get_settings().quotas:
+    if get_settings().quotas and not any(map(_is_correction, prepared)):
         check_quotas(prepared)
     if get_settings().tracing is None:
         return _enqueue_all(prepared)
@@ -215,10 +215,18 @@ def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
             enqueued = enqueue_unique(connections[alias], prepared)
         else:
             enqueued = in_key_order(connections[alias], prepared, insert_jobs)
+        if get_settings().quotas and any(map(_is_correction, prepared)):
+            # Afterwards, because a full queue must not refuse a correction that adds no job.
+            pairs = zip(prepared, enqueued, strict=True)
+            check_quotas([job for job, one in pairs if one.created or not _is_correction(job)])
         # At the end: jobs with keys are not always written in the order in which they were given.
         if any(job.group_key or job.is_debounced for job in prepared):
             place_jobs(connections[alias], _in_group_order(prepared, enqueued))
         return enqueued
+
+
+def _is_correction(job: NewJob) -> bool:
+    return job.key_policy is not None and job.key_policy.replaces and not job.is_debounced
 
 
 def _in_group_order(jobs: Sequence[NewJob], enqueued: Sequence[EnqueuedJob]) -> list[JobId]:

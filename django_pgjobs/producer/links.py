@@ -23,8 +23,8 @@ from .after_commit import unblock_after_commit
 _PROBLEMS: Final = {
     "unknown": "There is no batch {batch}. It was rolled back, its transaction has not committed "
     "yet, or it ended before the retention of the history.",
-    "ended": "Batch {batch} has ended: jobs can be added in the transaction that makes it, and by "
-    "its own jobs while they run.",
+    "ended": "Batch {batch} has ended: jobs can be added in the transaction that creates it, and "
+    "while it has an unfinished member.",
     "circle": "A job of batch {batch} would wait for one that may wait for the batch itself. It "
     "can wait for others of the batch, and for jobs that are older than it.",
 }

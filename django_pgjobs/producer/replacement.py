@@ -10,6 +10,7 @@ import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
+from functools import partial
 from operator import attrgetter
 from typing import Any, Final
 
@@ -19,11 +20,20 @@ from ..definitions.context import running_job
 from ..exceptions import JobAlreadyStarted
 from ..store.enqueue import NewJob, enqueue_jobs
 from ..store.execute import JobId
-from ..store.keys import Twin, find_twins, give_up_keys, lock_twins, replace_jobs, wait_for_twins
+from ..store.keys import (
+    Twin,
+    find_started,
+    find_twins,
+    give_up_keys,
+    key_gate,
+    lock_twins,
+    replace_jobs,
+    wait_for_twins,
+)
 from .after_commit import unblock_after_commit
 from .enqueued import EnqueuedJob, handle_of
 from .inserting import insert_jobs
-from .key_order import ContendedKeyError
+from .key_order import ContendedKeyError, in_key_order
 from .waking import wake_queues
 
 #: A worker starts or requeues a job within this time of claiming it. Until then, a claimed job may
@@ -36,26 +46,67 @@ _PAUSE: Final = 0.01
 Twins = Mapping[int, Sequence[Twin]]
 
 
-def insert_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write jobs, or replace the twins of those with a policy. An attempt of ``in_key_order``.
-
-    With several jobs, only inserts wait for other transactions, and they do so in key order.
+def enqueue_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Write jobs, or replace the twins of those with a policy.
 
     Args:
-        connection: to the tables, in a savepoint.
+        connection: to the tables, in a transaction.
         jobs: those that replace have keys of their own.
 
     Raises:
-        ContendedKeyError: a twin has changed or is locked.
         JobAlreadyStarted: a twin has started, and the caller has asked for this error.
     """
-    twins = _find_settled(connection, jobs)
+    return in_key_order(connection, jobs, partial(_attempt, search=_TwinSearch(connection)))
+
+
+class _TwinSearch:
+    """Finds twins for one call. One that finishes during the call still counts as started.
+
+    Otherwise waiting for a short job would turn ``if_started="skip"`` into a second job.
+    """
+
+    def __init__(self, connection: Any) -> None:
+        self._connection = connection
+        self._seen: defaultdict[str, set[JobId]] = defaultdict(set)
+
+    def find(self, jobs: Mapping[int, NewJob]) -> Twins:
+        """Return the twins of the jobs that have some, by index."""
+        running = running_job()
+        found = find_twins(
+            self._connection,
+            list(jobs.values()),
+            starts_within=STARTS_WITHIN,
+            own_id=running.id if running else None,
+        )
+        indexes, twins = list(jobs), defaultdict(list)
+        for twin in sorted(
+            found + self._finished(list(jobs.values()), found), key=attrgetter("id")
+        ):
+            twins[indexes[twin.position - 1]].append(twin)
+        return dict(twins)
+
+    def _finished(self, jobs: Sequence[NewJob], found: Sequence[Twin]) -> list[Twin]:
+        seen = [self._seen[key_gate(job)] for job in jobs]
+        for twin in found:
+            seen[twin.position - 1].add(twin.id)
+        positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
+        gone = positions.keys() - {twin.id for twin in found}
+        started = find_started(self._connection, gone) if gone else []
+        return [Twin(positions[job_id], job_id, "started", holds_key=False) for job_id in started]
+
+
+def _attempt(connection: Any, jobs: Sequence[NewJob], search: _TwinSearch) -> list[EnqueuedJob]:
+    # With several jobs, only inserts wait for other transactions, and they do so in key order.
+    twins = _find_settled(search, jobs)
     free = [index for index, job in enumerate(jobs) if _is_free(job, twins.get(index, ()))]
     taken = {index: twins[index] for index in twins.keys() - free}
-    _await_holders(connection, [jobs[index] for index in taken if not _holders(taken[index])])
+    unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
+    _await_holders(connection, [jobs[index] for index in unlocked])
     found = _insert(connection, jobs, free, twins)
     if taken:
         _lock(connection, jobs, taken)
+        if _states(search.find({index: jobs[index] for index in taken})) != _states(taken):
+            raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
     return [found[index] for index in range(len(jobs))]
 
@@ -68,22 +119,11 @@ def change_jobs(connection: Any, changes: Mapping[JobId, NewJob]) -> None:
     unblock_after_commit(gate for one in changed for gate in one.gates)
 
 
-def _find(connection: Any, jobs: Mapping[int, NewJob]) -> Twins:
-    """Return the twins of the jobs that have some, by index."""
-    running = running_job()
-    own_id = running.id if running else None
-    indexes, twins = list(jobs), defaultdict(list)
-    found = find_twins(connection, list(jobs.values()), starts_within=STARTS_WITHIN, own_id=own_id)
-    for twin in sorted(found, key=attrgetter("id")):
-        twins[indexes[twin.position - 1]].append(twin)
-    return dict(twins)
-
-
-def _find_settled(connection: Any, jobs: Sequence[NewJob]) -> Twins:
+def _find_settled(search: _TwinSearch, jobs: Sequence[NewJob]) -> Twins:
     """Return the twins of the jobs that replace, once it is known whether they have started."""
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     while replacing:
-        twins = _find(connection, replacing)
+        twins = search.find(replacing)
         if not any(twin.state == "claimed" for some in twins.values() for twin in some):
             return twins
         if len(jobs) > 1:
@@ -101,11 +141,10 @@ def _is_free(job: NewJob, twins: Sequence[Twin]) -> bool:
 
 
 def _await_holders(connection: Any, jobs: Sequence[NewJob]) -> None:
-    """Wait for open transactions that have taken these keys, which only an insert can do."""
+    """Wait for open transactions that are changing these keys, without keeping a lock."""
     if jobs:
         with transaction.atomic(using=connection.alias):
-            if len(enqueue_jobs(connection, jobs)) < len(jobs):
-                raise ContendedKeyError
+            enqueue_jobs(connection, jobs)
             transaction.set_rollback(True, using=connection.alias)
 
 
@@ -121,14 +160,10 @@ def _insert(
 
 
 def _lock(connection: Any, jobs: Sequence[NewJob], twins: Twins) -> None:
-    """Lock the twins that are going to change, and check that all are as they were read."""
+    """Lock the twins that are going to change."""
     ids = [twin.id for index, some in twins.items() for twin in _to_change(jobs[index], some)]
-    if not ids:
-        return
     lock = wait_for_twins if len(jobs) == 1 else lock_twins
-    if len(lock(connection, ids)) < len(ids):
-        raise ContendedKeyError
-    if _states(_find(connection, {index: jobs[index] for index in twins})) != _states(twins):
+    if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
 
 

@@ -13,9 +13,9 @@ from ..store.keys import key_gate
 from .debounce import enqueue_debounced
 from .enqueued import EnqueuedJob, handle_of
 from .inserting import insert_jobs
-from .key_order import Attempt, in_key_order
+from .key_order import Attempt
 from .options import EnqueueOptions
-from .replacement import insert_or_replace
+from .replacement import enqueue_or_replace
 from .throttle import enqueue_throttled
 
 
@@ -97,7 +97,7 @@ def enqueue_unique(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]
     for key, job in zip(keys, jobs, strict=True):
         merged[key] = _merge(merged[key], job) if key in merged else job
     found: dict[Hashable, EnqueuedJob] = {}
-    for write in (insert_jobs, _enqueue_or_replace, enqueue_throttled, enqueue_debounced):
+    for write in (insert_jobs, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
         some = {key: job for key, job in merged.items() if _writer_of(job) is write}
         found.update(zip(some, write(connection, list(some.values())), strict=True))
     first = {key: index for index, key in reversed(list(enumerate(keys)))}
@@ -107,17 +107,13 @@ def enqueue_unique(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]
     ]
 
 
-def _enqueue_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    return in_key_order(connection, jobs, insert_or_replace)
-
-
 def _writer_of(job: NewJob) -> Attempt:
     if job.key_gate:
         # These come first, so that a job that replaces finds them.
         return insert_jobs
     if job.is_debounced:
         return enqueue_debounced
-    return enqueue_throttled if job.key_policy and job.key_policy.period else _enqueue_or_replace
+    return enqueue_throttled if job.key_policy and job.key_policy.period else enqueue_or_replace
 
 
 def _merge(first: NewJob, later: NewJob) -> NewJob:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -57,6 +57,18 @@ class Replaced:
     gates: list[str]
 
 
+@dataclass(frozen=True, slots=True)
+class Outdated:
+    """The id of a waiting debounced job, and the values of the latest job with its key."""
+
+    id: JobId
+    job_name: str
+    tenant_id: int
+    payload: str = field(repr=False)
+    payload_version: int
+    group_key: str | None
+
+
 def key_gate(job: NewJob, key: str | None = None) -> str:
     """Return the name under which the jobs are recorded that share the key of ``job``, or ``key``.
 
@@ -99,9 +111,14 @@ def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, Jo
     return dict(run(connection, "keys/lock_debounced", _keys_and_gates(jobs)))
 
 
-def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
-    """Lock earlier debounced jobs; return the newer of each. See sql/keys/lock_outdated.sql."""
-    return dict(run(connection, "keys/lock_outdated", {"ids": bigints(ids)}))
+def lock_outdated(connection: Executor, ids: Iterable[JobId]) -> list[Outdated]:
+    """Lock debounced jobs with old arguments. See sql/keys/lock_outdated.sql."""
+    return fetch_rows(connection, "keys/lock_outdated", {"ids": bigints(ids)}, Outdated)
+
+
+def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the jobs that have just finished after starting. See sql/keys/find_started.sql."""
+    return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
 
 
 def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:

@@ -29,12 +29,13 @@ from ..definitions.registry import Registry
 from ..store.execute import WorkerId, read_statements
 from ..store.sessions import RESPONSE_FACTOR, new_process_id
 from .attempts import Attempt
-from .capacity import WAIT_AT_MOST, Capacity, Turns
+from .capacity import WAIT_AT_MOST, Capacity, RunTime, Turns
 from .feed import Feed, FeedDependencies, Finishers
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .run.endings import released
+from .run.steps import Steps
 from .watchdog import CHECK_EVERY, stack_of_thread, thread_deaths
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -96,6 +97,9 @@ class Worker:
         feeds = {one.database: self._feed_class(one, registry, shared) for one in options.served}
         self._feeds = list(feeds.values())
         self._finisher = Finishers(feeds) if len(feeds) > 1 else self._feeds[0].finisher
+        self._steps = Steps(
+            registry=registry, run_time=RunTime(), max_result_bytes=settings.max_payload_bytes
+        )
         self._pools = self._new_pools(registry)
 
     def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
@@ -127,6 +131,7 @@ class Worker:
             worker_id=self.worker_id,
             stopping=self._stopping,
             finisher=self._finisher,
+            own_outcome=self._steps.own_outcome,
             random=self._random,
             on_stuck=lambda: self._stops.put(StopReason.STUCK),
             on_exhaustion=lambda: self._stops.put(StopReason.EXHAUSTED),
@@ -266,7 +271,10 @@ class Worker:
             feed.in_hand.wait_until_none(timeout=_until(deadline))
         # Handlers that can be killed are dead before others may claim their jobs.
         self._pools.stop()
-        self._release([attempt for feed in self._feeds for attempt in feed.in_hand.all()])
+        left = [attempt for feed in self._feeds for attempt in feed.in_hand.all()]
+        self._finisher.submit_all(
+            [(one, self._steps.own_outcome(one) or released(one)) for one in left]
+        )
         deadline = monotonic() + _LAST_WRITE
         for feed in self._feeds:
             feed.finisher.stop(timeout=_until(deadline))

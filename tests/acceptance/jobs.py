@@ -763,3 +763,16 @@ def misbehave_in_celery(how: str, secret: str = "") -> str:
         logging.getLogger(__name__).warning("About to fail.")
         raise RuntimeError("Not here.")
     return secret
+
+
+def _complete_first(jobs: list[ChunkedJob]) -> None:
+    jobs[0].complete("early")
+    note(jobs[0], "start")
+    # A lock cannot be interrupted.
+    threading.Event().wait(LONGEST)
+
+
+hang_in_chunk = job(name="hang_in_chunk", chunk=2, max_attempts=1)(_complete_first)
+overrun_in_chunk = job(
+    name="overrun_in_chunk", chunk=2, max_attempts=1, timeout=timedelta(seconds=1)
+)(_complete_first)

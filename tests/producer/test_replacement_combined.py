@@ -12,9 +12,9 @@ from django.db import connections, transaction
 from django_pgjobs import Limit, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted
+from django_pgjobs.exceptions import InvalidOption, JobAlreadyStarted, TooManyJobs
 from django_pgjobs.maintenance.gates import GatePruner
-from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models import ActiveJob, CompletedJob, Quota
 from django_pgjobs.producer import replacement
 from django_pgjobs.states import Outcome
 from django_pgjobs.testing import advance, enqueued, run_jobs
@@ -161,6 +161,43 @@ class TestReplace:
 
         assert (job.outcome, len(claimed)) == (outcome, outcome == "added")
 
+    @pytest.mark.parametrize("in_bulk", [False, True])
+    def test_a_job_that_finishes_during_the_call_has_started(
+        self, connection, pay, monkeypatch, in_bulk
+    ):
+        monkeypatch.setattr(replacement, "STARTS_WITHIN", DAY)
+        first = pay.enqueue(7, 3000)
+        running = calls.claim_jobs(connection).jobs
+        skipping = pay.using(replace=True, if_started="skip")
+
+        with after_look(1, lambda: calls.complete(connection, *running)):
+            job, *_ = enqueue_many(skipping.prepare(n, 3100) for n in ([7, 8] if in_bulk else [7]))
+
+        assert (job.id, job.outcome) == (first.id, "found")
+
+    def test_skipping_waits_for_a_request_that_adds_a_job(self, connection, pay, request_):
+        pay.enqueue(7, 3000)
+        start(connection)
+
+        with transaction.atomic():
+            added = pay.using(replace=True).enqueue(7, 3100)
+            last = request_(lambda: pay.using(replace=True, if_started="skip").enqueue(7, 3200))
+            wait_for_a_waiter(connection)
+
+        assert (last.result(TIMEOUT).id, amounts(pay)) == (added.id, [3000, 3200])
+
+    def test_a_full_queue_takes_a_correction_but_no_new_job(self, db, pay, settings):
+        pay.enqueue(7, 3000)
+        settings.PGJOBS = {"QUOTAS": True}
+        Quota.objects.create(max_backlog=1)
+        advance("1s")
+
+        pay.using(replace=True).enqueue(7, 3100)
+        with pytest.raises(TooManyJobs):
+            pay.using(replace=True).enqueue(8, 3100)
+
+        assert amounts(pay) == [3100]
+
     def test_a_job_taken_for_started_is_cancelled_if_it_was_not(self, connection, pay):
         pay.enqueue(7, 3000)
         claimed = start(connection)
@@ -259,3 +296,18 @@ class TestDebounce:
         busy.end(*running)
 
         assert [run.arguments["version"] for run in first + run_jobs()] == [2, 2]
+
+    def test_also_if_the_later_one_ends_before_it_is_blocked(self, connection, recalc, request_):
+        worker = Turns(connection, registry)
+        noop.using(group="busy").enqueue()
+        worker.begin()
+        with transaction.atomic():
+            recalc.enqueue(2)
+            request_(lambda: recalc.using(group="busy").enqueue(1)).result(TIMEOUT)
+        ActiveJob.objects.filter(status="scheduled").update(status="pending")
+        earlier, later = sorted(worker.claims.claim(connection, 2), key=lambda job: -job.id)
+        worker.end(later)
+
+        assert worker.admission.admit(connection, [earlier]) == []
+
+        assert enqueued(recalc) == [{"version": 2}]

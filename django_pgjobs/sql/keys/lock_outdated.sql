@@ -1,31 +1,56 @@
--- lock_outdated: lock the debounced jobs that were committed before some claimed ones, and still wait.
+-- lock_outdated: lock the waiting debounced jobs whose key has a job that was committed later.
 --
--- ids  bigint[]  debounced jobs that were just claimed
+-- ids  bigint[]  debounced jobs that were just claimed, and have been admitted or blocked
 --
 -- Overlapping transactions each write a job. A group or a limit may hold up the earlier one, which would
--- then run last, with old arguments. So the caller gives it those of the claimed job.
+-- then run last, with old arguments. So the caller gives it those of the latest. That may have finished
+-- while the earlier one was being blocked.
 --
--- Returns `id` of each, and `newer_id` of the latest claimed job with its key.
+-- Returns `id` of each, with `job_name`, `tenant_id`, `payload`, `payload_version` and `group_key` of the latest.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
-WITH claimed AS MATERIALIZED (
-    SELECT DISTINCT ON (own.gate) own.gate,
-        own.place,
-        own.job_id
-    FROM unnest(%(ids)s::bigint[]) AS given (id)
-    JOIN job_places AS own ON own.job_id = given.id
-        AND own.gate = (SELECT jobs_active.meta ->> 'key_gate' FROM jobs_active WHERE jobs_active.id = given.id)
-    ORDER BY own.gate, own.place DESC
+WITH outdated AS MATERIALIZED (
+    SELECT job.id,
+        latest.job_id AS latest_id
+    FROM (
+        SELECT DISTINCT (SELECT jobs_active.meta ->> 'key_gate' FROM jobs_active WHERE jobs_active.id = given.id) AS gate
+        FROM unnest(%(ids)s::bigint[]) AS given (id)
+    ) AS claimed
+    CROSS JOIN LATERAL (
+        SELECT job_places.job_id
+        FROM job_places
+        WHERE job_places.gate = claimed.gate
+        ORDER BY job_places.place DESC
+        LIMIT 1
+    ) AS latest
+    JOIN job_places AS earlier ON earlier.gate = claimed.gate
+        AND earlier.job_id <> latest.job_id
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = earlier.job_id
+            AND jobs_active.started_at IS NULL
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
 )
-SELECT job.id,
-    claimed.job_id AS newer_id
-FROM claimed
-JOIN job_places AS earlier ON earlier.gate = claimed.gate
-    AND earlier.place < claimed.place
+SELECT outdated.id,
+    latest.job_name,
+    latest.tenant_id,
+    latest.payload::text AS payload,
+    latest.payload_version,
+    latest.group_key
+FROM outdated
 CROSS JOIN LATERAL (
-    SELECT jobs_active.id
-    FROM jobs_active
-    WHERE jobs_active.id = earlier.job_id
-        AND jobs_active.started_at IS NULL
-    FOR NO KEY UPDATE SKIP LOCKED
-) AS job
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.group_key
+    FROM jobs_active AS job
+    WHERE job.id = outdated.latest_id
+    UNION ALL
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.group_key
+    FROM jobs_completed AS job
+    WHERE job.id = outdated.latest_id
+        AND job.completed_at > statement_timestamp() - interval '1 minute'
+        AND job.status <> 'cancelled'
+    LIMIT 1
+) AS latest
+-- Else a blocked job would leave its line, be claimed, and come here again.
+WHERE latest.payload <> (SELECT jobs_active.payload FROM jobs_active WHERE jobs_active.id = outdated.id)

@@ -147,12 +147,15 @@ class Admission:
         refusals = self._ask(connection, jobs)
         if self._reach:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
-        if not refusals:
-            self._reach = 0
-            return jobs
-        self._step_aside(connection, [job for job in jobs if job.id in refusals], refusals)
-        admitted = [job for job in jobs if job.id not in refusals]
+        admitted = jobs
+        if refusals:
+            self._step_aside(connection, [job for job in jobs if job.id in refusals], refusals)
+            admitted = [job for job in jobs if job.id not in refusals]
         self._reach = 0 if admitted else min(2 * len(jobs), _REACH_AT_MOST)
+        if self._debounced:
+            update_outdated(
+                connection, [job.id for job in jobs if job.job_name in self._debounced]
+            )
         return admitted
 
     def _surplus(
@@ -181,8 +184,6 @@ class Admission:
         self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
     ) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
-        if self._debounced:
-            update_outdated(connection, [job for job in jobs if job.job_name in self._debounced])
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
         # Also behind an open breaker: only the next of a group could be its probe.

@@ -1,4 +1,4 @@
-"""Debounce: give the arguments of a claimed job to earlier ones with its key that still wait."""
+"""Debounce: give the arguments of the latest job to earlier ones with its key that still wait."""
 
 from __future__ import annotations
 
@@ -7,34 +7,33 @@ from typing import Any
 
 import psycopg
 
-from ...store.claim import ClaimedJob
 from ...store.enqueue import KeyPolicy, NewJob
+from ...store.execute import JobId
 from ...store.gate_changes import note_changes
-from ...store.keys import lock_outdated, replace_jobs
+from ...store.keys import Outdated, lock_outdated, replace_jobs
 
 
-def update_outdated(connection: psycopg.Connection[Any], debounced: Sequence[ClaimedJob]) -> None:
-    """Make sure that no job with older arguments runs after one of these."""
-    jobs = {job.id: job for job in debounced}
+def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -> None:
+    """Make sure that no job with the keys of these runs last with older arguments."""
     # There are hardly ever any, so the first look saves the transaction.
-    if not jobs or not lock_outdated(connection, jobs):
+    if not ids or not lock_outdated(connection, ids):
         return
     with connection.transaction():
-        outdated = lock_outdated(connection, jobs)
-        changes = {old: _as_replacement(jobs[new]) for old, new in outdated.items()}
+        changes = {job.id: _as_replacement(job) for job in lock_outdated(connection, ids)}
         changed = replace_jobs(connection, changes)
         note_changes(connection, {gate for one in changed for gate in one.gates})
 
 
-def _as_replacement(job: ClaimedJob) -> NewJob:
+def _as_replacement(job: Outdated) -> NewJob:
+    # A replacement keeps its queue, priority and attempts.
     return NewJob(
         job_name=job.job_name,
-        queue=job.queue_name,
+        queue="",
         tenant_id=job.tenant_id,
-        priority=job.priority,
+        priority=0,
         payload=job.payload,
         payload_version=job.payload_version,
-        max_attempts=job.max_attempts,
+        max_attempts=1,
         group_key=job.group_key,
         key_policy=KeyPolicy(replaces=True),
     )

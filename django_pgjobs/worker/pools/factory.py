@@ -38,6 +38,7 @@ class PoolDependencies:
         worker_id: of the worker.
         stopping: set when the worker stops; then no handler begins.
         finisher: takes the outcomes.
+        own_outcome: returns how the handler of a chunk has ended a job so far, if it has.
         random: source of jitter.
         on_stuck: called when a pool is stuck for good.
         on_exhaustion: called when a handler has found no memory in the worker's own process.
@@ -48,6 +49,7 @@ class PoolDependencies:
     worker_id: WorkerId
     stopping: threading.Event
     finisher: Finisher | Finishers
+    own_outcome: Callable[[Attempt], Success | Ending | None]
     random: Random
     on_stuck: Callable[[], None]
     on_exhaustion: Callable[[], None]
@@ -63,7 +65,10 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
     write_offs = WriteOffs(
-        needs.registry, unkillable, finish=needs.finisher.submit, on_stuck=needs.on_stuck
+        needs.registry,
+        unkillable,
+        finish=lambda one, ending: needs.finisher.submit(one, needs.own_outcome(one) or ending),
+        on_stuck=needs.on_stuck,
     )
     pools: dict[str, Pool] = {}
     pools[THREADS] = unkillable[THREADS] = _threads(loads[THREADS], needs, watch, write_offs)

@@ -22,7 +22,7 @@ from ...exceptions import JobInterrupted, NewerPayload, StorageUnavailable, Unkn
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
-from .endings import for_newer_code
+from .endings import classify, for_newer_code
 from .reporting import AttemptEnd, has_audience, log
 
 #: An attempt that has ended, and how.
@@ -87,6 +87,15 @@ class Steps:
         if attempt.context.log is not None:
             success.log = attempt.context.log.text(has_failed=False)
         return success
+
+    def own_outcome(self, attempt: Attempt) -> Success | Ending | None:
+        """Return how a chunk's handler that is still running has ended this job, if it has."""
+        outcome = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
+        if outcome is None:
+            return None
+        if isinstance(outcome, Completion):
+            return self.success(attempt, outcome.result)
+        return classify(self._registry.get(attempt.job.job_name), attempt, outcome)
 
     def _encode(self, attempt: Attempt, result: Any) -> str:
         # The work is done: a result that cannot be kept must not make it run again.
