@@ -36,6 +36,13 @@ def test_a_job_brings_others_until_its_chunk_is_full(worker):
     assert begin(worker) == [job.id for job in jobs[:4]]
 
 
+def test_the_most_urgent_jobs_fill_a_chunk(worker):
+    factories.pending_jobs(3)
+    urgent = factories.pending_jobs(4, priority=5)
+
+    assert begin(worker) == [job.id for job in urgent]
+
+
 def test_a_probe_of_a_breaker_brings_none_that_the_breaker_holds(worker):
     factories.BreakerFactory(state="half_open")
     probe = factories.pending_job(is_probe=True)

@@ -34,10 +34,10 @@ cap AS MATERIALIZED (
 ),
 -- Not locked: most of them may be of other definitions.
 near AS MATERIALIZED (
-    SELECT urgent.ctid, urgent.job_name, urgent.losses, urgent.meta
+    SELECT urgent.ctid, urgent.claim_order, urgent.id, urgent.job_name, urgent.losses, urgent.meta
     FROM fronts
     CROSS JOIN LATERAL (
-        SELECT job.ctid, job.job_name, job.losses, job.meta
+        SELECT job.ctid, job.claim_order, job.id, job.job_name, job.losses, job.meta
         FROM jobs_active AS job
         WHERE job.epoch = fronts.epoch
             AND job.queue_name = %(queue)s::text
@@ -49,24 +49,26 @@ near AS MATERIALIZED (
         LIMIT %(reach)s::integer
     ) AS urgent
 ),
--- Another session may have changed them since. The status as text: else the planner may read the whole
--- claim index for it.
+-- One by one, or they would come in the order of their pages. Another session may have changed them since.
+-- The status as text: else the planner may read the whole claim index for it.
 picked AS MATERIALIZED (
-    SELECT job.ctid
-    FROM jobs_active AS job
-    WHERE job.ctid = ANY (
-            ARRAY(
-                SELECT near.ctid
-                FROM near
-                WHERE near.job_name = %(job_name)s::text
-                    AND near.losses < 2
-                    AND jsonb_build_object('data', near.meta -> 'data', 'language', near.meta -> 'language')
-                        = %(meta)s::jsonb
-            )
-        )
-        AND job.status::text = 'pending'
+    SELECT locked.ctid
+    FROM (
+        SELECT near.ctid
+        FROM near
+        WHERE near.job_name = %(job_name)s::text
+            AND near.losses < 2
+            AND jsonb_build_object('data', near.meta -> 'data', 'language', near.meta -> 'language') = %(meta)s::jsonb
+        ORDER BY near.claim_order, near.id
+    ) AS fitting
+    CROSS JOIN LATERAL (
+        SELECT job.ctid
+        FROM jobs_active AS job
+        WHERE job.ctid = fitting.ctid
+            AND job.status::text = 'pending'
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS locked
     LIMIT least(%(limit)s::integer, (SELECT room FROM cap))
-    FOR NO KEY UPDATE SKIP LOCKED
 ),
 claimed AS (
     UPDATE jobs_active AS job
