@@ -158,7 +158,7 @@ def test_a_section_that_takes_too_long_is_left_out(operator, address, monkeypatc
         connections["default"].cursor().execute("SELECT pg_sleep(60)")
 
     monkeypatch.setattr(overview, "read_hosts", sleep)
-    monkeypatch.setattr(timeouts, "LONGEST", "1ms")
+    monkeypatch.setattr(timeouts, "LONGEST", "500ms")
 
     assert operator.get(address).context["hosts"] is None
 

@@ -143,7 +143,7 @@ def test_every_service_tells_what_it_did_by_a_signal(tables, connection):
 
     factories.pending_job(expires_at=factories.server_now() - timedelta(seconds=1))
     factories.scheduled_job(due_in=timedelta(seconds=-1))
-    factories.pending_job(epoch=77)
+    factories.running_job(epoch=77)
     factories.CronScheduleFactory(active_since=factories.server_now() - timedelta(minutes=2))
     factories.running_job(lease_expired_by=timedelta(seconds=1))
     # Longer than the server has been up, so that the reaper grants grace.
