@@ -156,7 +156,7 @@ def test_every_service_tells_what_it_did_by_a_signal(tables, connection):
 
     assert heard == [
         ("partitioner", 16, None),
-        ("reaper", 0, {"grace": 1}),
+        ("reaper", 0, {"grace": 2}),
         ("stager", 0, {"staged": 1}),
         ("schedule watch", 1, None),
         ("scheduler", 1, None),

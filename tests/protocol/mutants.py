@@ -949,7 +949,7 @@ MUTANTS = [
         {
             "maintain/expire_jobs": [
                 ("AND jobs_active.status <> 'running'", ""),
-                ("AND jobs_active.started_at IS NULL", ""),
+                ("jobs_active.started_at IS NULL", "true"),
             ]
         },
         ("expire and claim",),

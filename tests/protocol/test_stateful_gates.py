@@ -262,7 +262,12 @@ def test_no_job_passes_a_closed_gate_and_none_is_left_behind(explore):
     ("statement", "guard", "instead"),
     [
         ("gates/take_seats", "least(rooms.seats, rooms.uses)", "rooms.seats + 1"),
-        ("gates/take_turns", "ORDER BY job_places.place", "ORDER BY job_places.job_id"),
+        (
+            "gates/take_turns",
+            "pgjobs_next_of_group(named.gate)",
+            "LATERAL (SELECT job_id, place FROM job_places WHERE gate = named.gate "
+            "AND job_id IN (SELECT id FROM jobs_active) ORDER BY job_id LIMIT 1)",
+        ),
         ("gates/resolve_dependents", "edge.job_id = waiting.id", "false"),
     ],
 )

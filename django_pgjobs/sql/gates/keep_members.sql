@@ -20,16 +20,8 @@ SELECT batches.id,
     member.status,
     member.job_name,
     CASE WHEN batches.has_reader THEN member.result END
-FROM batches
-CROSS JOIN LATERAL (
-    SELECT jobs_completed.id,
-        jobs_completed.status,
-        jobs_completed.job_name,
-        jobs_completed.result
-    FROM jobs_completed
-    WHERE jobs_completed.batch_id = batches.id
-        AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-        AND jobs_completed.completed_at < %(ends_at)s::timestamptz
-    OFFSET 0
-) AS member
+FROM jobs_completed AS member
+JOIN batches ON batches.id = member.batch_id
+WHERE member.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
+    AND member.completed_at < %(ends_at)s::timestamptz
 ON CONFLICT (batch_id, job_id) DO NOTHING

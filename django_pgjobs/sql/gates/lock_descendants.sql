@@ -10,7 +10,8 @@
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH RECURSIVE behind AS (
-    SELECT unnest(%(ids)s::bigint[]) AS id
+    -- The subquery hides their number, which the planner would multiply until it compiles the plan.
+    SELECT unnest((SELECT %(ids)s::bigint[])) AS id
     UNION
     SELECT child.id
     FROM behind

@@ -13,7 +13,8 @@ WITH expired AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.expires_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
         AND jobs_active.status <> 'running'
-        AND jobs_active.started_at IS NULL
+        -- CASE: without statistics, the planner would take IS NULL for rare, and sort instead.
+        AND CASE WHEN jobs_active.started_at IS NULL THEN true END
     ORDER BY jobs_active.expires_at
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
