@@ -43,7 +43,7 @@ class Contest:
     def until_reserved(self):
         for _ in range(4):
             self.step()
-            if Reservation.objects.exclude(costs=None).exists():
+            if Reservation.objects.filter(costs__isnull=False).exists():
                 # A slow machine must not outlast it.
                 self.worker.connection.execute(
                     "UPDATE pgjobs_reservations SET expires_at = now() + interval '10 min'"
