@@ -18,7 +18,7 @@ from django.test import override_settings
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.celery import send
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .context import Context
 from .database import our_database

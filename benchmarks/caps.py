@@ -14,7 +14,7 @@ from typing import Any, Final
 import psycopg
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .context import Context
 from .database import our_database

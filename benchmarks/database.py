@@ -14,7 +14,7 @@ from django.db import connections
 from psycopg import sql
 
 from django_pgjobs.maintenance.partitions import Partitioner
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 from tools.postgres import PostgresServer
 
 #: What a small production server would have. Durable: fsync and synchronous_commit are on.

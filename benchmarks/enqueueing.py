@@ -15,7 +15,7 @@ from django.db import transaction
 from django_pgjobs import enqueue_many
 from django_pgjobs.producer import inserting
 from django_pgjobs.producer.waking import awake
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .context import Context
 from .database import our_database

@@ -14,7 +14,7 @@ import psycopg
 from django.db import transaction
 
 from django_pgjobs import EnqueuedJob, enqueue_many
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .context import Context
 from .database import our_database

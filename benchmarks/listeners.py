@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import psycopg
 
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .context import Context
 from .database import our_database

@@ -18,7 +18,7 @@ import django
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .consumer import Progress, consume, make_claimer
 from .peers.adapters.pgjobs import PgJobs

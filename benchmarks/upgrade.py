@@ -13,7 +13,7 @@ from django.db import connections
 from django.db.migrations.executor import MigrationExecutor
 
 from django_pgjobs.observability.schema import list_unapplied
-from django_pgjobs.store.partitions import PARTITIONED, create_partition
+from django_pgjobs.store.maintenance.partitions import PARTITIONED, create_partition
 
 from .context import Context
 from .database import our_database

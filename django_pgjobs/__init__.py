@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from .definitions.breakers import Breaker, RetryBudget
-from .definitions.chunks import ChunkedJob
-from .definitions.context import JobContext
-from .definitions.limits import Limit
+from .definitions.attempts.chunks import ChunkedJob
+from .definitions.attempts.context import JobContext
+from .definitions.gates.breakers import Breaker, RetryBudget
+from .definitions.gates.limits import Limit
 from .definitions.retries import Backoff
 from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze

@@ -84,9 +84,9 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
-    from .store.hooks import declare_hooks  # noqa: PLC0415
-    from .store.sequences import advance_sequences  # noqa: PLC0415
-    from .store.shards import number_shard, read_shard_number  # noqa: PLC0415
+    from .store.gates.hooks import declare_hooks  # noqa: PLC0415
+    from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415
+    from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
 
     # Another database was migrated, or only another app, or ours backwards.
     if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):

@@ -15,8 +15,8 @@ from django.db import connections, router
 from django.utils.module_loading import import_string
 
 from .conf import find_function, get_settings, get_shards
-from .definitions.encryption import key_problem
-from .definitions.middleware import find_factory
+from .definitions.arguments.encryption import key_problem
+from .definitions.attempts.middleware import find_factory
 from .shards import on_shard
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
@@ -81,7 +81,7 @@ def check_row_security(
 ) -> list[CheckMessage]:
     """Check that row level security, where it is on, holds for this process: W010."""
     # Only this check, which is asked for, reads the database.
-    from .store.observe import read_schema_owner  # noqa: PLC0415
+    from .store.monitoring.state import read_schema_owner  # noqa: PLC0415
 
     return [
         Warning(

@@ -57,7 +57,7 @@ _RELEASE_VARIABLES: Final = (
     "RENDER_GIT_COMMIT",
 )
 
-_TRACING: Final = "django_pgjobs.definitions.tracing.trace_attempts"
+_TRACING: Final = "django_pgjobs.definitions.attempts.tracing.trace_attempts"
 _HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
 
 #: Limits of single columns; other numbers must fit PostgreSQL's integer.

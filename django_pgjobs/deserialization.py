@@ -14,8 +14,8 @@ from django.dispatch import receiver
 
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
-from .store.sequences import advance_sequence
-from .store.shards import advance_fence
+from .store.maintenance.sequences import advance_sequence
+from .store.shards.ids import advance_fence
 
 
 @receiver(post_save, sender=ActiveJob)

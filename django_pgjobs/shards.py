@@ -15,7 +15,7 @@ from django.db import InterfaceError, OperationalError, connections
 
 from .conf import MOST_SHARDS, chosen_shard, find_function, get_settings, get_shards
 from .exceptions import ShardUnavailable
-from .store.shards import FIRST_ID, find_known_ids
+from .store.shards.ids import FIRST_ID, find_known_ids
 from .suggestions import suggest
 
 T = TypeVar("T")

@@ -18,7 +18,7 @@ from django.utils.cache import patch_vary_headers
 from django.views.decorators.cache import never_cache
 from django.views.decorators.http import require_safe
 
-from .definitions.progress import percent_of
+from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
 from .producer.enqueued import Batch, EnqueuedJob, get_job
 from .states import JobStatus

@@ -127,7 +127,7 @@ def connection(connect: Connect) -> psycopg.Connection[Any]:
 @pytest.fixture
 def without_defaults(connection: psycopg.Connection[Any]) -> Iterator[None]:
     """Take the DEFAULT partitions of the history away from a test."""
-    from django_pgjobs.store import partitions
+    from django_pgjobs.store.maintenance import partitions
 
     for table in partitions.PARTITIONED:
         connection.execute(f"DROP TABLE {table}_default")

@@ -16,7 +16,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations, schedules
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.definitions.slots import Defaults
+from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.breakers import BreakerKeeper
 from django_pgjobs.maintenance.scheduler import Scheduler
 from django_pgjobs.maintenance.stager import Stager

@@ -166,7 +166,7 @@ def _statements_by_function() -> dict[str, set[str]]:
     names = set(statement_names())
     functions = {
         node.name: node
-        for path in (PACKAGE / "store").glob("*.py")
+        for path in (PACKAGE / "store").rglob("*.py")
         for node in ast.parse(path.read_text()).body
         if isinstance(node, ast.FunctionDef)
     }
@@ -340,7 +340,7 @@ def our_relations() -> list[str]:
 
 def _numbered(name: str) -> str:
     from django_pgjobs.sql import statement  # noqa: PLC0415
-    from django_pgjobs.store.placeholders import numbered  # noqa: PLC0415
+    from django_pgjobs.store.connections.placeholders import numbered  # noqa: PLC0415
 
     return numbered(statement(name))[0].decode()
 
@@ -349,7 +349,7 @@ def _add_pages(rights: Rights) -> None:
     """Add what the admin and ``administration`` do through the ORM."""
     from django.contrib import admin  # noqa: PLC0415
 
-    from django_pgjobs.admin.base import ReadOnlyAdmin  # noqa: PLC0415
+    from django_pgjobs.admin.common.base import ReadOnlyAdmin  # noqa: PLC0415
 
     for model, page in admin.site._registry.items():
         if model._meta.app_label == "django_pgjobs":

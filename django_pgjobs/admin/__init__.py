@@ -6,15 +6,15 @@ They change jobs through ``administration.operations`` and in no other way.
 from __future__ import annotations
 
 from .attempts import JobAttemptAdmin
-from .audit import AuditEntryAdmin
-from .batches import JobBatchAdmin
-from .breakers import BreakerAdmin
+from .audit.model_admin import AuditEntryAdmin
+from .gates.batches import JobBatchAdmin
+from .gates.breakers import BreakerAdmin
+from .gates.limits import LimitAdmin
 from .health import DatabaseStateAdmin
 from .jobs.model_admins import ActiveJobAdmin, CompletedJobAdmin
-from .limits import LimitAdmin
-from .queues import QueueConfigAdmin
+from .queues.model_admin import QueueConfigAdmin
 from .quotas import QuotaAdmin
-from .schedules import CronScheduleAdmin
+from .schedules.model_admin import CronScheduleAdmin
 from .tenants import TenantConfigAdmin
 from .workers import JobWorkerAdmin
 

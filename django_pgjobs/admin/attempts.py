@@ -14,11 +14,11 @@ from django.utils.translation import gettext_lazy as _
 
 from ..administration.tenants import tenants_of
 from ..models import ActiveJob, CompletedJob, JobAttempt
-from .base import ReadOnlyAdmin
-from .changelists import AttemptChangeList
-from .columns import moment, span
+from .common.base import ReadOnlyAdmin
+from .common.changelists import AttemptChangeList
+from .common.columns import moment, span
 from .errors import show_error_groups
-from .search import SearchError, whole_number
+from .jobs.search import SearchError, whole_number
 
 
 @admin.register(JobAttempt)

@@ -24,12 +24,12 @@ from ..observability.errors import summarize_errors
 from ..observability.mutes import is_muted
 from ..observability.tracebacks import own_frames
 from ..store.bundles import Bundle
-from ..store.mutes import list_muted_errors
-from ..store.observe import ErrorGroup
-from .addresses import address_of
-from .base import is_storable, may_see_payloads
-from .charts import Sparkline, sparkline
-from .timeouts import shared
+from ..store.monitoring.mutes import list_muted_errors
+from ..store.monitoring.state import ErrorGroup
+from .common.base import is_storable, may_see_payloads
+from .common.charts import Sparkline, sparkline
+from .common.links import address_of
+from .common.timeouts import shared
 
 #: Choices of the time to look back.
 PERIODS: Final = {

@@ -15,8 +15,8 @@ from django.utils.translation import ngettext
 from ..conf import get_settings
 from ..models import DatabaseState
 from ..observability.doctor import check_database
-from ..store.database_state import read_database_state
-from .base import ReadOnlyAdmin, may_see_payloads
+from ..store.maintenance.database_state import read_database_state
+from .common.base import ReadOnlyAdmin, may_see_payloads
 
 
 @admin.register(DatabaseState)

@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..models import Quota
-from .base import ConfigAdmin
+from .common.base import ConfigAdmin
 
 _NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
 

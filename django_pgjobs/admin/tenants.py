@@ -17,13 +17,13 @@ from ..conf import get_settings
 from ..models import TenantConfig
 from ..observability.durations import age_of
 from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants
-from ..store.lists import TenantRow
-from ..store.shards import list_held_tenants
-from .addresses import address_of
-from .base import BIGINT, ConfigAdmin
-from .lists import ListPage
-from .tenant_names import names_of
-from .timeouts import shared
+from ..store.monitoring.lists import TenantRow
+from ..store.shards.ids import list_held_tenants
+from .common.base import BIGINT, ConfigAdmin
+from .common.links import address_of
+from .common.lists import ListPage
+from .common.tenant_names import names_of
+from .common.timeouts import shared
 
 
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]

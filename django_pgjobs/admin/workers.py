@@ -16,14 +16,14 @@ from ..administration.actors import may
 from ..conf import get_settings
 from ..models import JobWorker
 from ..observability.durations import duration
-from ..store.lists import WorkerRow, list_workers
-from ..store.observe import read_vitals
-from .base import ReadOnlyAdmin
-from .columns import moment
-from .hosts import claiming_workers
-from .lists import ListPage
-from .questions import Asked, Question
-from .timeouts import in_time
+from ..store.monitoring.lists import WorkerRow, list_workers
+from ..store.monitoring.state import read_vitals
+from .common.base import ReadOnlyAdmin
+from .common.columns import moment
+from .common.lists import ListPage
+from .common.timeouts import in_time
+from .confirmations.single import Asked, Question
+from .overview.hosts import claiming_workers
 
 _WORKERS_AT_MOST: Final = 500
 

@@ -11,7 +11,7 @@ from typing import Any, Final
 from ..conf import get_settings
 from ..models import AuditEntry
 from .actors import name_of
-from .deputies import Deputy
+from .system_actors import SystemActor
 
 #: Ids that are kept of one act.
 IDS_AT_MOST: Final = 1_000
@@ -64,6 +64,6 @@ def record(
         tenants=None if tenants is None else sorted(tenants),
         reason=reason,
         details=kept | dict(details or {}),
-        part_of=actor.entry_id if isinstance(actor, Deputy) else None,
+        part_of=actor.entry_id if isinstance(actor, SystemActor) else None,
     )
     return entry

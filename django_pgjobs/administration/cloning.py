@@ -8,8 +8,8 @@ from typing import Any, Final
 from django.db import transaction
 from django.utils import translation
 
-from ..definitions.encryption import upcast_arguments
-from ..definitions.payloads import decode_stored
+from ..definitions.arguments.encryption import upcast_arguments
+from ..definitions.arguments.payloads import decode_stored
 from ..definitions.registry import registry
 from ..exceptions import (
     EncryptionKeyMissing,

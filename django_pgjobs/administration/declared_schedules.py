@@ -17,11 +17,11 @@ from django.db.models.functions import Now
 
 from ..conf import get_settings
 from ..definitions.registry import Registry
-from ..definitions.schedules import Schedule
+from ..definitions.schedules.declaration import Schedule
 from ..exceptions import InvalidSchedule
 from ..models import CronSchedule
-from ..store.hidden_values import bound_on_server
-from ..store.shards import list_held_tenants
+from ..store.connections.hidden_values import bound_on_server
+from ..store.shards.ids import list_held_tenants
 from .all_shards import on_all_shards
 from .schedule_columns import changed_columns, encrypted_columns, find_schedule, shard_of_schedule
 

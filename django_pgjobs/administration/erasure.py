@@ -18,9 +18,9 @@ from django.db.models import Exists, Func, OuterRef, Q, Value
 from django.db.models.functions import Cast
 
 from ..conf import get_settings
-from ..definitions.encryption import CIPHERTEXT, MARK, decrypt_arguments
-from ..definitions.payload_files import FILE_MARK, delete_files, files_of, read_files
-from ..definitions.payloads import encode, encode_value, stored_forms
+from ..definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
+from ..definitions.arguments.files import FILE_MARK, delete_files, files_of, read_files
+from ..definitions.arguments.payloads import encode, encode_value, stored_forms
 from ..exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -31,9 +31,9 @@ from ..exceptions import (
 from ..models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from ..models.cursors import JobCursor
 from ..store.administer import erase_attempts, erase_jobs, erase_text
+from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
-from ..store.hidden_values import bound_on_server
-from ..store.hooks import find_hook_jobs
+from ..store.gates.hooks import find_hook_jobs
 from .actors import require
 from .all_shards import on_all_shards
 from .audit import record

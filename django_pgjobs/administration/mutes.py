@@ -7,7 +7,7 @@ from typing import Any, Final
 from django.db import connections, transaction
 
 from ..conf import get_settings
-from ..store.mutes import mute_error, unmute_error
+from ..store.monitoring.mutes import mute_error, unmute_error
 from .actors import name_of, require
 from .all_shards import on_all_shards
 from .audit import record

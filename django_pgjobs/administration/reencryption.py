@@ -9,15 +9,15 @@ from typing import Any, Final
 from django.db import connections, models, transaction
 
 from ..conf import get_settings
-from ..definitions.encryption import (
+from ..definitions.arguments.encryption import (
     decrypt_arguments,
     encrypt_arguments,
     encrypted_names,
     needs_new_key,
 )
-from ..definitions.payload_files import files_of, read_files, write_files
-from ..definitions.payloads import is_erased
-from ..definitions.protection import names_to_encrypt
+from ..definitions.arguments.files import files_of, read_files, write_files
+from ..definitions.arguments.payloads import is_erased
+from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.registry import registry
 from ..exceptions import (
     EncryptionKeyMissing,
@@ -26,7 +26,7 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..models import ActiveJob, CompletedJob, CronSchedule
-from ..store.hidden_values import bound_on_server
+from ..store.connections.hidden_values import bound_on_server
 from .all_shards import on_all_shards
 from .visibility import require_all_rows
 

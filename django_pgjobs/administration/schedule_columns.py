@@ -9,8 +9,8 @@ from typing import Any
 from django.db.models import QuerySet
 
 from ..conf import get_settings, get_shards
-from ..definitions.encryption import decrypt_arguments, encrypted_names
-from ..definitions.payloads import encode
+from ..definitions.arguments.encryption import decrypt_arguments, encrypted_names
+from ..definitions.arguments.payloads import encode
 from ..definitions.registry import registry
 from ..exceptions import (
     EncryptionKeyMissing,
@@ -80,7 +80,7 @@ def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
     return {alias: row for alias, row in found.items() if row is not None}
 
 
-def place_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
+def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
     """Return the shard to write a schedule to: where it is, for a second row would fire too.
 
     Raises:

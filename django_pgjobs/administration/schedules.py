@@ -15,23 +15,23 @@ from django.db import connections, models, transaction
 from django.db.models.functions import Now
 
 from ..conf import get_settings
-from ..definitions.payloads import encode
+from ..definitions.arguments.payloads import encode
 from ..definitions.registry import registry
-from ..definitions.schedules import ScheduleOptions, declared
-from ..definitions.slots import Defaults, firing_of
+from ..definitions.schedules.declaration import ScheduleOptions, declared
+from ..definitions.schedules.slots import Defaults, firing_of
 from ..exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ..models import CronSchedule
 from ..producer.waking import wake_queues
 from ..schedule_policies import Overlap
 from ..shards import on_shard
+from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
-from ..store.hidden_values import bound_on_server
 from ..store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
 from .actors import name_of, require
 from .all_shards import shard_of_row
 from .audit import record
 from .operations import KeyLocked, keys_unlocked
-from .schedule_columns import changed_columns, encrypted_columns, place_schedule, shard_of_schedule
+from .schedule_columns import changed_columns, encrypted_columns, route_schedule, shard_of_schedule
 from .tenants import is_own, tenants_of, within
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
@@ -193,7 +193,7 @@ def put_schedule(
     written = encrypted_columns(columns, schedule.options.tenant)
     route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
     with (
-        on_shard(place_schedule(schedule.name, *route)),
+        on_shard(route_schedule(schedule.name, *route)),
         transaction.atomic(using=_alias()),
         bound_on_server(connections[_alias()]),
     ):

@@ -14,7 +14,7 @@ from typing import Final
 from django.db import Error, connections
 
 from ..conf import get_shards
-from ..definitions.payload_files import delete_files, list_files
+from ..definitions.arguments.files import delete_files, list_files
 from ..exceptions import OperationError, StorageUnavailable
 from ..models import ActiveJob
 from ..store.administer import list_payload_files

@@ -26,10 +26,10 @@ from ..conf import get_shards
 from ..exceptions import OperationError
 from ..models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ..shards import on_shard, shard_of_tenant
-from ..store import moves
 from ..store.administer import limit_lock_wait
-from ..store.sequences import advance_sequence
-from ..store.shards import find_known_ids
+from ..store.maintenance.sequences import advance_sequence
+from ..store.shards import moves
+from ..store.shards.ids import find_known_ids
 from .actors import require
 from .audit import record
 from .operations.selection import BATCH, batched
@@ -273,7 +273,9 @@ class TenantMove:
             moved.twins += moves.put_jobs(target, jobs)
             moved.unfinished += len(jobs.active)
             moved.finished += len(jobs.completed)
-        moves.put_belongings(target, moves.take_belongings(source, self.tenant, ids, schedule_ids))
+        moves.put_related_rows(
+            target, moves.take_related_rows(source, self.tenant, ids, schedule_ids)
+        )
         # A job can depend only on lower ids, and bulk actions end at the last id.
         advance_sequence(target, "jobs_id", past=max(ids, default=0))
         return moved

@@ -23,7 +23,7 @@ from typing import Any, Final, TypeVar
 from django.db import models
 
 from ..conf import find_function, get_settings
-from .deputies import Deputy
+from .system_actors import SystemActor
 
 Rows = TypeVar("Rows", bound=models.QuerySet[Any])
 
@@ -41,7 +41,7 @@ def tenants_of(actor: Any) -> frozenset[int] | None:
     Raises:
         ImproperlyConfigured: the setting names no function.
     """
-    if isinstance(actor, Deputy):
+    if isinstance(actor, SystemActor):
         return actor.tenants
     path = get_settings().operator_tenants
     if actor is None or path is None:

@@ -25,13 +25,13 @@ from ..compat import (
     task_started,
 )
 from ..conf import get_settings
-from ..definitions.context import JobContext
+from ..definitions.arguments.payloads import encode_result
+from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.errors import class_path, traceback_of
 from ..definitions.definition import JobDefinition
-from ..definitions.errors import class_path, traceback_of
-from ..definitions.payloads import encode_result
 from ..definitions.registry import registry
 from ..states import FINAL
-from ..store.maintain import ReapedAttempt
+from ..store.maintenance.upkeep import ReapedAttempt
 from .results import as_json, find_result, running_result
 from .tasks import POLICIES, job_name_of
 

@@ -18,10 +18,10 @@ from ..compat import (
     TaskResultStatus,
     normalize_json,
 )
-from ..definitions.context import JobContext
-from ..definitions.encryption import stored_arguments
-from ..definitions.errors import class_path
-from ..definitions.payloads import decode_stored
+from ..definitions.arguments.encryption import stored_arguments
+from ..definitions.arguments.payloads import decode_stored
+from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.errors import class_path
 from ..outcomes import Cancel
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
@@ -36,7 +36,7 @@ _STATUSES: Final = {
 }
 
 #: Outcomes of attempts that do not count.
-_GIVEN_BACK: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
+_REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 
 #: What the last attempt has for an outcome while it runs, and when it has succeeded.
 _NO_FAILURE: Final = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
@@ -129,7 +129,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
     attempts = [
         attempt
         for attempt in history.attempts
-        if attempt.generation == job.generation and attempt.outcome not in _GIVEN_BACK
+        if attempt.generation == job.generation and attempt.outcome not in _REQUEUED
     ]
     failures: list[Any] = [each for each in attempts if each.outcome not in _NO_FAILURE]
     status = _STATUSES.get(job.status, TaskResultStatus.READY)

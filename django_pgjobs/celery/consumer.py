@@ -17,7 +17,7 @@ from celery import shared_task
 from django.db import Error, connections, transaction
 
 from ..conf import get_settings
-from ..definitions.payloads import encode
+from ..definitions.arguments.payloads import encode
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..producer.enqueueing import insert_one

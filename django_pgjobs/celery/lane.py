@@ -26,11 +26,11 @@ from django.utils.decorators import sync_and_async_middleware
 from django.utils.module_loading import import_string
 
 from ..conf import get_settings
-from ..definitions.context import JobContext
+from ..definitions.arguments.files import FILE_MARK
+from ..definitions.arguments.payloads import encode
+from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.middleware import GetResult
 from ..definitions.definition import JobDefinition
-from ..definitions.middleware import GetResult
-from ..definitions.payload_files import FILE_MARK
-from ..definitions.payloads import encode
 from ..definitions.registry import registry
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob

@@ -17,7 +17,7 @@ from ..administration.schedules import pause_schedule, put_schedule
 from ..conf import get_shards
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
-from ..definitions.timetables import read_timetable
+from ..definitions.schedules.timetables import read_timetable
 from ..exceptions import EnqueueError, InvalidSchedule, OperationError
 from ..models import CronSchedule
 from ..producer.jobs import JobRequest

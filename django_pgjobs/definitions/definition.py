@@ -12,22 +12,22 @@ from ..conf import LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME
 from ..exceptions import InvalidHandler, InvalidPayload
 from ..store.enqueue import KeyPolicy
 from ..suggestions import suggest
-from .attempt_logs import log_problems
-from .breakers import Breaker, RetryBudget, breaker_of, budget_of, guard_problems
-from .chunk_options import chunk_problems, signature_of_jobs
-from .keys import encoded_arguments, encoded_defaults, named_key, names_of, plain
-from .limits import Limit, limit_problems, limits_of
-from .pools import ASYNC, POOLS
-from .protection import encrypt_option, encrypt_problems
-from .retries import BackoffPolicy, Exceptions, exceptions_of, retry_problems
-from .signatures import (
+from .arguments.protection import encrypt_option, encrypt_problems
+from .arguments.signatures import (
     check_function,
     check_signature,
     context_parameter_of,
     flatten,
     keywords_of,
 )
-from .uniqueness import policy_of, unique_names, unique_problems
+from .attempts.logs import log_problems
+from .chunk_options import chunk_problems, signature_of_jobs
+from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of, guard_problems
+from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of, plain
+from .gates.limits import Limit, limit_problems, limits_of
+from .gates.uniqueness import policy_of, unique_names, unique_problems
+from .pools import ASYNC, POOLS
+from .retries import BackoffPolicy, Exceptions, exceptions_of, retry_problems
 
 #: Longest name of a job, in bytes of UTF-8.
 MAX_NAME_BYTES: Final = 255

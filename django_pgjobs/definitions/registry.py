@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
 from ..store.breakers import DeclaredBreaker
-from ..store.gates import DeclaredLimit
-from ..store.hooks import DeclaredHook
+from ..store.gates.admission import DeclaredLimit
+from ..store.gates.hooks import DeclaredHook
 from ..suggestions import nearest
-from .breakers import Breaker, names_clash
 from .definition import JobDefinition
-from .schedules import Schedule
+from .gates.breakers import Breaker, names_clash
+from .schedules.declaration import Schedule
 
 
 class Registry:

@@ -7,7 +7,7 @@ from datetime import datetime, timedelta
 from hashlib import blake2b
 from typing import Final
 
-from ..definitions.timetables import Timetable, read_timetable
+from ..definitions.schedules.timetables import Timetable, read_timetable
 from ..schedule_policies import ON_TIME, CatchUp, Overlap
 from ..store.schedules import DueSchedule
 

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.epochs import Epochs, read_epochs
+from ..store.maintenance.epochs import Epochs, read_epochs
 from .pending_epochs import PendingEpochs
 from .running_epochs import RunningEpochs
 from .service import Report

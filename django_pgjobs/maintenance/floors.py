@@ -7,7 +7,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.epochs import Epochs, forget_floors, use_floors, write_floors
+from ..store.maintenance.epochs import Epochs, forget_floors, use_floors, write_floors
 
 
 @dataclass(slots=True, kw_only=True)

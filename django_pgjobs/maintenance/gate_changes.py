@@ -10,10 +10,10 @@ import psycopg
 
 from ..producer.dependents import watch
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
-from ..store.dependencies import find_unsettled
-from ..store.gate_changes import list_limit_values, list_vacated_limits, take_changes
-from ..store.gate_names import BATCH, JOB, LIMIT
-from ..store.gates import list_lines
+from ..store.gates.admission import list_lines
+from ..store.gates.changes import list_limit_values, list_vacated_limits, take_changes
+from ..store.gates.dependencies import find_unsettled
+from ..store.gates.names import BATCH, JOB, LIMIT
 from .gates import report_unblocked
 from .service import Report
 

@@ -13,16 +13,16 @@ from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.cursors import prune_cursors
 from ..store.enqueue import wake_workers
 from ..store.execute import JobId
-from ..store.gate_names import LIMIT
-from ..store.gates import (
+from ..store.gates.admission import (
     find_unclaimed,
     list_lines,
-    prune_places,
+    prune_permits,
+    prune_positions,
     prune_reservations,
-    prune_seats,
     prune_uses,
     recall_lines,
 )
+from ..store.gates.names import LIMIT
 from ..store.keys import prune_keys
 from .service import Report
 
@@ -100,8 +100,8 @@ class GatePruner:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Forget one batch of each."""
-        seats = prune_seats(connection, limit=batch_size)
-        places = prune_places(connection, limit=batch_size)
+        seats = prune_permits(connection, limit=batch_size)
+        places = prune_positions(connection, limit=batch_size)
         keys = prune_keys(connection, limit=batch_size)
         cursors = prune_cursors(connection, limit=batch_size)
         reservations = prune_reservations(connection, limit=batch_size)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from ..store.epochs import Epochs
+from ..store.maintenance.epochs import Epochs
 
 
 @dataclass(slots=True)

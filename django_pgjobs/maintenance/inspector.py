@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.database_state import inspect_server, inspect_tables, write_database_state
-from ..store.maintain import read_clock
-from ..store.partitions import PARTITIONED, list_partitions
+from ..store.maintenance.database_state import inspect_server, inspect_tables, write_database_state
+from ..store.maintenance.partitions import PARTITIONED, list_partitions
+from ..store.maintenance.upkeep import read_clock
 from .partitions import missing_days
 from .service import Report
 

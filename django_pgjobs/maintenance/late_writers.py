@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.epochs import list_writers
+from ..store.maintenance.epochs import list_writers
 
 
 @dataclass(slots=True)

@@ -16,13 +16,13 @@ from psycopg import errors
 from .. import signals
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
-from ..definitions.slots import Defaults
+from ..definitions.schedules.slots import Defaults
 from ..shards import on_shard
+from ..store.connections.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
 from ..store.execute import read_statements
-from ..store.maintain import resign_leadership, take_leadership
-from ..store.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
+from ..store.maintenance.upkeep import resign_leadership, take_leadership
 from .breakers import BreakerKeeper
-from .bulk_acts import BulkActor
+from .bulk_actions import BulkActor
 from .epochs import EpochKeeper
 from .gate_changes import GateWatcher
 from .gates import GateKeeper, GatePruner

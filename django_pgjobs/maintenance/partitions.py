@@ -13,14 +13,13 @@ from psycopg import errors
 
 from ..store.administer import purge_jobs
 from ..store.cursors import forget_cursors
-from ..store.dependencies import forget_batches, forget_dependencies, keep_members, keep_parents
-from ..store.maintain import (
-    lock_expired_history,
-    lock_old_history_of_job,
-    lock_old_history_of_queue,
-    read_clock,
+from ..store.gates.dependencies import (
+    forget_batches,
+    forget_dependencies,
+    keep_members,
+    keep_parents,
 )
-from ..store.partitions import (
+from ..store.maintenance.partitions import (
     PARTITIONED,
     Partition,
     create_default,
@@ -30,6 +29,12 @@ from ..store.partitions import (
     list_default_days,
     list_partitions,
     list_publications,
+)
+from ..store.maintenance.upkeep import (
+    lock_expired_history,
+    lock_old_history_of_job,
+    lock_old_history_of_queue,
+    read_clock,
 )
 from .service import Report
 

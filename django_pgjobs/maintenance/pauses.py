@@ -8,7 +8,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.maintain import end_pauses
+from ..store.maintenance.upkeep import end_pauses
 from .service import Report
 
 

@@ -8,7 +8,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.maintain import forget_lost_workers
+from ..store.maintenance.upkeep import forget_lost_workers
 from .service import Report
 
 

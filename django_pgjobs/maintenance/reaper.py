@@ -13,9 +13,9 @@ import psycopg
 
 from .. import signals
 from ..states import JobStatus
-from ..store.maintain import ReapedAttempt, grant_grace, read_clock, reap_leases
-from ..store.minutes import MinuteCount, count_minute
-from ..store.statistics import DEAD, LOST, Statistic, add_statistics
+from ..store.maintenance.upkeep import ReapedAttempt, grant_grace, read_clock, reap_leases
+from ..store.monitoring.minutes import MinuteCount, count_minute
+from ..store.monitoring.statistics import DEAD, LOST, Statistic, add_statistics
 from .service import Report
 
 #: The reaper was suspended, or a clock has stepped, when its own time and the server's differ by

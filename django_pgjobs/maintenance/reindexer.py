@@ -10,8 +10,8 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.indexes import UnfitIndex, list_unfit_indexes, mend_index
-from ..store.sessions import Session
+from ..store.connections.sessions import Session
+from ..store.maintenance.indexes import UnfitIndex, list_unfit_indexes, repair_index
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -80,7 +80,7 @@ class Reindexer:
 
     def _mend(self, index: UnfitIndex) -> None:
         try:
-            size = mend_index(self.session.connection, index, lock_timeout=LOCK_TIMEOUT)
+            size = repair_index(self.session.connection, index, lock_timeout=LOCK_TIMEOUT)
         except psycopg.Error as error:
             reason = str(error).partition("\n")[0]
             logger.warning("index not mended, will retry: index=%s %s", index.name, reason)

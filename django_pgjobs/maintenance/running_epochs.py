@@ -7,14 +7,14 @@ from typing import Any
 
 import psycopg
 
-from ..store.epochs import (
+from ..store.execute import JobId
+from ..store.maintenance.epochs import (
     Epochs,
     list_claims,
     move_running_epoch,
     raise_running_epoch_low,
     restamp_running,
 )
-from ..store.execute import JobId
 from .horizon import Age
 
 

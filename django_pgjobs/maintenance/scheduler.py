@@ -12,7 +12,7 @@ from typing import Any, Final
 import psycopg
 
 from ..definitions.registry import Registry
-from ..definitions.slots import Defaults, firing_of
+from ..definitions.schedules.slots import Defaults, firing_of
 from ..exceptions import InvalidSchedule
 from ..schedule_policies import Overlap
 from ..store.enqueue import wake_workers

@@ -12,7 +12,7 @@ import psycopg
 from .. import signals
 from ..store.claim import list_queues, stage_jobs, wake_idle_workers
 from ..store.execute import JobId
-from ..store.maintain import expire_jobs
+from ..store.maintenance.upkeep import expire_jobs
 from .service import Report
 
 #: Idle workers to wake for each queue with pending jobs. More than one, because a worker that has

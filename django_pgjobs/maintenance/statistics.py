@@ -8,9 +8,9 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.minutes import note_pending, prune_minutes
-from ..store.observe import read_queues
-from ..store.statistics import merge_statistics
+from ..store.monitoring.minutes import note_pending, prune_minutes
+from ..store.monitoring.state import read_queues
+from ..store.monitoring.statistics import merge_statistics
 from .service import Report
 
 #: The same hour of the day before can still be compared.

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.epochs import Epochs, find_waiting_floor, list_writers, set_waiting_floor
+from ..store.maintenance.epochs import Epochs, find_waiting_floor, list_writers, set_waiting_floor
 from .horizon import Age
 
 #: The floor at which the stager scans the whole index.

@@ -22,7 +22,7 @@ from django.core.management.base import CommandError
 
 from ..conf import PgJobsSettings
 from ..maintenance.maintainer import Maintainer
-from ..store.sessions import RESPONSE_FACTOR
+from ..store.connections.sessions import RESPONSE_FACTOR
 from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.maintenance")

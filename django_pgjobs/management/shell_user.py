@@ -5,14 +5,14 @@ from __future__ import annotations
 import getpass
 import socket
 
-from ..administration.deputies import Deputy
+from ..administration.system_actors import SystemActor
 
 
-def shell_user() -> Deputy:
+def shell_user() -> SystemActor:
     """Return the user of the system, who may do everything."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):
         # A container may run as a number without a name.
         name = "somebody"
-    return Deputy(name=f"{name}@{socket.gethostname()}")
+    return SystemActor(name=f"{name}@{socket.gethostname()}")

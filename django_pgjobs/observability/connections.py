@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ..store.observe import ConnectionLimit
+from ..store.monitoring.state import ConnectionLimit
 
 _LIMITS = {
     "server": "max_connections, less what is reserved for superusers",

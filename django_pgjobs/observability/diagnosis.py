@@ -15,7 +15,7 @@ from ..models import CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
-from ..store.gate_names import BREAKER
+from ..store.gates.names import BREAKER
 from .durations import local_time
 from .holds import find_hold, span
 from .obstacles import (

@@ -12,7 +12,7 @@ import psycopg
 from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings
-from ..store.database_state import DatabaseState, ServerState
+from ..store.maintenance.database_state import DatabaseState, ServerState
 from .findings import Check, Finding
 from .live_checks import check_live
 from .server_checks import check_server

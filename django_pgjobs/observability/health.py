@@ -12,33 +12,33 @@ from typing import Any, Final
 import psycopg
 
 from ..conf import PgJobsSettings
-from ..definitions.errors import NEEDS_NEWER_CODE
+from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..schedule_policies import ON_TIME
 from ..store.breakers import BreakerState, read_breakers
 from ..store.bundles import Bundle
-from ..store.database_state import DatabaseState, read_database_state
-from ..store.epochs import Epochs, read_epochs
 from ..store.execute import Executor
-from ..store.mutes import list_muted_errors
-from ..store.observe import (
+from ..store.maintenance.database_state import DatabaseState, read_database_state
+from ..store.maintenance.epochs import Epochs, read_epochs
+from ..store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
+from ..store.monitoring.mutes import list_muted_errors
+from ..store.monitoring.state import (
     DeadJobs,
     HeldJobs,
     QueueState,
     RefusedJobs,
-    SilentWorker,
+    UnresponsiveWorker,
     Vitals,
     count_held,
     count_waiting,
     list_dead_jobs,
     list_refused_jobs,
-    list_silent_workers,
+    list_unresponsive_workers,
     read_queues,
     read_vitals,
     read_waits,
 )
-from ..store.partitions import PARTITIONED, count_default_rows, measure_defaults
 from ..store.schedules import LateSchedule, list_late_schedules
-from ..store.shards import list_held_tenants
+from ..store.shards.ids import list_held_tenants
 from .job_problems import deaths_of, own_wait_of, problems_of_queues, refusals_of
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem
@@ -96,7 +96,7 @@ class Symptoms:
     held: dict[str, HeldJobs]
     dead: list[DeadJobs]
     refused: list[RefusedJobs]
-    silent: list[SilentWorker]
+    silent: list[UnresponsiveWorker]
     database: DatabaseState | None
     moving: dict[int, timedelta] = dataclasses.field(default_factory=dict)
 
@@ -186,7 +186,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
         limit=GROUPS_AT_MOST,
     )
     silent = bundle.add(
-        list_silent_workers, silent_after=settings.silent_after, limit=SILENT_AT_MOST
+        list_unresponsive_workers, silent_after=settings.silent_after, limit=SILENT_AT_MOST
     )
     database = bundle.add(read_database_state)
     moving = bundle.add(list_held_tenants)

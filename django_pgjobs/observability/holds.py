@@ -13,7 +13,7 @@ from django.utils.translation import ngettext
 
 from ..models import ActiveJob, Breaker, Limit
 from ..store.execute import Executor
-from ..store.observe import LimitRoom, find_next_of_group, read_room
+from ..store.monitoring.state import LimitCapacity, find_next_of_group, read_limit_capacity
 from .durations import duration
 from .findings import grouped
 
@@ -83,7 +83,7 @@ def _find_breaker(connection: Executor, job: Any, name: str, now: datetime) -> H
 
 def _find_limit(connection: Executor, job: Any, gate: str, now: datetime) -> Hold:
     limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
-    room = read_room(connection, f"limit {gate}")
+    room = read_limit_capacity(connection, f"limit {gate}")
     shortage = None if limit is None or room is None else _shortage(job, limit, room)
     if shortage is None:
         return _over(job, _("the limit '%(name)s'") % {"name": gate})
@@ -91,7 +91,7 @@ def _find_limit(connection: Executor, job: Any, gate: str, now: datetime) -> Hol
     return Hold(text, shortage)
 
 
-def _shortage(job: Any, limit: Any, room: LimitRoom) -> str | None:
+def _shortage(job: Any, limit: Any, room: LimitCapacity) -> str | None:
     """Return what a limit is short of for a job, and what to do; None if of nothing."""
     cost = job.held_cost or 1
     if 0 in {limit.seats, limit.uses}:

@@ -11,7 +11,7 @@ from django.utils.translation import ngettext
 
 from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
-from ..store.observe import DeadJobs, QueueState, QueueWait, RefusedJobs, Vitals
+from ..store.monitoring.state import DeadJobs, QueueState, QueueWait, RefusedJobs, Vitals
 from .durations import duration
 from .problems import Problem, Subject, counted, describe
 

@@ -11,11 +11,11 @@ from django.utils.translation import gettext as _
 from psycopg import errors, sql
 
 from ..conf import PgJobsSettings
-from ..store.maintain import read_clock
-from ..store.partitions import list_publications
-from ..store.schema import Drift, find_drift
-from ..store.sequences import list_lagging_sequences
-from ..store.sessions import Session, SessionOptions
+from ..store.connections.sessions import Session, SessionOptions
+from ..store.maintenance.partitions import list_publications
+from ..store.maintenance.sequences import list_lagging_sequences
+from ..store.maintenance.upkeep import read_clock
+from ..store.monitoring.schema import Drift, find_drift
 from .durations import duration
 from .findings import Check, Finding, Step
 

@@ -17,8 +17,9 @@ from ..conf import get_settings
 from ..exceptions import UnknownJob
 from ..models import Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ..store.bundles import Bundle
-from ..store.maintain import read_clock
-from ..store.observe import (
+from ..store.maintenance.partitions import CLOCK_SKEW
+from ..store.maintenance.upkeep import read_clock
+from ..store.monitoring.state import (
     Locker,
     TenantCap,
     Vitals,
@@ -27,7 +28,6 @@ from ..store.observe import (
     list_caps,
     read_vitals,
 )
-from ..store.partitions import CLOCK_SKEW
 from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
 
 

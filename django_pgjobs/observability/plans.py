@@ -13,8 +13,8 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.explain import explain, routine_statements
-from ..store.observe import read_table_sizes
+from ..store.monitoring.explain import explain, routine_statements
+from ..store.monitoring.state import read_table_sizes
 
 Plan = dict[str, Any]
 

@@ -22,11 +22,19 @@ import psycopg
 from ..conf import PgJobsSettings, get_settings, get_shards
 from ..states import Outcome
 from ..store.breakers import BreakerState
-from ..store.lists import TenantRow
-from ..store.minutes import read_history
-from ..store.observe import QueueState, UnfinishedJobs, count_unfinished
-from ..store.sessions import RESPONSE_FACTOR, SessionOptions, connect
-from ..store.statistics import BOUNDS, CLAIM, DEAD, LOST, WAIT, Statistic, read_statistics
+from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
+from ..store.monitoring.lists import TenantRow
+from ..store.monitoring.minutes import read_history
+from ..store.monitoring.state import QueueState, UnfinishedJobs, count_unfinished
+from ..store.monitoring.statistics import (
+    BOUNDS,
+    CLAIM,
+    DEAD,
+    LOST,
+    WAIT,
+    Statistic,
+    read_statistics,
+)
 from .health import Health, read_health
 from .problems import COUNT_AT_MOST
 from .scaling import wanted_slots

@@ -10,7 +10,7 @@ from ..administration.visibility import hidden_tables
 from ..conf import get_settings, get_shards
 from ..migrations._names import REMEDY, find_hiding
 from ..migrations._sql import created_names
-from ..store.shards import read_shard_number
+from ..store.shards.ids import read_shard_number
 
 _APP = "django_pgjobs"
 

@@ -13,8 +13,8 @@ from django.template.defaultfilters import filesizeformat
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ..store.database_state import Blocker, OpenTransaction, ServerState
-from ..store.moves import MOVE
+from ..store.maintenance.database_state import Blocker, OpenTransaction, ServerState
+from ..store.shards.moves import MOVE
 from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
 

@@ -10,8 +10,8 @@ from typing import Final
 from django.template.defaultfilters import filesizeformat
 from django.utils.translation import gettext as _
 
-from ..store.database_state import DatabaseState
-from ..store.indexes import is_leftover
+from ..store.maintenance.database_state import DatabaseState
+from ..store.maintenance.indexes import is_leftover
 from .findings import Check, Finding, Step, grouped
 
 #: Larger values are stored out of line, in the TOAST table.

@@ -12,8 +12,8 @@ from django.utils.translation import ngettext
 
 from ..conf import get_settings
 from ..store.breakers import BreakerState
-from ..store.database_state import DatabaseState, ServerState
-from ..store.observe import HeldJobs, SilentWorker, Vitals
+from ..store.maintenance.database_state import DatabaseState, ServerState
+from ..store.monitoring.state import HeldJobs, UnresponsiveWorker, Vitals
 from ..store.schedules import LateSchedule
 from .durations import duration
 from .findings import grouped
@@ -41,7 +41,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
         )
 
 
-def silence_of(worker: SilentWorker) -> Problem:
+def silence_of(worker: UnresponsiveWorker) -> Problem:
     text = ngettext(
         "Worker %(pid)s on %(host)s is silent and has %(jobs)s job.",
         "Worker %(pid)s on %(host)s is silent and has %(jobs)s jobs.",

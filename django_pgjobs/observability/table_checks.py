@@ -11,7 +11,7 @@ from django.template.defaultfilters import filesizeformat
 from django.utils.translation import gettext as _
 
 from ..conf import get_settings
-from ..store.database_state import DatabaseState
+from ..store.maintenance.database_state import DatabaseState
 from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
 

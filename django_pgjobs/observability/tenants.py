@@ -12,7 +12,7 @@ from typing import Final
 
 from ..conf import PgJobsSettings
 from ..store.execute import Executor
-from ..store.lists import TenantRow, list_tenants
+from ..store.monitoring.lists import TenantRow, list_tenants
 
 TENANTS_AT_MOST: Final = 50
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from django.conf import settings
 
-from ..definitions.errors import BETWEEN
+from ..definitions.attempts.errors import BETWEEN
 
 _FRAME: Final = re.compile(
     r'^  File "(?P<path>[^"\n]+)", line (?P<line>\d+), in (?P<function>.+)\n'

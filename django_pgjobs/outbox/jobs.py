@@ -7,8 +7,8 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final, cast
 
-from ..definitions.breakers import Breaker
-from ..definitions.chunks import ChunkedJob
+from ..definitions.attempts.chunks import ChunkedJob
+from ..definitions.gates.breakers import Breaker
 from ..producer.jobs import job
 from .events import Event
 from .targets import AsyncTarget, Target, get_target

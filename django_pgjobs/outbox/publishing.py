@@ -6,7 +6,7 @@ from typing import Any
 
 from django.utils import timezone
 
-from ..definitions.keys import shortened
+from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
 from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one

@@ -11,7 +11,7 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
-from ..store.gate_changes import note_changes
+from ..store.gates.changes import note_changes
 from .dependents import watch
 from .rights import may_unblock_jobs
 from .unblocking import unblock_waiting

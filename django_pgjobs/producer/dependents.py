@@ -11,7 +11,8 @@ from typing import Final
 from .. import signals
 from ..exceptions import DependencyNotMet
 from ..store.administer import cancel_jobs
-from ..store.dependencies import (
+from ..store.execute import Executor, JobId, open_transaction
+from ..store.gates.dependencies import (
     RESOLVE_AT_MOST,
     Descendant,
     ResolvedJob,
@@ -21,8 +22,7 @@ from ..store.dependencies import (
     resolve_dependents,
     watch_jobs,
 )
-from ..store.execute import Executor, JobId, open_transaction
-from ..store.gate_names import JOB
+from ..store.gates.names import JOB
 
 #: Looks at once, so that a long chain of jobs holds up nobody. Maintenance sees to the rest.
 _LOOKS: Final = 10

@@ -18,14 +18,14 @@ from django.db import connections
 from django.db.transaction import TransactionManagementError
 
 from ..conf import get_settings
-from ..definitions.payloads import decode_stored
-from ..definitions.progress import JobProgress, progress_of
+from ..definitions.arguments.payloads import decode_stored
+from ..definitions.attempts.progress import JobProgress, progress_of
 from ..exceptions import JobNotFound
 from ..shards import ask_for, on_shard_of
 from ..states import FINAL, JobStatus
-from ..store.dependencies import BatchProgress, count_batch
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
+from ..store.gates.dependencies import BatchProgress, count_batch
 
 #: Seconds between two looks of ``wait``: at first, the growth, and at most.
 _FIRST_PAUSE: Final = 0.02

@@ -11,9 +11,9 @@ from typing import Any, Final
 from django.db import connections, transaction
 
 from ..conf import get_settings
+from ..definitions.arguments.files import offload
+from ..definitions.arguments.payloads import encode_payload
 from ..definitions.definition import JobDefinition
-from ..definitions.payload_files import offload
-from ..definitions.payloads import encode_payload
 from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
     InsertedJob,
@@ -24,7 +24,7 @@ from ..store.enqueue import (
     find_unfinished,
 )
 from ..store.execute import JobId
-from ..store.gates import place_jobs
+from ..store.gates.admission import assign_positions
 from .enqueued import EnqueuedJob
 from .inserting import insert_jobs
 from .key_order import holder_not_found, in_key_order
@@ -203,7 +203,7 @@ def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
 
 def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[NewJob]]]:
     # Needs an extra, which only those have who trace.
-    from ..definitions.tracing import sending  # noqa: PLC0415
+    from ..definitions.attempts.tracing import sending  # noqa: PLC0415
 
     return sending(jobs)
 
@@ -221,7 +221,7 @@ def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
             check_quotas([job for job, one in pairs if one.created or not _is_correction(job)])
         # At the end: jobs with keys are not always written in the order in which they were given.
         if any(job.group_key or job.is_debounced for job in prepared):
-            place_jobs(connections[alias], _in_group_order(prepared, enqueued))
+            assign_positions(connections[alias], _in_group_order(prepared, enqueued))
         return enqueued
 
 

@@ -23,17 +23,17 @@ from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db import connections, transaction
 
 from ..conf import get_settings
-from ..definitions.breakers import Breaker, RetryBudget
-from ..definitions.chunks import ChunkedJob
-from ..definitions.context import JobContext
+from ..definitions.arguments.payloads import other_than_names
+from ..definitions.attempts.chunks import ChunkedJob
+from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, Upcaster, is_text
-from ..definitions.limits import Limit
-from ..definitions.payloads import other_than_names
+from ..definitions.gates.breakers import Breaker, RetryBudget
+from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 from ..exceptions import InvalidHandler, InvalidOption, InvalidPayload, InvalidSchedule
-from ..store.dependencies import Dependency, keep_outsiders, make_batch
 from ..store.enqueue import NewJob
+from ..store.gates.dependencies import Dependency, keep_outsiders, make_batch
 from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job

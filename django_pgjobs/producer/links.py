@@ -8,7 +8,9 @@ from typing import Any, Final
 
 from ..conf import get_settings
 from ..exceptions import EnqueueError, InvalidOption
-from ..store.dependencies import (
+from ..store.enqueue import NewJob
+from ..store.execute import JobId
+from ..store.gates.dependencies import (
     Dependency,
     add_dependencies,
     find_outsiders,
@@ -16,8 +18,6 @@ from ..store.dependencies import (
     join_batch,
     read_outsiders,
 )
-from ..store.enqueue import NewJob
-from ..store.execute import JobId
 from .after_commit import unblock_after_commit
 
 _PROBLEMS: Final = {

@@ -7,8 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..conf import PgJobsSettings, find_function
-from ..definitions.languages import current_language
-from ..definitions.payloads import encode, encode_payload
+from ..definitions.arguments.payloads import encode, encode_payload
+from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
 from .options import EnqueueOptions
 

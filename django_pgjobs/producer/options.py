@@ -13,9 +13,9 @@ from django.utils import timezone
 
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, overriding_problems
-from ..definitions.keys import plain
+from ..definitions.gates.keys import plain
 from ..exceptions import InvalidOption
-from ..store.dependencies import Dependency
+from ..store.gates.dependencies import Dependency
 from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
 

@@ -16,19 +16,19 @@ from typing import Any, Final
 
 from django.db import transaction
 
-from ..definitions.context import running_job
+from ..definitions.attempts.context import running_job
 from ..exceptions import JobAlreadyStarted
 from ..store.enqueue import NewJob, enqueue_jobs
 from ..store.execute import JobId
 from ..store.keys import (
-    Twin,
+    Duplicate,
+    find_duplicates,
     find_started,
-    find_twins,
-    give_up_keys,
     key_gate,
-    lock_twins,
+    lock_duplicates,
+    release_keys,
     replace_jobs,
-    wait_for_twins,
+    wait_for_duplicates,
 )
 from .after_commit import unblock_after_commit
 from .enqueued import EnqueuedJob, handle_of
@@ -43,7 +43,7 @@ STARTS_WITHIN: Final = timedelta(seconds=1.5)
 #: Seconds between two looks at a job that was just claimed.
 _PAUSE: Final = 0.01
 
-Twins = Mapping[int, Sequence[Twin]]
+Twins = Mapping[int, Sequence[Duplicate]]
 
 
 def enqueue_or_replace(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
@@ -72,7 +72,7 @@ class _TwinSearch:
     def find(self, jobs: Mapping[int, NewJob]) -> Twins:
         """Return the twins of the jobs that have some, by index."""
         running = running_job()
-        found = find_twins(
+        found = find_duplicates(
             self._connection,
             list(jobs.values()),
             starts_within=STARTS_WITHIN,
@@ -85,14 +85,16 @@ class _TwinSearch:
             twins[indexes[twin.position - 1]].append(twin)
         return dict(twins)
 
-    def _finished(self, jobs: Sequence[NewJob], found: Sequence[Twin]) -> list[Twin]:
+    def _finished(self, jobs: Sequence[NewJob], found: Sequence[Duplicate]) -> list[Duplicate]:
         seen = [self._seen[key_gate(job)] for job in jobs]
         for twin in found:
             seen[twin.position - 1].add(twin.id)
         positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
         gone = positions.keys() - {twin.id for twin in found}
         started = find_started(self._connection, gone) if gone else []
-        return [Twin(positions[job_id], job_id, "started", holds_key=False) for job_id in started]
+        return [
+            Duplicate(positions[job_id], job_id, "started", holds_key=False) for job_id in started
+        ]
 
 
 def _attempt(connection: Any, jobs: Sequence[NewJob], search: _TwinSearch) -> list[EnqueuedJob]:
@@ -133,7 +135,7 @@ def _find_settled(search: _TwinSearch, jobs: Sequence[NewJob]) -> Twins:
     return {}
 
 
-def _is_free(job: NewJob, twins: Sequence[Twin]) -> bool:
+def _is_free(job: NewJob, twins: Sequence[Duplicate]) -> bool:
     """Return whether the job can be written without touching a twin."""
     if _holders(twins) or any(twin.state == "waiting" for twin in twins):
         return False
@@ -162,7 +164,7 @@ def _insert(
 def _lock(connection: Any, jobs: Sequence[NewJob], twins: Twins) -> None:
     """Lock the twins that are going to change."""
     ids = [twin.id for index, some in twins.items() for twin in _to_change(jobs[index], some)]
-    lock = wait_for_twins if len(jobs) == 1 else lock_twins
+    lock = wait_for_duplicates if len(jobs) == 1 else lock_duplicates
     if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
 
@@ -185,12 +187,12 @@ def _resolve(connection: Any, jobs: Sequence[NewJob], twins: Twins) -> dict[int,
         change_jobs(connection, changes)
     if holders:
         # These inserts cannot wait: until the commit, others still see the old holders.
-        give_up_keys(connection, holders.values())
+        release_keys(connection, holders.values())
         found |= _insert(connection, jobs, list(holders), twins)
     return found
 
 
-def _to_change(job: NewJob, twins: Sequence[Twin]) -> list[Twin]:
+def _to_change(job: NewJob, twins: Sequence[Duplicate]) -> list[Duplicate]:
     """Return the twins that get new arguments, or else the one that has to give up the key."""
     if waiting := [twin for twin in twins if twin.state == "waiting"]:
         return waiting
@@ -208,11 +210,11 @@ def _leave_started(job: NewJob, job_id: JobId) -> EnqueuedJob:
     return handle_of(job_id, job, "found")
 
 
-def _holders(twins: Sequence[Twin]) -> list[Twin]:
+def _holders(twins: Sequence[Duplicate]) -> list[Duplicate]:
     return [twin for twin in twins if twin.holds_key]
 
 
-def _started(twins: Sequence[Twin]) -> list[Twin]:
+def _started(twins: Sequence[Duplicate]) -> list[Duplicate]:
     return [twin for twin in twins if twin.state == "started"]
 
 

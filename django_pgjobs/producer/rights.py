@@ -7,7 +7,7 @@ from weakref import WeakKeyDictionary
 
 import psycopg
 
-from ..store.gates import may_unblock
+from ..store.gates.admission import may_unblock
 
 #: The answer for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()

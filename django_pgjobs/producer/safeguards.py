@@ -8,11 +8,11 @@ from functools import cache
 from typing import Final
 
 from ..conf import get_settings
+from ..definitions.arguments.encryption import encrypt_arguments
+from ..definitions.arguments.payloads import encode
+from ..definitions.arguments.protection import names_to_encrypt
+from ..definitions.arguments.secret_values import find_secret
 from ..definitions.definition import JobDefinition
-from ..definitions.encryption import encrypt_arguments
-from ..definitions.payloads import encode
-from ..definitions.protection import names_to_encrypt
-from ..definitions.secret_values import find_secret
 from ..exceptions import InvalidPayload
 
 logger = logging.getLogger("django_pgjobs")

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
-from ..definitions.schedules import Schedule, ScheduleOptions, declared
+from ..definitions.schedules.declaration import Schedule, ScheduleOptions, declared
 from ..exceptions import InvalidSchedule
 from ..suggestions import suggest
 

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from typing import Final
 
 from ..store.execute import Executor
-from ..store.gate_names import BATCH, GROUP, JOB, LIMIT
-from ..store.gates import UnblockedLimit, unblock_groups, unblock_limits
+from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
+from ..store.gates.names import BATCH, GROUP, JOB, LIMIT
 from .dependents import unblock_dependents
 
 #: Gates that are looked at together.

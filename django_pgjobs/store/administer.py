@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import TypedDict, Unpack
 
 from ..states import JobStatus
-from .arrays import bigints
+from .connections.arrays import bigints
 from .execute import Executor, JobId, fetch_rows, fetch_values, run
 
 
@@ -194,9 +194,9 @@ def count_ends(connection: Executor, ids: Sequence[int], *, since: datetime) -> 
     return ends
 
 
-def list_bulk_acts(connection: Executor) -> list[int]:
-    """Return the ids of bulk acts that have not ended. See sql/administer/list_bulk_acts.sql."""
-    return fetch_values(connection, "administer/list_bulk_acts", {})
+def list_bulk_actions(connection: Executor) -> list[int]:
+    """Return the ids of bulk acts that have not ended. See sql/administer/list_bulk_actions.sql."""
+    return fetch_values(connection, "administer/list_bulk_actions", {})
 
 
 def limit_lock_wait(connection: Executor, *, timeout: str) -> str:

@@ -104,7 +104,7 @@ def declare_breakers(
 ) -> list[str]:
     """Write the declared breakers; return the names of those that could not be written.
 
-    See sql/maintain/declare_breakers.sql.
+    See sql/breakers/declare_breakers.sql.
 
     Args:
         connection: to the tables.
@@ -122,18 +122,18 @@ def declare_breakers(
         "probes": [row.probes for row in rows],
         "known": list(known),
     }
-    return fetch_values(connection, "maintain/declare_breakers", params)
+    return fetch_values(connection, "breakers/declare_breakers", params)
 
 
 def read_breakers(connection: Executor, *, now: datetime | None = None) -> list[BreakerState]:
-    """Return the state of each breaker. See sql/maintain/read_breakers.sql."""
-    return fetch_rows(connection, "maintain/read_breakers", {"now": now}, BreakerState)
+    """Return the state of each breaker. See sql/breakers/read_breakers.sql."""
+    return fetch_rows(connection, "breakers/read_breakers", {"now": now}, BreakerState)
 
 
 def change_breaker(
     connection: Executor, change: BreakerChange, *, now: datetime | None = None
 ) -> bool:
-    """Change a breaker's state; return success. See sql/maintain/change_breaker.sql."""
+    """Change a breaker's state; return success. See sql/breakers/change_breaker.sql."""
     params = {
         "name": change.name,
         "from_states": list(change.from_states),
@@ -143,35 +143,35 @@ def change_breaker(
         "pause": change.pause,
         "now": now,
     }
-    return bool(fetch_values(connection, "maintain/change_breaker", params))
+    return bool(fetch_values(connection, "breakers/change_breaker", params))
 
 
 def list_holders(connection: Executor) -> list[str]:
-    """Return the breakers that hold jobs. See sql/maintain/list_holders.sql."""
-    return fetch_values(connection, "maintain/list_holders", {})
+    """Return the breakers that hold jobs. See sql/breakers/list_holders.sql."""
+    return fetch_values(connection, "breakers/list_holders", {})
 
 
 def begin_probes(connection: Executor, *, name: str) -> int:
-    """Return the number of probes that are due now. See sql/maintain/begin_probes.sql."""
-    return sum(fetch_values(connection, "maintain/begin_probes", {"name": name}))
+    """Return the number of probes that are due now. See sql/breakers/begin_probes.sql."""
+    return sum(fetch_values(connection, "breakers/begin_probes", {"name": name}))
 
 
 def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[str]:
-    """Make probes pending; return their queues. See sql/maintain/release_probes.sql."""
+    """Make probes pending; return their queues. See sql/breakers/release_probes.sql."""
     params = {"breaker": breaker, "limit": limit}
-    return fetch_values(connection, "maintain/release_probes", params)
+    return fetch_values(connection, "breakers/release_probes", params)
 
 
 def release_held_jobs(connection: Executor, *, breaker: str, limit: int) -> list[str]:
-    """Make held jobs pending; return their queues. See sql/maintain/release_held_jobs.sql."""
+    """Make held jobs pending; return their queues. See sql/breakers/release_held_jobs.sql."""
     params = {"breaker": breaker, "limit": limit}
-    return fetch_values(connection, "maintain/release_held_jobs", params)
+    return fetch_values(connection, "breakers/release_held_jobs", params)
 
 
 def forget_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete old counts; return their number. See sql/maintain/forget_outcomes.sql."""
+    """Delete old counts; return their number. See sql/breakers/forget_outcomes.sql."""
     params = {"kept": kept, "limit": limit}
-    return len(fetch_values(connection, "maintain/forget_outcomes", params))
+    return len(fetch_values(connection, "breakers/forget_outcomes", params))
 
 
 def check_breakers(
@@ -200,9 +200,9 @@ def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: i
 
 
 def forget_breakers(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete keys that are not needed any more. See sql/maintain/forget_breakers.sql."""
+    """Delete keys that are not needed any more. See sql/breakers/forget_breakers.sql."""
     params = {"kept": kept, "limit": limit}
-    return len(fetch_values(connection, "maintain/forget_breakers", params))
+    return len(fetch_values(connection, "breakers/forget_breakers", params))
 
 
 def count_outcomes(

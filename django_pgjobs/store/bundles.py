@@ -27,8 +27,8 @@ from django.db.models import BooleanField, ExpressionWrapper, Q, QuerySet
 from django.db.models.expressions import RawSQL
 
 from ..conf import get_settings
+from .connections.placeholders import PLACEHOLDER
 from .execute import Executor
-from .placeholders import PLACEHOLDER
 
 P = ParamSpec("P")
 T = TypeVar("T")

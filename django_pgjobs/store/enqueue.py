@@ -11,10 +11,10 @@ from typing import Any, Final
 
 from ..sql import statement
 from ..states import JobStatus
-from .dependencies import Dependency
+from .connections.hidden_values import details_hidden
+from .connections.prepared import preparing_cursor
 from .execute import Executor, JobId, fetch_rows, fetch_values
-from .hidden_values import details_hidden
-from .prepared import preparing_cursor
+from .gates.dependencies import Dependency
 
 # What is private comes last: an error quotes the first hundred characters of a line.
 _COPY: Final = (

@@ -17,9 +17,9 @@ from django.db import transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..sql import read_all, statement
-from .bounded_connection import BoundedConnection
-from .hidden_values import cursors_of
-from .placeholders import NumberedCursor
+from .connections.bounded import BoundedConnection
+from .connections.hidden_values import cursors_of
+from .connections.placeholders import NumberedCursor
 
 JobId = NewType("JobId", int)
 FenceToken = NewType("FenceToken", int)

@@ -13,7 +13,8 @@ import psycopg
 
 from ..sql import statement
 from ..states import JobStatus, Outcome
-from .arrays import bigints
+from .connections.arrays import bigints
+from .connections.stateless import execute_together
 from .enqueue import NewJob, params_of
 from .execute import (
     Executor,
@@ -26,7 +27,6 @@ from .execute import (
     fetch_values,
     run,
 )
-from .stateless_connections import execute_together
 
 
 # Not frozen: creating one would take three times as long, and there is one for each job.

@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
-from .arrays import bigints
+from .connections.arrays import bigints
 from .enqueue import KeyPolicy, NewJob
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
-from .gate_names import DEBOUNCE, KEY
+from .gates.names import DEBOUNCE, KEY
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,7 +30,7 @@ class KeyHolder:
 
 
 @dataclass(frozen=True, slots=True)
-class Twin:
+class Duplicate:
     """An unfinished job with the key at ``position`` (from 1) of a call.
 
     Attributes:
@@ -84,26 +84,26 @@ def share_keys(connection: Executor, gates: Mapping[JobId, str]) -> None:
     execute(connection, "keys/share_keys", params)
 
 
-def find_twins(
+def find_duplicates(
     connection: Executor,
     jobs: Sequence[NewJob],
     *,
     starts_within: timedelta,
     own_id: int | None,
-) -> list[Twin]:
-    """Return the unfinished jobs with the keys of ``jobs``. See sql/keys/find_twins.sql."""
+) -> list[Duplicate]:
+    """Return the unfinished jobs with the keys of ``jobs``. See sql/keys/find_duplicates.sql."""
     params = {**_keys_and_gates(jobs), "starts_within": starts_within, "own_id": own_id}
-    return fetch_rows(connection, "keys/find_twins", params, Twin)
+    return fetch_rows(connection, "keys/find_duplicates", params, Duplicate)
 
 
-def lock_twins(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs without waiting; return those that were locked. See sql/keys/lock_twins.sql."""
-    return fetch_values(connection, "keys/lock_twins", {"ids": bigints(ids)})
+def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs without waiting; return those that were locked. See sql/keys/lock_duplicates.sql."""
+    return fetch_values(connection, "keys/lock_duplicates", {"ids": bigints(ids)})
 
 
-def wait_for_twins(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs; return those that are still unfinished. See sql/keys/wait_for_twins.sql."""
-    return fetch_values(connection, "keys/wait_for_twins", {"ids": bigints(sorted(ids))})
+def wait_for_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Lock jobs; return those that are still unfinished. See sql/keys/wait_for_duplicates.sql."""
+    return fetch_values(connection, "keys/wait_for_duplicates", {"ids": bigints(sorted(ids))})
 
 
 def lock_debounced(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId]:
@@ -121,9 +121,9 @@ def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
 
 
-def give_up_keys(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Take their keys from locked jobs. See sql/keys/give_up_keys.sql."""
-    execute(connection, "keys/give_up_keys", {"ids": bigints(ids)})
+def release_keys(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Take their keys from locked jobs. See sql/keys/release_keys.sql."""
+    execute(connection, "keys/release_keys", {"ids": bigints(ids)})
 
 
 def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 from typing import Any
 
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values
-from .gates import place_jobs
+from .gates.admission import assign_positions
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ class FiredSlot:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Advance:
-    """The new state of a schedule that was handled; see sql/maintain/advance_schedules.sql."""
+    """The new state of a schedule that was handled; see sql/schedules/advance_schedules.sql."""
 
     id: int
     handled_until: datetime | None
@@ -128,29 +128,29 @@ class SlotRecord:
 def lock_due_schedules(
     connection: Executor, *, limit: int, now: datetime | None = None
 ) -> list[DueSchedule]:
-    """Lock and return the schedules that are due. See sql/maintain/lock_due_schedules.sql."""
+    """Lock and return the schedules that are due. See sql/schedules/lock_due_schedules.sql."""
     params = {"limit": limit, "now": now}
-    return fetch_rows(connection, "maintain/lock_due_schedules", params, DueSchedule)
+    return fetch_rows(connection, "schedules/lock_due_schedules", params, DueSchedule)
 
 
 def list_unfinished_jobs(connection: Executor, ids: Sequence[JobId]) -> list[JobId]:
-    """Return the jobs that have not finished. See sql/maintain/list_unfinished_jobs.sql."""
-    return fetch_values(connection, "maintain/list_unfinished_jobs", {"ids": list(ids)})
+    """Return the jobs that have not finished. See sql/schedules/list_unfinished_jobs.sql."""
+    return fetch_values(connection, "schedules/list_unfinished_jobs", {"ids": list(ids)})
 
 
 def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[HeldSlot]:
-    """Return the slots of unique jobs that do not fire. See sql/maintain/find_held_slots.sql."""
+    """Return the slots of unique jobs that do not fire. See sql/schedules/find_held_slots.sql."""
     params = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "idempotency_keys": [firing.idempotency_key for firing in firings],
     }
-    return fetch_rows(connection, "maintain/find_held_slots", params, HeldSlot)
+    return fetch_rows(connection, "schedules/find_held_slots", params, HeldSlot)
 
 
 def fire_slots(
     connection: Executor, firings: Sequence[Firing], *, now: datetime | None = None
 ) -> list[FiredSlot]:
-    """Enqueue a job for each slot that has not fired. See sql/maintain/fire_slots.sql."""
+    """Enqueue a job for each slot that has not fired. See sql/schedules/fire_slots.sql."""
     params: dict[str, Any] = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
@@ -163,28 +163,28 @@ def fire_slots(
         "metas": [firing.meta for firing in firings],
         "now": now,
     }
-    fired = fetch_rows(connection, "maintain/fire_slots", params, FiredSlot)
+    fired = fetch_rows(connection, "schedules/fire_slots", params, FiredSlot)
     if any(params["group_keys"]):
-        place_jobs(connection, sorted(slot.job_id for slot in fired))
+        assign_positions(connection, sorted(slot.job_id for slot in fired))
     return fired
 
 
 def skip_slots(
     connection: Executor, slots: Sequence[tuple[int, datetime]], *, now: datetime | None = None
 ) -> None:
-    """Record slots, by schedule, that do not fire. See sql/maintain/skip_slots.sql."""
+    """Record slots, by schedule, that do not fire. See sql/schedules/skip_slots.sql."""
     params = {
         "schedule_ids": [schedule_id for schedule_id, _ in slots],
         "slots": [slot for _, slot in slots],
         "now": now,
     }
-    execute(connection, "maintain/skip_slots", params)
+    execute(connection, "schedules/skip_slots", params)
 
 
 def advance_schedules(
     connection: Executor, advances: Sequence[Advance], *, now: datetime | None = None
 ) -> None:
-    """Move schedules on to their next slots. See sql/maintain/advance_schedules.sql."""
+    """Move schedules on to their next slots. See sql/schedules/advance_schedules.sql."""
     params = {
         "ids": [advance.id for advance in advances],
         "handled_until": [advance.handled_until for advance in advances],
@@ -194,15 +194,15 @@ def advance_schedules(
         "problems": [advance.problem for advance in advances],
         "now": now,
     }
-    execute(connection, "maintain/advance_schedules", params)
+    execute(connection, "schedules/advance_schedules", params)
 
 
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:
-    """Delete old records of slots. See sql/maintain/prune_slots.sql."""
+    """Delete old records of slots. See sql/schedules/prune_slots.sql."""
     params = {"retention": retention, "limit": limit, "now": now}
-    return fetch_values(connection, "maintain/prune_slots", params)
+    return fetch_values(connection, "schedules/prune_slots", params)
 
 
 def list_late_schedules(

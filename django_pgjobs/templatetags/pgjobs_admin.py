@@ -6,6 +6,6 @@ from django.apps import apps
 
 # Django imports every module here for a site's first template, also if the site has no admin.
 if apps.is_installed("django.contrib.admin"):
-    from ..admin.tags import register
+    from ..admin.common.tags import register
 
     __all__ = ["register"]

@@ -14,9 +14,9 @@ from django.db.models import F, QuerySet
 from django.db.models.expressions import RawSQL
 
 from ..conf import get_settings
+from ..definitions.arguments.encryption import stored_arguments
+from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
-from ..definitions.encryption import stored_arguments
-from ..definitions.payloads import encode_value
 from ..definitions.registry import registry
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest

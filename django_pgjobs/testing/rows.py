@@ -14,9 +14,9 @@ from ..producer.jobs import JobRequest
 from ..shards import on_shard_of
 from ..states import FINAL, JobStatus, Outcome
 from ..store.claim import ClaimedJob, claim_jobs_of_tenant
+from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
 from ..store.finish import Ending, Success, complete_jobs, end_attempts
-from ..store.sessions import new_process_id
 
 #: How long a job waits that was delayed, has failed or was snoozed.
 _WAIT: Final = timedelta(hours=1)

@@ -11,10 +11,10 @@ from typing import Any, Final, Literal
 
 from .. import signals
 from ..conf import get_shards
-from ..definitions.context import JobContext
-from ..definitions.encryption import read_arguments
-from ..definitions.errors import BETWEEN
-from ..definitions.payloads import decode_stored
+from ..definitions.arguments.encryption import read_arguments
+from ..definitions.arguments.payloads import decode_stored
+from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.errors import BETWEEN
 from ..definitions.registry import registry
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models.jobs import find_job

@@ -11,13 +11,13 @@ from django.db.models import Max, Min, Q, QuerySet
 
 from ..conf import get_settings
 from ..definitions.registry import registry
-from ..definitions.slots import Defaults
+from ..definitions.schedules.slots import Defaults
 from ..maintenance.scheduler import Scheduler
 from ..models import CronSchedule
 from ..producer.jobs import JobRequest
 from ..shards import shards_in_reach
 from ..store.execute import JobId
-from ..store.maintain import read_clock
+from ..store.maintenance.upkeep import read_clock
 from .session import CallersSession
 
 _ALL: Final = 1_000_000

@@ -9,8 +9,8 @@ import psycopg
 from django.db import connections
 
 from ..conf import get_shards
-from ..store.placeholders import numbered
-from ..store.sessions import Session
+from ..store.connections.placeholders import numbered
+from ..store.connections.sessions import Session
 
 
 class CallersSession(Session):

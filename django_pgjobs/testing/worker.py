@@ -29,9 +29,9 @@ from ..models import ActiveJob
 from ..states import Outcome
 from ..store.breakers import list_holders
 from ..store.claim import list_queues, stage_jobs
+from ..store.connections.sessions import Session
 from ..store.finish import AttemptOutcome, Ending
-from ..store.maintain import end_pauses, expire_jobs, read_clock, reap_leases
-from ..store.sessions import Session
+from ..store.maintenance.upkeep import end_pauses, expire_jobs, read_clock, reap_leases
 from ..worker.attempts import Attempt
 from ..worker.claim.queue_order import QueueOrder
 from ..worker.feed import Feed
@@ -170,7 +170,7 @@ class InlineWorker(Worker):
 
     def abandon(self, attempt: Attempt) -> None:
         """Leave an attempt and its chunk as a worker does that dies, and end the leases."""
-        self._feed.in_hand.remove(attempt.together)
+        self._feed.in_flight.remove(attempt.together)
         ids = [one.job.id for one in attempt.together]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
         rows.update(lease_expires=F("locked_at"))

@@ -8,8 +8,8 @@ from collections.abc import Callable, ItemsView, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from ..definitions.chunks import ChunkedJob
-from ..definitions.context import JobContext
+from ..definitions.attempts.chunks import ChunkedJob
+from ..definitions.attempts.context import JobContext
 from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
 from .capacity import Load

@@ -71,30 +71,30 @@ class Load:
     Attributes:
         size: handlers that run at a time.
         run_time: how long they take.
-        in_hand: jobs claimed for it whose outcome is not written yet.
+        in_flight: jobs claimed for it whose outcome is not written yet.
         moved_at: when a job last began at once, or ended.
     """
 
     size: int
     run_time: RunTime = field(default_factory=RunTime)
-    in_hand: int = 0
+    in_flight: int = 0
     moved_at: float = 0.0
 
     def add(self, jobs: int) -> None:
         """Count jobs that were claimed."""
-        if self.in_hand < self.size:
+        if self.in_flight < self.size:
             self.moved_at = monotonic()
-        self.in_hand += jobs
+        self.in_flight += jobs
 
     def remove(self, jobs: int) -> None:
         """Free the places of jobs that have ended, even if their outcome waits for a lock."""
-        self.in_hand -= jobs
+        self.in_flight -= jobs
         self.moved_at = monotonic()
 
     @property
     def free(self) -> int:
         """How many more jobs could begin at once."""
-        return max(0, self.size - self.in_hand)
+        return max(0, self.size - self.in_flight)
 
     @property
     def room(self) -> int:
@@ -103,16 +103,16 @@ class Load:
         So fast jobs are claimed many at a time. Where nothing has moved in a full pool for longer
         than all prefetched jobs should take, the average is wrong: nothing more is claimed ahead.
         """
-        if self.in_hand >= self.size and monotonic() - self.moved_at > AHEAD:
+        if self.in_flight >= self.size and monotonic() - self.moved_at > AHEAD:
             return 0
         wanted = jobs_in_hand(self.size, self.run_time.seconds)
         refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))
-        return wanted - self.in_hand if self.in_hand < refill_below else 0
+        return wanted - self.in_flight if self.in_flight < refill_below else 0
 
     @property
     def is_ahead(self) -> bool:
         """True when some jobs in hand have to wait for others."""
-        return self.in_hand > self.size
+        return self.in_flight > self.size
 
 
 class Capacity:

@@ -20,9 +20,9 @@ from typing import Final
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..store.claim import ClaimedJob
+from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
 from ..store.finish import AttemptOutcome
-from ..store.sessions import Session, SessionOptions
 from .attempts import Attempt, AttemptsInHand, context_of
 from .capacity import Capacity, Turns
 from .claim.admission import Admission
@@ -102,7 +102,7 @@ class Feed:
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
-        self.in_hand = AttemptsInHand(worker.capacity.loads, worker.turns.changed)
+        self.in_flight = AttemptsInHand(worker.capacity.loads, worker.turns.changed)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -130,9 +130,9 @@ class Feed:
 
         Else a server that is down would keep the pools from the jobs of all others.
         """
-        ended = {attempt for attempt in self.in_hand.all() if attempt.has_ended}
+        ended = {attempt for attempt in self.in_flight.all() if attempt.has_ended}
         if unwritten := ended & self._ended:
-            self.in_hand.set_aside(unwritten)
+            self.in_flight.set_aside(unwritten)
         self._ended = ended
 
     def _new_order(self, registry: Registry) -> QueueOrder:
@@ -152,7 +152,7 @@ class Feed:
         return Finisher(
             session=self._new_session("finish"),
             worker_id=self._worker.id,
-            in_hand=self.in_hand,
+            in_flight=self.in_flight,
             backoff_base=self._settings.backoff_base,
             backoff_cap=self._settings.backoff_cap,
             random=self._worker.random,
@@ -168,7 +168,7 @@ class Feed:
                 "heartbeat", max(settings.lease_duration / 3, _HEARTBEAT_TIMEOUT)
             ),
             worker_id=self._worker.id,
-            in_hand=self.in_hand,
+            in_flight=self.in_flight,
             lease=settings.lease_duration,
             interval=settings.heartbeat_interval,
             check_interval=min(settings.poll_interval, settings.heartbeat_interval),
@@ -218,7 +218,7 @@ class Feed:
             order=self.order,
             discovers_queues=self._worker.options.queues is None,
             capacity=self._worker.capacity,
-            in_hand=self.in_hand,
+            in_flight=self.in_flight,
             turns=self._worker.turns,
             admission=self.admission,
             chunks=self._chunks,
@@ -252,7 +252,7 @@ class Feed:
         attempts = self._attempts_of(jobs)
         self._chunks.form(attempts)
         # In hand before they run: a job that waits for a slot needs its lease renewed too.
-        self.in_hand.add(attempts)
+        self.in_flight.add(attempts)
         self._worker.submit([attempt for attempt in attempts if attempt.takes_place])
 
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:

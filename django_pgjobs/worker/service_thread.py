@@ -16,7 +16,7 @@ from typing import Final
 import psycopg
 
 from ..conf import get_settings
-from ..store.sessions import Session
+from ..store.connections.sessions import Session
 from .outages import LONGEST_PAUSE, Outage, describe, pause_after
 from .watchdog import StallDetector, VitalThread
 

@@ -13,8 +13,8 @@ from ..definitions.registry import Registry
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
-from ..store.gate_names import LIMIT
-from ..store.gates import Head, UnblockedLimit, list_lines, read_heads, recall_lines
+from ..store.gates.admission import Head, UnblockedLimit, list_lines, read_heads, recall_lines
+from ..store.gates.names import LIMIT
 
 #: Seconds between two looks for jobs at limits that they have no longer, and after a find.
 _STRAYS_EVERY: Final = 30.0

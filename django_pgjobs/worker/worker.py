@@ -26,8 +26,8 @@ from typing import ClassVar, Final
 
 from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry
+from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
-from ..store.sessions import RESPONSE_FACTOR, new_process_id
 from .attempts import Attempt
 from .capacity import WAIT_AT_MOST, Capacity, RunTime, Turns
 from .feed import Feed, FeedDependencies, Finishers
@@ -223,7 +223,7 @@ class Worker:
         with self._turns.changed:
             if has_work_left:
                 self._found_empty[feed] = 0
-            elif not any(one.in_hand for one in self._feeds):
+            elif not any(one.in_flight for one in self._feeds):
                 self._found_empty[feed] += 1
             # Twice among shards: one may have looked before another's last job enqueued there.
             looks = min(2, len(self._feeds))
@@ -256,7 +256,7 @@ class Worker:
 
     def _wake_claimers(self) -> None:
         for feed in self._feeds:
-            feed.in_hand.wake_claimer()
+            feed.in_flight.wake_claimer()
 
     def _drain(self) -> None:
         deadline = monotonic() + self._settings.shutdown_timeout.total_seconds()
@@ -268,10 +268,10 @@ class Worker:
         self._release(self._pools.begin_drain())
         for feed in self._feeds:
             feed.stop_listening()
-            feed.in_hand.wait_until_none(timeout=_until(deadline))
+            feed.in_flight.wait_until_none(timeout=_until(deadline))
         # Handlers that can be killed are dead before others may claim their jobs.
         self._pools.stop()
-        left = [attempt for feed in self._feeds for attempt in feed.in_hand.all()]
+        left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
         self._finisher.submit_all(
             [(one, self._steps.own_outcome(one) or released(one)) for one in left]
         )

@@ -9,7 +9,7 @@ import pytest
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.store.maintain import reap_leases
+from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.acceptance.jobs import (
     blocking_async,
     count_async,

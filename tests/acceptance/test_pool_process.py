@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from django_pgjobs.administration import operations
-from django_pgjobs.definitions.payloads import unkept_reason
+from django_pgjobs.definitions.arguments.payloads import unkept_reason
 from tests.acceptance.jobs import (
     crash_apart,
     fork_and_crash,

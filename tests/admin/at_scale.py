@@ -11,7 +11,7 @@ from statistics import median
 import psycopg
 import pytest
 
-from django_pgjobs.admin import timeouts
+from django_pgjobs.admin.common import timeouts
 from django_pgjobs.administration.bulk import previews
 from tests.night import Night
 

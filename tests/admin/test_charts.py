@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from django_pgjobs.admin.charts import HEIGHT, sparkline
+from django_pgjobs.admin.common.charts import HEIGHT, sparkline
 
 
 def lengths(path):

@@ -15,8 +15,8 @@ from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.store.breakers import BreakerChange, change_breaker, read_breakers
-from django_pgjobs.store.database_state import read_database_state
-from django_pgjobs.store.maintain import record_worker
+from django_pgjobs.store.maintenance.database_state import read_database_state
+from django_pgjobs.store.maintenance.upkeep import record_worker
 from django_pgjobs.testing import advance, run_jobs
 from django_pgjobs.worker.capacity import Capacity
 from tests import factories

@@ -11,9 +11,9 @@ from django.contrib import admin
 from django.db import connection
 from django.db.models import Count, F
 
-from django_pgjobs.admin import keysets
+from django_pgjobs.admin.common import keysets
+from django_pgjobs.admin.common.lists import ListPage
 from django_pgjobs.admin.jobs import counts, list_page
-from django_pgjobs.admin.lists import ListPage
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from tests import factories
 

@@ -10,9 +10,10 @@ from django.db import connections
 from django.urls import reverse
 from django.utils import timezone
 
-from django_pgjobs.admin import overview, timeouts
-from django_pgjobs.admin.hosts import read_hosts
+from django_pgjobs.admin.common import timeouts
 from django_pgjobs.admin.jobs.facts import read_facts
+from django_pgjobs.admin.overview import page as overview
+from django_pgjobs.admin.overview.hosts import read_hosts
 from django_pgjobs.models import QueueConfig
 from django_pgjobs.observability import health, problems
 from tests import factories

@@ -9,7 +9,7 @@ from html.parser import HTMLParser
 import pytest
 from django.contrib import admin
 
-from django_pgjobs.definitions.payloads import encode_unkept
+from django_pgjobs.definitions.arguments.payloads import encode_unkept
 from django_pgjobs.models import JobAttempt, JobWorker
 from tests import factories
 from tests.app.jobs import noop

@@ -14,12 +14,12 @@ from django.test import Client
 from django.urls import reverse
 from django.utils import translation
 
-from django_pgjobs.admin import timeouts
+from django_pgjobs.admin.common import timeouts
 from django_pgjobs.administration import bulk, operations, schedules
 from django_pgjobs.administration.audit import acting_from, record
-from django_pgjobs.administration.deputies import Deputy
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.rescheduling import reschedule
+from django_pgjobs.administration.system_actors import SystemActor
 from django_pgjobs.exceptions import PermissionRequired, ScheduleNotFound
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, CronSchedule, TenantConfig
 from django_pgjobs.observability.diagnosis import diagnose_row
@@ -193,7 +193,7 @@ def test_no_form_writes_what_belongs_to_others(client):
 
 
 def test_an_act_that_could_reach_no_tenant_is_not_shown_to_those_of_all(client):
-    stranger = Deputy(name="stranger", tenants=frozenset({OTHER}))
+    stranger = SystemActor(name="stranger", tenants=frozenset({OTHER}))
     bulk.ask(stranger, "cancel", UnfinishedFilter(tenant=9), total=0)
 
     page = client.get(reverse("admin:django_pgjobs_auditentry_changelist"))

@@ -13,7 +13,7 @@ from django_pgjobs.administration.bulk import Pace, pace, work
 from django_pgjobs.administration.bulk.pace import Batch, next_batch
 from django_pgjobs.administration.filters import ChosenJobs, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.maintenance.bulk_acts import BulkActor
+from django_pgjobs.maintenance.bulk_actions import BulkActor
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, CompletedJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.administer import Ends

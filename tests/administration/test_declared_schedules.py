@@ -13,7 +13,7 @@ from django_pgjobs.apps import _after_migrate
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry, registry
-from django_pgjobs.definitions.schedules import ScheduleOptions, declared
+from django_pgjobs.definitions.schedules.declaration import ScheduleOptions, declared
 from django_pgjobs.exceptions import InvalidSchedule
 from django_pgjobs.maintenance.scheduler import Scheduler
 from django_pgjobs.models import CronSchedule

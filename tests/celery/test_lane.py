@@ -15,7 +15,7 @@ from django.utils.module_loading import import_string
 from django_pgjobs import JobContext, enqueue_many
 from django_pgjobs.celery import consumer, send
 from django_pgjobs.checks import check_settings
-from django_pgjobs.definitions.encryption import new_key
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery

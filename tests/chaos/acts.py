@@ -195,7 +195,7 @@ class Chaos:
         self._hold("LOCK TABLE jobs_completed IN ACCESS EXCLUSIVE MODE", fault)
 
     def begin_epoch(self, fault: Fault) -> None:
-        self._sql(statement("maintain/move_epoch"))
+        self._sql(statement("epochs/move_epoch"))
 
     def _hold(self, query: str, fault: Fault, *, begin: str = "BEGIN") -> None:
         with self._site.connect() as connection:

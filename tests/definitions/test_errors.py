@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from asgiref.sync import async_to_sync
 
-from django_pgjobs.definitions.errors import (
+from django_pgjobs.definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
     class_path,

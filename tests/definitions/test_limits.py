@@ -8,9 +8,9 @@ from uuid import UUID
 
 import pytest
 
+from django_pgjobs.definitions.arguments.payloads import encode_payload
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.limits import Limit
-from django_pgjobs.definitions.payloads import encode_payload
+from django_pgjobs.definitions.gates.limits import Limit
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidHandler
 

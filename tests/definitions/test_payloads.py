@@ -19,7 +19,7 @@ from django.utils.safestring import mark_safe
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from django_pgjobs.definitions.payloads import (
+from django_pgjobs.definitions.arguments.payloads import (
     MAX_DEPTH,
     decode_payload,
     decode_value,

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from django_pgjobs.definitions.previews import preview
+from django_pgjobs.definitions.schedules.previews import preview
 from django_pgjobs.exceptions import InvalidSchedule
 
 

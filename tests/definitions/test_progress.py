@@ -74,7 +74,7 @@ def test_without_a_timeout_progress_may_stand_still():
 
 def test_progress_that_stands_still_has_stalled(monkeypatch):
     now = 0.0
-    monkeypatch.setattr("django_pgjobs.definitions.progress.monotonic", lambda: now)
+    monkeypatch.setattr("django_pgjobs.definitions.attempts.progress.monotonic", lambda: now)
     job = context(timedelta(seconds=10))
     states = []
 

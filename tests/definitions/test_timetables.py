@@ -7,7 +7,7 @@ from itertools import islice
 
 import pytest
 
-from django_pgjobs.definitions.timetables import read_timetable
+from django_pgjobs.definitions.schedules.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 from tests.definitions.slots import next_slot
 

@@ -10,8 +10,8 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from django_pgjobs.definitions.code import code_of
-from django_pgjobs.definitions.typed_text import kinds_of, text_of, value_of
+from django_pgjobs.definitions.arguments.code import code_of
+from django_pgjobs.definitions.arguments.typed_text import kinds_of, text_of, value_of
 from tests.app import jobs
 
 VALUES = [

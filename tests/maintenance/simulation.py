@@ -28,7 +28,7 @@ KILLS = 100
 def schedule_for_ever(conninfo: str) -> None:
     """Fire what is due by the clock of the table, until killed."""
     from django_pgjobs.definitions.registry import Registry
-    from django_pgjobs.definitions.slots import Defaults
+    from django_pgjobs.definitions.schedules.slots import Defaults
     from django_pgjobs.maintenance.scheduler import Scheduler
 
     scheduler = Scheduler(

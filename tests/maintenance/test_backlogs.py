@@ -7,7 +7,12 @@ import pytest
 from django_pgjobs.maintenance.epochs import EpochKeeper
 from django_pgjobs.maintenance.pending_epochs import MOST_KEPT
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store.epochs import move_epoch, read_epochs, use_floors, write_floors
+from django_pgjobs.store.maintenance.epochs import (
+    move_epoch,
+    read_epochs,
+    use_floors,
+    write_floors,
+)
 from tests import factories
 from tests.fix_database import empty_rows
 from tests.store import calls

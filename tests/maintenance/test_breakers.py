@@ -21,7 +21,7 @@ from django_pgjobs.store.breakers import (
     declare_breakers,
 )
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.maintain import expire_jobs
+from django_pgjobs.store.maintenance.upkeep import expire_jobs
 from tests import factories
 from tests.invariants import check_invariants
 from tests.store.calls import LEASE, claim_jobs, claim_jobs_of_tenant, complete, end

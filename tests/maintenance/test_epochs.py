@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.maintenance.epochs import EpochKeeper
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.enqueue import reserve_ids
-from django_pgjobs.store.epochs import list_writers, read_epochs
+from django_pgjobs.store.maintenance.epochs import list_writers, read_epochs
 from tests import factories
 
 

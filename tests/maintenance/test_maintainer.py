@@ -16,7 +16,7 @@ from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.reaper import Reaper
 from django_pgjobs.maintenance.service import Report
-from django_pgjobs.store.sessions import Session
+from django_pgjobs.store.connections.sessions import Session
 from tests import factories
 
 

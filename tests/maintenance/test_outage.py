@@ -6,8 +6,8 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.definitions.breakers import RetryBudget
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.gates.breakers import RetryBudget
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.breakers import BreakerKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt

@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime, timedelta
 from django_pgjobs.maintenance import partitions as module
 from django_pgjobs.maintenance.partitions import Partitioner, missing_days, past_retention
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.partitions import Partition, create_partition, list_partitions
+from django_pgjobs.store.maintenance.partitions import Partition, create_partition, list_partitions
 from tests import factories
 from tests.fix_database import wait_until_blocked
 from tests.store import calls

@@ -13,8 +13,8 @@ import pytest
 from django_pgjobs.maintenance.epochs import EpochKeeper
 from django_pgjobs.sql import statement
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.epochs import read_epochs
-from django_pgjobs.store.sessions import connect as connect_worker
+from django_pgjobs.store.connections.sessions import connect as connect_worker
+from django_pgjobs.store.maintenance.epochs import read_epochs
 from tests.worker.claims import claimer, fill, finish
 
 BATCH = 100

@@ -9,8 +9,8 @@ import pytest
 from django_pgjobs import signals
 from django_pgjobs.maintenance.reaper import Reaper, _has_gap
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.minutes import read_history
-from django_pgjobs.store.statistics import read_statistics
+from django_pgjobs.store.monitoring.minutes import read_history
+from django_pgjobs.store.monitoring.statistics import read_statistics
 from tests import factories
 
 LEASE = timedelta(minutes=5)

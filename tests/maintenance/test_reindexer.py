@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.maintenance import reindexer as module
 from django_pgjobs.maintenance.reindexer import Reindexer
-from django_pgjobs.store.sessions import Session
+from django_pgjobs.store.connections.sessions import Session
 from tests.worker.claims import fill
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.definitions.slots import Defaults
+from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.scheduler import Scheduler, SlotPruner
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.enqueue import enqueue_job

@@ -8,7 +8,7 @@ import pytest
 
 from django_pgjobs.maintenance.epochs import EpochKeeper
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.epochs import read_epochs, set_waiting_floor
+from django_pgjobs.store.maintenance.epochs import read_epochs, set_waiting_floor
 from tests import factories
 from tests.fix_workers import wait_until
 

@@ -13,7 +13,7 @@ from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.service import Report
 from django_pgjobs.management import liveness
 from django_pgjobs.management.liveness import SignsOfLife, run_maintenance
-from django_pgjobs.store.sessions import Session
+from django_pgjobs.store.connections.sessions import Session
 
 #: More checks than a loop may make no progress for.
 CHECKS = 1_000

@@ -17,7 +17,7 @@ from django_pgjobs.administration import bulk
 from django_pgjobs.administration.filters import UnsuccessfulFilter
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.models import BulkAct
-from django_pgjobs.store.partitions import PARTITIONED
+from django_pgjobs.store.maintenance.partitions import PARTITIONED
 
 ADMIN = "/admin/django_pgjobs/"
 

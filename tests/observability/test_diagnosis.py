@@ -15,7 +15,7 @@ from django_pgjobs.maintenance.stager import Expirer
 from django_pgjobs.models import ActiveJob, Limit, QueueConfig, TenantConfig
 from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.maintain import record_worker
+from django_pgjobs.store.maintenance.upkeep import record_worker
 from tests import factories
 from tests.app.jobs import noop
 from tests.worker.turns import Turns, registry_of

@@ -9,7 +9,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs.observability.doctor import check_database
-from django_pgjobs.store.database_state import (
+from django_pgjobs.store.maintenance.database_state import (
     Connections,
     DatabaseState,
     JobsTable,

@@ -11,7 +11,7 @@ from django.core.management import call_command
 
 from django_pgjobs.administration.targets import set_target
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.errors import NEEDS_NEWER_CODE
+from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.observability import server_checks
 from django_pgjobs.observability.health import read_health

@@ -23,7 +23,7 @@ from django_pgjobs.definitions.registry import registry as definitions
 from django_pgjobs.observability.metrics import register
 from django_pgjobs.observability.opentelemetry import register as register_opentelemetry
 from django_pgjobs.observability.samples import METRICS, Kind
-from django_pgjobs.store.statistics import Statistic, add_statistics
+from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 from tests.docs.blocks import DOCS, blocks_of
 from tests.programs import require_program

@@ -8,7 +8,7 @@ import pytest
 from django.core.management import CommandError, call_command
 
 from django_pgjobs.observability.plans import judge_statements
-from django_pgjobs.store.explain import routine_statements
+from django_pgjobs.store.monitoring.explain import routine_statements
 
 
 def fill(connection, jobs: int, *, analyze: bool = True) -> None:

@@ -22,7 +22,7 @@ from django_pgjobs.administration.operations import purge, redrive
 from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.checks import check_settings
 from django_pgjobs.conf import get_settings
-from django_pgjobs.definitions.encryption import new_key
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import (
     OperationError,
     PayloadNotStored,

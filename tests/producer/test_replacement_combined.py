@@ -60,7 +60,7 @@ def after_look(number, act):
 
     def wrapper(execute, sql, params, many, context):
         result = execute(sql, params, many, context)
-        if "find_twins" in sql and next(looks) == number:
+        if "find_duplicates" in sql and next(looks) == number:
             act()
         return result
 

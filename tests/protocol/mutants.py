@@ -15,11 +15,13 @@ import psycopg
 from django_pgjobs.models import ActiveJob, JobAttempt, Quota
 from django_pgjobs.producer.dependents import unblock_dependents
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import administer, gates, keys, maintain, quotas, schedules
+from django_pgjobs.store import administer, keys, quotas, schedules
 from django_pgjobs.store.cursors import save_cursor, take_cursor
-from django_pgjobs.store.dependencies import Dependency, add_dependencies
 from django_pgjobs.store.enqueue import KeyPolicy
-from django_pgjobs.store.gates import Entry
+from django_pgjobs.store.gates import admission as gates
+from django_pgjobs.store.gates.admission import Entry
+from django_pgjobs.store.gates.dependencies import Dependency, add_dependencies
+from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
 from tests.fix_database import conninfo_of, wait_until_blocked
 from tests.store import calls
@@ -107,7 +109,7 @@ def a_cancelled_attempt_is_lost_too(connection):
 
 def what_is_in_hand_has_an_answer(connection):
     job = factories.running_job()
-    assert calls.give_back(connection, in_hand=[job.fence_token]) == []
+    assert calls.give_back(connection, in_flight=[job.fence_token]) == []
 
 
 def a_slot_fires_once(connection):
@@ -159,7 +161,7 @@ def a_quota_is_used_up(connection):
 
 def whoever_is_put_off_loses_its_turn(connection):
     job = factories.pending_job(group_key="k")
-    gates.place_jobs(connection, [job.id])
+    gates.assign_positions(connection, [job.id])
     connection.execute("UPDATE job_places SET place = -place")
     administer.reschedule_jobs(connection, [job.id], at=None, delay=calls.LEASE)
     assert connection.execute("SELECT place > 0 FROM job_places").fetchone() == (True,)
@@ -661,7 +663,7 @@ MUTANTS = [
     Mutant(
         "an epoch of running rows ends while rows are left",
         {
-            "maintain/raise_running_epoch_low": [
+            "epochs/raise_running_epoch_low": [
                 ("AND jobs_active.locked_at IS NOT NULL", "AND false"),
             ]
         },
@@ -669,13 +671,13 @@ MUTANTS = [
     ),
     Mutant(
         "an epoch of running rows ends while a claim is under way",
-        {"maintain/list_claims": [("WHERE pg_locks", "WHERE false AND pg_locks")]},
+        {"epochs/list_claims": [("WHERE pg_locks", "WHERE false AND pg_locks")]},
         ("a new epoch, a claim under a cap, and then the next one",),
     ),
     Mutant(
         "an epoch ends while rows are left",
         {
-            "maintain/raise_epoch_low": [
+            "epochs/raise_epoch_low": [
                 (
                     "    WHERE NOT EXISTS (SELECT FROM kept",
                     "    WHERE false AND NOT EXISTS (SELECT FROM kept",
@@ -687,7 +689,7 @@ MUTANTS = [
     Mutant(
         "a sweep that finds no pending rows",
         {
-            "maintain/restamp_pending": [
+            "epochs/restamp_pending": [
                 ("epoch < (SELECT place.oldest FROM place)", "epoch < 0"),
             ]
         },
@@ -696,7 +698,7 @@ MUTANTS = [
     Mutant(
         "a sweep that believes every floor",
         {
-            "maintain/restamp_pending": [
+            "epochs/restamp_pending": [
                 (
                     "OR (jobs_active.claim_order, jobs_active.id) <",
                     "OR false AND (jobs_active.claim_order, jobs_active.id) <",
@@ -708,7 +710,7 @@ MUTANTS = [
     Mutant(
         "a floor behind rows that somebody has locked",
         {
-            "maintain/write_floors": [
+            "epochs/write_floors": [
                 (
                     "LIMIT 1\n        ) AS front",
                     "LIMIT 1\n            FOR NO KEY UPDATE SKIP LOCKED\n        ) AS front",
@@ -811,7 +813,7 @@ MUTANTS = [
     ),
     Mutant(
         "lock a limit and look at it in one snapshot",
-        {"gates/lock_gates": NO_GATE_LOCK, "gates/take_seats": [LOCK_WITHIN]},
+        {"gates/lock_gates": NO_GATE_LOCK, "gates/take_permits": [LOCK_WITHIN]},
         ("three ask at a limit of one",),
     ),
     Mutant(
@@ -826,23 +828,23 @@ MUTANTS = [
     ),
     Mutant(
         "let jobs through a limit that could not be written",
-        {"gates/take_seats": [("            AND rooms.period IS NOT NULL\n", "")]},
+        {"gates/take_permits": [("            AND rooms.period IS NOT NULL\n", "")]},
         oracle=nobody_passes_a_limit_without_a_row,
     ),
     Mutant(
         "let the new ones overtake who waits",
-        {"gates/take_seats": [("AND heads.id IS NULL", "")]},
+        {"gates/take_permits": [("AND heads.id IS NULL", "")]},
         oracle=new_jobs_do_not_overtake_those_in_line,
     ),
     Mutant(
         "leave no mark on whom others wait for",
-        {"gates/watch_jobs": [("SET batch_id = jobs_active.id", "SET batch_id = NULL")]},
+        {"dependencies/watch_jobs": [("SET batch_id = jobs_active.id", "SET batch_id = NULL")]},
         ("one ends while another begins to wait for it",),
     ),
     Mutant(
         "cancel dependents while others are redriven",
         {
-            "gates/begin_cancellations": [
+            "dependencies/begin_cancellations": [
                 ("pg_try_advisory_xact_lock(1785881956", "pg_try_advisory_xact_lock(0")
             ]
         },
@@ -851,7 +853,7 @@ MUTANTS = [
     Mutant(
         "redrive jobs while dependents are cancelled",
         {
-            "gates/hold_cancellations": [
+            "dependencies/hold_cancellations": [
                 ("pg_advisory_xact_lock_shared(1785881956", "pg_advisory_xact_lock_shared(0")
             ]
         },
@@ -860,7 +862,7 @@ MUTANTS = [
     Mutant(
         "call jobs when their last parent has ended",
         {
-            "gates/resolve_dependents": [
+            "dependencies/resolve_dependents": [
                 ("WHERE edge.job_id = waiting.id", "WHERE edge.job_id = 0")
             ]
         },
@@ -888,19 +890,23 @@ MUTANTS = [
     ),
     Mutant(
         "schedules without the lock",
-        {"maintain/lock_due_schedules": [("FOR NO KEY UPDATE OF cron_schedules SKIP LOCKED", "")]},
+        {
+            "schedules/lock_due_schedules": [
+                ("FOR NO KEY UPDATE OF cron_schedules SKIP LOCKED", "")
+            ]
+        },
         ("two schedulers and jobs that must not overlap",),
     ),
     Mutant(
         "a job for a slot that has fired",
-        {"maintain/fire_slots": [("ON CONFLICT (schedule_id, slot_at) DO NOTHING", CONFLICT)]},
+        {"schedules/fire_slots": [("ON CONFLICT (schedule_id, slot_at) DO NOTHING", CONFLICT)]},
         ("one slot fired twice",),
         a_slot_fires_once,
     ),
     Mutant(
         "a mark of what was dealt with that goes back",
         {
-            "maintain/advance_schedules": [
+            "schedules/advance_schedules": [
                 (
                     "greatest(cron_schedules.last_slot_at, moved.handled_until)",
                     "moved.handled_until",
@@ -912,7 +918,7 @@ MUTANTS = [
     Mutant(
         "slots from before a schedule was resumed",
         {
-            "maintain/lock_due_schedules": [
+            "schedules/lock_due_schedules": [
                 (
                     "greatest(cron_schedules.active_since, cron_schedules.last_slot_at)",
                     "cron_schedules.last_slot_at",
@@ -923,12 +929,12 @@ MUTANTS = [
     ),
     Mutant(
         "schedules that are paused",
-        {"maintain/lock_due_schedules": [("WHERE cron_schedules.enabled", "WHERE true")]},
+        {"schedules/lock_due_schedules": [("WHERE cron_schedules.enabled", "WHERE true")]},
         oracle=a_paused_schedule_does_not_fire,
     ),
     Mutant(
         "schedules that are removed",
-        {"maintain/lock_due_schedules": [("AND cron_schedules.removed_at IS NULL", "AND true")]},
+        {"schedules/lock_due_schedules": [("AND cron_schedules.removed_at IS NULL", "AND true")]},
         oracle=a_removed_schedule_does_not_fire,
     ),
     Mutant(

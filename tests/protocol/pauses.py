@@ -91,42 +91,42 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
         before("WHERE jobs_active.expires_at <=", "start"),
         before("WHERE jobs_active.id = ANY", "expired", after="expired"),
     ],
-    "maintain/lock_due_schedules": [
+    "schedules/lock_due_schedules": [
         before("WHERE cron_schedules.enabled", "start"),
     ],
-    "maintain/list_unfinished_jobs": [
+    "schedules/list_unfinished_jobs": [
         before("WHERE jobs_active.id = ANY", "start"),
     ],
-    "maintain/advance_schedules": [
+    "schedules/advance_schedules": [
         before("WHERE cron_schedules.id = moved.id", "start"),
     ],
-    "maintain/restamp_pending": [
+    "epochs/restamp_pending": [
         lateral("stray", after="stray"),
         before("WHERE jobs_active.id = held.id", "held", after="held"),
     ],
-    "maintain/restamp_running": [
+    "epochs/restamp_running": [
         lateral("stray", after="stray"),
         before("WHERE jobs_active.id = held.id", "held", after="held"),
     ],
-    "maintain/raise_epoch_low": [
+    "epochs/raise_epoch_low": [
         before("WHERE NOT EXISTS (\n    SELECT FROM unnest(", "start"),
         (" greatest(", " CASE WHEN protocol.pause('checked') THEN 0 END + greatest("),
     ],
-    "maintain/raise_running_epoch_low": [
+    "epochs/raise_running_epoch_low": [
         before("WHERE NOT EXISTS (\n    SELECT FROM (", "start"),
         (" greatest(", " CASE WHEN protocol.pause('checked') THEN 0 END + greatest("),
     ],
-    "maintain/write_floors": [
+    "epochs/write_floors": [
         before("WHERE jobs_active.epoch = claim_floors.epoch", "start"),
         before("WHERE begun.queue_name <> ''\n        UNION", "begun", after="begun"),
     ],
-    "gates/take_seats": [
+    "gates/take_permits": [
         before("WHERE rooms.seats IS NOT NULL", "judged", after="judged"),
     ],
     "gates/take_turns": [
         before("WHERE job_places.gate = nexts.gate", "judged", after="nexts"),
     ],
-    "gates/step_aside": [
+    "gates/block_jobs": [
         before("WHERE jobs_active.id = held.id", "held", after="held"),
     ],
     "gates/unblock_limits": [
@@ -135,10 +135,10 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     "gates/unblock_groups": [
         before("WHERE jobs_active.id = unblocked.id", "unblocked", after="unblocked"),
     ],
-    "gates/resolve_dependents": [
+    "dependencies/resolve_dependents": [
         before("WHERE jobs_active.id = next.id", "next", after="next"),
     ],
-    "gates/watch_jobs": [lateral("start")],
+    "dependencies/watch_jobs": [lateral("start")],
     "administer/cancel_jobs": [
         lateral("start"),
         before("AND jobs_active.status = 'running'", "found", after="found"),
@@ -221,7 +221,8 @@ def replaced_functions(
 
 def use_statements(loader: Callable[[str], str]) -> Callable[[str], str]:
     """Let the store execute what ``loader`` returns for a name; return what it used before."""
-    from django_pgjobs.store import execute, gates
+    from django_pgjobs.store import execute
+    from django_pgjobs.store.gates import admission as gates
 
     before = execute.statement
     execute.statement = gates.statement = loader

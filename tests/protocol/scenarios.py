@@ -8,23 +8,16 @@ from typing import Any
 import psycopg
 
 from django_pgjobs.definitions.registry import Registry
-from django_pgjobs.definitions.slots import Defaults
+from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.running_epochs import RunningEpochs
 from django_pgjobs.maintenance.scheduler import Scheduler
 from django_pgjobs.producer.dependents import unblock_dependents, watch
 from django_pgjobs.states import Outcome
-from django_pgjobs.store import (
-    administer,
-    claim,
-    enqueue,
-    epochs,
-    finish,
-    gates,
-    keys,
-    maintain,
-    schedules,
-)
-from django_pgjobs.store.dependencies import (
+from django_pgjobs.store import administer, claim, enqueue, finish, keys, schedules
+from django_pgjobs.store.finish import Success
+from django_pgjobs.store.gates import admission as gates
+from django_pgjobs.store.gates.admission import Entry, Refusal
+from django_pgjobs.store.gates.dependencies import (
     Dependency,
     add_dependencies,
     find_dependents,
@@ -32,8 +25,8 @@ from django_pgjobs.store.dependencies import (
     hold_cancellations,
     hold_jobs,
 )
-from django_pgjobs.store.finish import Success
-from django_pgjobs.store.gates import Entry, Refusal
+from django_pgjobs.store.maintenance import epochs
+from django_pgjobs.store.maintenance import upkeep as maintain
 from tests import factories
 from tests.store import calls
 from tests.store.test_enqueue import new_job
@@ -190,7 +183,7 @@ def stepping_aside(index: int):
         job = env["jobs"][index]
         refusals = [Refusal(one.id, one.gate, one.cost) for one in env["refused"]]
         if refusals:
-            gates.step_aside(connection, refusals, [job.fence_token], worker_id=job.locked_by)
+            gates.block_jobs(connection, refusals, [job.fence_token], worker_id=job.locked_by)
         return not refusals
 
     return step
@@ -409,7 +402,7 @@ def in_a_group(connection) -> dict[str, Any]:
     """Three jobs of a group that were just claimed. The last is the first by its place."""
     jobs = [factories.running_job(group_key="k") for _ in range(3)]
     for job in reversed(jobs):
-        gates.place_jobs(connection, [job.id])
+        gates.assign_positions(connection, [job.id])
     return {"jobs": jobs, "gate": "group 0/k"}
 
 
@@ -417,7 +410,7 @@ def with_one_delayed(connection) -> dict[str, Any]:
     """One that was just claimed. Another of its group, which comes first, waited for a parent."""
     delayed = factories.pending_job(group_key="k", status="blocked", held_by="job 0")
     job = factories.running_job(group_key="k")
-    gates.place_jobs(connection, [delayed.id, job.id])
+    gates.assign_positions(connection, [delayed.id, job.id])
     return {"jobs": [job, delayed], "gate": "group 0/k"}
 
 

@@ -9,7 +9,8 @@ from random import Random
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.epochs import (
+from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
+from django_pgjobs.store.maintenance.epochs import (
     forget_floors,
     move_epoch,
     raise_epoch_low,
@@ -18,8 +19,7 @@ from django_pgjobs.store.epochs import (
     use_floors,
     write_floors,
 )
-from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
-from django_pgjobs.store.maintain import expire_jobs, grant_grace, reap_leases
+from django_pgjobs.store.maintenance.upkeep import expire_jobs, grant_grace, reap_leases
 from tests.invariants import check_invariants
 from tests.worker.claims import claimer, fill
 

@@ -17,8 +17,8 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.administration.rescheduling import reschedule
 from django_pgjobs.conf import PgJobsSettings
-from django_pgjobs.definitions.breakers import Breaker
 from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.gates.breakers import Breaker
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.models import ActiveJob, CompletedJob, JobWorker
@@ -26,16 +26,16 @@ from django_pgjobs.models import Breaker as BreakerRow
 from django_pgjobs.states import JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs
 from django_pgjobs.store.claim import mark_idle, stage_jobs
-from django_pgjobs.store.epochs import move_epoch, restamp_pending, restamp_running
+from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
-from django_pgjobs.store.maintain import (
+from django_pgjobs.store.maintenance.epochs import move_epoch, restamp_pending, restamp_running
+from django_pgjobs.store.maintenance.upkeep import (
     expire_jobs,
     forget_lost_workers,
     grant_grace,
     reap_leases,
     record_worker,
 )
-from django_pgjobs.store.sessions import Session
 from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher
@@ -88,11 +88,11 @@ class TestFinisher:
 
     @pytest.fixture
     def finisher(self, session, load):
-        in_hand = AttemptsInHand({"threads": load})
+        in_flight = AttemptsInHand({"threads": load})
         finisher = Finisher(
             session=session,
             worker_id=WORKER,
-            in_hand=in_hand,
+            in_flight=in_flight,
             backoff_base=MINUTE,
             backoff_cap=MINUTE,
             random=Random(1),
@@ -100,34 +100,34 @@ class TestFinisher:
             measurements=Measurements(),
             unblocker=Unblocker(lambda queue: 0, listen=False),
         )
-        finisher.in_hand = in_hand
+        finisher.in_flight = in_flight
         yield finisher
         finisher.stop(timeout=60)
 
     @pytest.mark.parametrize("outcome", [Outcome.COMPLETED, Outcome.FAILED])
     def test_the_other_outcomes_are_written(self, finisher, load, connection, lock, outcome):
         attempts = claimed(connection, 5)
-        finisher.in_hand.add(attempts)
+        finisher.in_flight.add(attempts)
         locked = attempts[2].job.id
         lock("SELECT id FROM jobs_active WHERE id = %s", locked)
 
         finisher.submit_all([(attempt, outcome_of(attempt, outcome)) for attempt in attempts])
         finisher.start()
-        wait_until(lambda: load.in_hand == 0, "the pool has its places back")
+        wait_until(lambda: load.in_flight == 0, "the pool has its places back")
 
         running = ActiveJob.objects.filter(status=JobStatus.RUNNING)
         assert [job.id for job in running] == [locked]
         # Its lease is renewed for as long as it waits.
-        assert [attempt.job.id for attempt in finisher.in_hand.all()] == [locked]
+        assert [attempt.job.id for attempt in finisher.in_flight.all()] == [locked]
         lock.end()
-        wait_until(lambda: not finisher.in_hand.all(), "the last one is written")
+        wait_until(lambda: not finisher.in_flight.all(), "the last one is written")
         assert not running.all().exists()
-        assert load.in_hand == 0
+        assert load.in_flight == 0
         assert check_invariants(connection) == []
 
     def test_what_comes_later_is_written_meanwhile(self, finisher, connection, lock):
         first, later = claimed(connection, 2)
-        finisher.in_hand.add([first, later])
+        finisher.in_flight.add([first, later])
         lock("SELECT id FROM jobs_active WHERE id = %s", first.job.id)
         finisher.start()
 
@@ -140,7 +140,7 @@ class TestFinisher:
 
     def test_a_cancellation_counts_that_commits_after_the_end(self, finisher, connect):
         (attempt,) = claimed(connect(), 1)
-        finisher.in_hand.add([attempt])
+        finisher.in_flight.add([attempt])
         operator = connect(autocommit=False)
         cancel_jobs(operator, [attempt.job.id], reason="enough")
         finisher.submit(attempt, Success(*attempt.key, None))
@@ -172,7 +172,7 @@ class TestHeartbeat:
         return Heartbeat(
             session=session,
             worker_id=WORKER,
-            in_hand=AttemptsInHand({"threads": Load(10)}),
+            in_flight=AttemptsInHand({"threads": Load(10)}),
             lease=timedelta(minutes=5),
             interval=MINUTE,
             check_interval=MINUTE,
@@ -191,7 +191,7 @@ class TestHeartbeat:
     def test_the_other_leases_are_renewed(self, heartbeat, connection, lock):
         heartbeat.beat()
         attempts = claimed(connection, 2)
-        heartbeat._in_hand.add(attempts)
+        heartbeat._in_flight.add(attempts)
         connection.execute("UPDATE jobs_active SET lease_expires = now() + interval '1 s'")
         lock("SELECT id FROM jobs_active WHERE id = %s", attempts[0].job.id)
         lock("SELECT worker_id FROM job_workers")

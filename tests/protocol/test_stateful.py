@@ -32,8 +32,8 @@ from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
-from django_pgjobs.store.gates import Refusal, step_aside
-from django_pgjobs.store.maintain import expire_jobs, reap_leases
+from django_pgjobs.store.gates.admission import Refusal, block_jobs
+from django_pgjobs.store.maintenance.upkeep import expire_jobs, reap_leases
 from tests import factories
 from tests.fix_database import empty_rows
 from tests.invariants import check_invariants
@@ -187,7 +187,7 @@ class Protocol(RuleBasedStateMachine):
             self.claims.append((found.id, found.fence_token, worker))
             if found.refused_by:
                 refusal = Refusal(found.id, found.refused_by)
-                step_aside(self.connection, [refusal], [found.fence_token], worker_id=worker)
+                block_jobs(self.connection, [refusal], [found.fence_token], worker_id=worker)
                 MACHINE.met["an open breaker holds a job"] += 1
                 job.status = JobStatus.BLOCKED
                 continue

@@ -21,7 +21,7 @@ from django_pgjobs.administration import operations
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.store.claim import ClaimedJob, stage_jobs
-from django_pgjobs.store.maintain import reap_leases
+from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fix_database import empty_rows
 from tests.invariants import check_invariants
 from tests.store import calls
@@ -261,14 +261,14 @@ def test_no_job_passes_a_closed_gate_and_none_is_left_behind(explore):
 @pytest.mark.parametrize(
     ("statement", "guard", "instead"),
     [
-        ("gates/take_seats", "least(rooms.seats, rooms.uses)", "rooms.seats + 1"),
+        ("gates/take_permits", "least(rooms.seats, rooms.uses)", "rooms.seats + 1"),
         (
             "gates/take_turns",
             "pgjobs_next_of_group(named.gate)",
             "LATERAL (SELECT job_id, place FROM job_places WHERE gate = named.gate "
             "AND job_id IN (SELECT id FROM jobs_active) ORDER BY job_id LIMIT 1)",
         ),
-        ("gates/resolve_dependents", "edge.job_id = waiting.id", "false"),
+        ("dependencies/resolve_dependents", "edge.job_id = waiting.id", "false"),
     ],
 )
 def test_the_model_notices_a_guard_that_is_gone(explore, statement, guard, instead):

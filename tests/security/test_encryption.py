@@ -17,7 +17,7 @@ from django_pgjobs import Breaker, ChunkedJob, enqueue_many
 from django_pgjobs.administration.operations import cancel, redrive
 from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.administration.schedules import put_schedule, run_schedule
-from django_pgjobs.definitions.encryption import decrypt_arguments, new_key
+from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from django_pgjobs.producer.jobs import job

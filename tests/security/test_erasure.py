@@ -14,12 +14,12 @@ from django.core.management import CommandError, call_command
 from django_pgjobs import Breaker, Limit, enqueue_batch, get_job
 from django_pgjobs.administration.audit import record
 from django_pgjobs.administration.bulk import ask
-from django_pgjobs.administration.deputies import Deputy
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.filters import ChosenJobs
 from django_pgjobs.administration.operations import pause, purge, redrive
 from django_pgjobs.administration.schedules import put_schedule
-from django_pgjobs.definitions.encryption import new_key
+from django_pgjobs.administration.system_actors import SystemActor
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.management.shell_user import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
@@ -286,6 +286,6 @@ def test_an_operator_of_a_tenant_erases_what_only_an_earlier_attempt_says(tables
         factories.dead_job(tenant_id=tenant)
     JobAttempt.objects.update(traceback=CANARY)
 
-    erase(Deputy(name="anna", tenants=frozenset({7})), Person(text=CANARY))
+    erase(SystemActor(name="anna", tenants=frozenset({7})), Person(text=CANARY))
 
     assert {row.tenant_id for row in JobAttempt.objects.filter(traceback=CANARY)} == {8}

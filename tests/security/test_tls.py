@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from django.db import connections
 
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 from tests.app.jobs import noop
 from tests.fix_workers import running_processes
 from tests.own_server import insert_job, migrated_server

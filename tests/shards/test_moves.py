@@ -29,7 +29,7 @@ from django_pgjobs.models import (
 )
 from django_pgjobs.shards import ask_each, shard_of
 from django_pgjobs.sql import statement
-from django_pgjobs.store.moves import list_prepared
+from django_pgjobs.store.shards.moves import list_prepared
 from django_pgjobs.testing import advance, make_job, run_jobs
 
 from .conftest import ABROAD, layout
@@ -352,7 +352,7 @@ def test_a_locked_row_keeps_all_from_moving(switch, addresses):
 @pytest.mark.parametrize(
     ("before", "has_arrived"),
     [
-        ("put_belongings", False),
+        ("put_related_rows", False),
         ("PREPARE TRANS", False),
         ("move tenant", False),
         ("COMMIT PREPARED", True),
@@ -413,7 +413,7 @@ MUTANTS = {
         test_moved_jobs_of_a_group_run_before_newer_ones,
     ),
     "order": (
-        "put_belongings",
+        "put_related_rows",
         "since DESC",
         "since",
         test_moved_jobs_of_a_group_run_before_newer_ones,

@@ -9,7 +9,7 @@ import psycopg
 
 from django_pgjobs.observability.plans import nodes, sources
 from django_pgjobs.sql import statement
-from django_pgjobs.store.partitions import create_partition
+from django_pgjobs.store.maintenance.partitions import create_partition
 
 from .statements import StatementFile
 

@@ -42,7 +42,7 @@ each_file = pytest.mark.parametrize("file", FILES, ids=lambda file: file.name)
 def store_functions():
     """Return each function of the store, with the statements that it executes."""
     found = []
-    for path in sorted((PACKAGE / "store").glob("*.py")):
+    for path in sorted((PACKAGE / "store").rglob("*.py")):
         for function in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
             if isinstance(function, ast.FunctionDef):
                 constants = [node for node in ast.walk(function) if isinstance(node, ast.Constant)]

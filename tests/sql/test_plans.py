@@ -15,8 +15,8 @@ import pytest
 
 from django_pgjobs.observability.plans import judge_statements, nodes
 from django_pgjobs.sql import statement
-from django_pgjobs.store.explain import routine_statements
-from django_pgjobs.store.sessions import connect as connect_worker
+from django_pgjobs.store.connections.sessions import connect as connect_worker
+from django_pgjobs.store.monitoring.explain import routine_statements
 from tests.fix_database import database
 
 from .plans import (

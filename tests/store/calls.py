@@ -6,8 +6,9 @@ from datetime import timedelta
 
 from django_pgjobs.states import Outcome
 from django_pgjobs.store import claim as claims
-from django_pgjobs.store import finish, maintain
+from django_pgjobs.store import finish
 from django_pgjobs.store.finish import Ending, Success
+from django_pgjobs.store.maintenance import upkeep as maintain
 from django_pgjobs.store.schedules import Firing
 from django_pgjobs.worker.claim.orphans import OrphanedClaims
 from tests.factories import WORKER
@@ -82,11 +83,11 @@ def resolve(connection, job, fence_token=None, *, worker=WORKER):
     return resolved.is_recorded
 
 
-def give_back(connection, *, in_hand=(), worker=WORKER):
+def give_back(connection, *, in_flight=(), worker=WORKER):
     """Release orphaned claims; return their jobs."""
     orphans = OrphanedClaims(worker_id=worker, **BACKOFF, statement_timeout=timedelta(seconds=30))
     orphans.note_error()
-    return orphans.release(connection, in_hand)
+    return orphans.release(connection, in_flight)
 
 
 def reap(connection, **values):

@@ -10,7 +10,7 @@ from django.db.models import F, Q
 
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.bundles import Bundle
-from django_pgjobs.store.observe import count_pending, list_caps, list_dead_jobs
+from django_pgjobs.store.monitoring.state import count_pending, list_caps, list_dead_jobs
 from tests import factories
 
 pytestmark = pytest.mark.django_db

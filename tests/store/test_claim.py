@@ -447,9 +447,9 @@ class TestClaimJobsOfTenant:
 class TestFindUnanswered:
     """Claims whose answer got lost."""
 
-    def find(self, *in_hand, limit=10):
+    def find(self, *in_flight, limit=10):
         return find_orphaned_claims(
-            django_connection, worker_id=WORKER, fence_tokens=in_hand, limit=limit
+            django_connection, worker_id=WORKER, fence_tokens=in_flight, limit=limit
         )
 
     def test_what_is_not_in_hand_is_found(self):

@@ -4,7 +4,12 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.store.epochs import move_epoch, raise_epoch_low, use_floors, write_floors
+from django_pgjobs.store.maintenance.epochs import (
+    move_epoch,
+    raise_epoch_low,
+    use_floors,
+    write_floors,
+)
 from tests.maintenance.test_pinned_horizon import CLAIM, pages
 
 FILL = """

@@ -11,7 +11,7 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
-from django_pgjobs.store.epochs import (
+from django_pgjobs.store.maintenance.epochs import (
     find_waiting_floor,
     list_claims,
     list_writers,

@@ -10,7 +10,7 @@ from django.db import connection
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.claim import list_queues
 from django_pgjobs.store.enqueue import enqueue_job
-from django_pgjobs.store.epochs import (
+from django_pgjobs.store.maintenance.epochs import (
     forget_floors,
     move_epoch,
     raise_epoch_low,
@@ -19,7 +19,7 @@ from django_pgjobs.store.epochs import (
     use_floors,
     write_floors,
 )
-from django_pgjobs.store.observe import count_pending, read_queues, read_waits
+from django_pgjobs.store.monitoring.state import count_pending, read_queues, read_waits
 from tests import factories
 from tests.fix_database import FIRST_EPOCHS
 from tests.invariants import check_invariants

@@ -12,8 +12,8 @@ from psycopg import errors
 from psycopg.pq import TransactionStatus
 
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.store import gates
-from django_pgjobs.store.gates import Entry, Refusal
+from django_pgjobs.store.gates import admission as gates
+from django_pgjobs.store.gates.admission import Entry, Refusal
 from tests import factories
 from tests.sql.statements import BY_NAME
 
@@ -24,9 +24,9 @@ def entry(job, gate=BANK, token=None) -> Entry:
     return Entry(job.id, token or job.fence_token, gate)
 
 
-def step_aside(connection, job, *, token=None, worker=factories.WORKER):
+def block_jobs(connection, job, *, token=None, worker=factories.WORKER):
     refusals = [Refusal(job.id, BANK, 2)]
-    return gates.step_aside(connection, refusals, [token or job.fence_token], worker_id=worker)
+    return gates.block_jobs(connection, refusals, [token or job.fence_token], worker_id=worker)
 
 
 @pytest.mark.parametrize("ask", [gates.admit_by_limits, gates.admit_by_groups])
@@ -48,7 +48,7 @@ def test_a_call_that_fails_leaves_no_transaction_open(connection):
 def test_to_step_aside_undoes_the_claim(connection):
     job = factories.running_job(attempt=2)
 
-    assert step_aside(connection, job) == [job.id]
+    assert block_jobs(connection, job) == [job.id]
 
     job.refresh_from_db()
     assert (job.status, job.held_by, job.held_cost) == ("blocked", BANK, 2)
@@ -58,8 +58,8 @@ def test_to_step_aside_undoes_the_claim(connection):
 def test_only_the_owner_of_a_running_attempt_steps_aside(connection):
     job = factories.running_job()
 
-    assert step_aside(connection, job, token=job.fence_token - 1) == []
-    assert step_aside(connection, job, worker="worker-b") == []
+    assert block_jobs(connection, job, token=job.fence_token - 1) == []
+    assert block_jobs(connection, job, worker="worker-b") == []
     assert ActiveJob.objects.get().status == "running"
 
 
@@ -67,7 +67,7 @@ def test_an_attempt_that_was_begun_before_keeps_its_first_start(connection):
     job = factories.running_job(attempt=2)
     ActiveJob.objects.update(started_at=job.created_at)
 
-    step_aside(connection, job)
+    block_jobs(connection, job)
 
     assert ActiveJob.objects.get().started_at == job.created_at
 
@@ -78,7 +78,7 @@ def test_who_finds_a_row_locked_does_not_wait(connect):
     with other.transaction():
         other.execute("SELECT FROM jobs_active FOR UPDATE")
 
-        assert step_aside(connection, job) == []
+        assert block_jobs(connection, job) == []
 
 
 def test_a_claim_of_any_size_takes_no_more_than_1024_locks(connect):
@@ -114,7 +114,7 @@ class TestCosts:
         assert "JOIN" not in result
         assert not re.search("job_(dependencies|places|seats)", code)
 
-    @pytest.mark.parametrize("name", ["gates/take_seats", "gates/unblock_limits"])
+    @pytest.mark.parametrize("name", ["gates/take_permits", "gates/unblock_limits"])
     def test_the_start_of_a_period_is_found_in_the_index(self, connection, name):
         """With clock_timestamp() in the condition, all older uses would be read."""
         text, parameters = BY_NAME[name].numbered

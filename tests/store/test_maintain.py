@@ -12,7 +12,7 @@ from django.utils.module_loading import import_string
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.maintain import (
+from django_pgjobs.store.maintenance.upkeep import (
     expire_jobs,
     forget_lost_workers,
     forget_worker,

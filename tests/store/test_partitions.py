@@ -8,7 +8,7 @@ import psycopg
 import pytest
 
 from django_pgjobs.models import CompletedJob
-from django_pgjobs.store.partitions import (
+from django_pgjobs.store.maintenance.partitions import (
     PARTITIONED,
     create_default,
     create_partition,

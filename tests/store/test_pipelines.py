@@ -5,8 +5,8 @@ from __future__ import annotations
 import psycopg
 import pytest
 
-from django_pgjobs.store.sessions import connect
-from django_pgjobs.store.stateless_connections import execute_together
+from django_pgjobs.store.connections.sessions import connect
+from django_pgjobs.store.connections.stateless import execute_together
 
 NEXT = ("SELECT nextval('counted')", {})
 ECHO = "SELECT %(value)s::bigint"

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from django_pgjobs.store.placeholders import NumberedCursor, numbered
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.placeholders import NumberedCursor, numbered
+from django_pgjobs.store.connections.sessions import connect
 
 
 def test_a_name_has_one_number():

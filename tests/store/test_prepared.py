@@ -8,8 +8,8 @@ import pytest
 from django.db import connections, transaction
 
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.store.connections.prepared import PREPARE_AFTER
 from django_pgjobs.store.enqueue import enqueue_plain_job
-from django_pgjobs.store.prepared import PREPARE_AFTER
 from tests.store.test_enqueue import new_job
 
 

@@ -10,7 +10,7 @@ from django.db import connection
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.plans import nodes
 from django_pgjobs.states import JobStatus
-from django_pgjobs.store.explain import explain
+from django_pgjobs.store.monitoring.explain import explain
 from django_pgjobs.store.schedules import (
     Advance,
     advance_schedules,
@@ -112,7 +112,7 @@ class TestLockDueSchedules:
         )
         raw.execute("ANALYZE cron_schedules")
 
-        plan = explain(raw, "maintain/lock_due_schedules", {"limit": 100})
+        plan = explain(raw, "schedules/lock_due_schedules", {"limit": 100})
 
         assert [node for node in nodes(plan) if node["Node Type"] == "Seq Scan"] == []
         used = {node["Index Name"] for node in nodes(plan) if "Index Name" in node}

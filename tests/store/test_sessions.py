@@ -10,8 +10,8 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from django_pgjobs.store.sessions import Session, SessionOptions
-from django_pgjobs.store.stateless_connections import execute_together
+from django_pgjobs.store.connections.sessions import Session, SessionOptions
+from django_pgjobs.store.connections.stateless import execute_together
 
 SHORT = timedelta(seconds=0.3)
 

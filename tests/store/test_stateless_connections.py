@@ -10,8 +10,8 @@ import pytest
 from django.db import connections
 from psycopg import errors
 
-from django_pgjobs.store.gates import Entry, admit_by_limits
-from django_pgjobs.store.sessions import Session, SessionOptions
+from django_pgjobs.store.connections.sessions import Session, SessionOptions
+from django_pgjobs.store.gates.admission import Entry, admit_by_limits
 from tests import factories
 from tests.fix_pgbouncer import session_state
 from tests.store.calls import claim_jobs, complete

@@ -12,7 +12,7 @@ from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
 from django_pgjobs.store.administer import cancel_jobs, redrive_jobs, reschedule_jobs
 from django_pgjobs.store.breakers import release_held_jobs
 from django_pgjobs.store.claim import stage_jobs
-from django_pgjobs.store.gates import Refusal, step_aside
+from django_pgjobs.store.gates.admission import Refusal, block_jobs
 from tests import factories
 from tests.invariants import check_invariants
 
@@ -40,7 +40,7 @@ def release(connection, job):
 
 def refuse(connection, job):
     refusals = [Refusal(job.id, "limit bank", 1)]
-    step_aside(connection, refusals, [job.fence_token], worker_id=factories.WORKER)
+    block_jobs(connection, refusals, [job.fence_token], worker_id=factories.WORKER)
 
 
 def redrive(connection, job):

@@ -9,7 +9,7 @@ import pytest
 from django.test import override_settings
 
 from django_pgjobs import ChunkedJob
-from django_pgjobs.definitions.attempt_logs import MOST_CHARACTERS, MOST_ENTRIES
+from django_pgjobs.definitions.attempts.logs import MOST_CHARACTERS, MOST_ENTRIES
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 

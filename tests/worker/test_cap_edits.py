@@ -10,7 +10,7 @@ from random import Random
 import pytest
 
 from django_pgjobs.store.finish import Success, complete_jobs
-from django_pgjobs.store.maintain import reap_leases
+from django_pgjobs.store.maintenance.upkeep import reap_leases
 from tests.fix_database import wait_until_blocked
 from tests.store.calls import BACKOFF
 from tests.worker.claims import claimer, configure, fill

@@ -87,19 +87,19 @@ def test_a_pool_to_which_no_declared_job_goes_holds_up_nothing():
 
 
 def test_who_is_woken_before_it_waits_does_not_wait():
-    in_hand = AttemptsInHand({})
+    in_flight = AttemptsInHand({})
 
-    in_hand.wake_claimer()
+    in_flight.wake_claimer()
 
-    assert in_hand.wait_for(lambda: False, timeout=60) is False
+    assert in_flight.wait_for(lambda: False, timeout=60) is False
 
 
 def test_who_waits_is_woken():
-    in_hand = AttemptsInHand({})
-    waiting = threading.Thread(target=lambda: in_hand.wait_for(lambda: False, timeout=60))
+    in_flight = AttemptsInHand({})
+    waiting = threading.Thread(target=lambda: in_flight.wait_for(lambda: False, timeout=60))
     waiting.start()
 
-    in_hand.wake_claimer()
+    in_flight.wake_claimer()
 
     waiting.join(10)
     assert not waiting.is_alive()

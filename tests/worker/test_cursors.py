@@ -17,7 +17,7 @@ from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobCursor
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.cursors import save_cursor, take_cursor
-from django_pgjobs.store.partitions import create_partition
+from django_pgjobs.store.maintenance.partitions import create_partition
 from django_pgjobs.worker.attempts import context_of
 from tests import factories
 from tests.app.jobs import noop

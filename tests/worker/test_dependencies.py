@@ -10,15 +10,15 @@ from django.db import transaction
 
 from django_pgjobs import Batch, enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
-from django_pgjobs.definitions.parents import parents_of
+from django_pgjobs.definitions.attempts.parents import parents_of
 from django_pgjobs.exceptions import EnqueueError, InvalidOption
 from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.models import ActiveJob, CompletedJob, JobBatch
 from django_pgjobs.producer.after_commit import unblock_after_commit
 from django_pgjobs.states import Outcome
-from django_pgjobs.store.maintain import read_clock
-from django_pgjobs.store.partitions import create_partition
+from django_pgjobs.store.maintenance.partitions import create_partition
+from django_pgjobs.store.maintenance.upkeep import read_clock
 from tests.app.jobs import noop
 from tests.worker.turns import Turns, registry_of
 

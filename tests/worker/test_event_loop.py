@@ -18,8 +18,8 @@ from django.db import connection, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Cancel, JobContext, Retry, signals
+from django_pgjobs.definitions.arguments.payloads import encode_unkept
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.payloads import encode_unkept
 from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.states import Outcome

@@ -14,8 +14,8 @@ from django.db import connections, transaction
 from django.utils import timezone, translation
 
 from django_pgjobs import Backoff, Cancel, JobContext, Retry, Snooze, signals
+from django_pgjobs.definitions.arguments.payloads import decode_value, encode_unkept, unkept_reason
 from django_pgjobs.definitions.definition import JobDefinition
-from django_pgjobs.definitions.payloads import decode_value, encode_unkept, unkept_reason
 from django_pgjobs.definitions.pools import THREADS
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.exceptions import InvalidPayload

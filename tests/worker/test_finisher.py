@@ -10,12 +10,12 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs import signals
-from django_pgjobs.definitions.payloads import unkept_reason
+from django_pgjobs.definitions.arguments.payloads import unkept_reason
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.models import CompletedJob
 from django_pgjobs.states import Outcome
+from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
-from django_pgjobs.store.sessions import Session
 from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher, parts_of
@@ -40,12 +40,12 @@ def lost():
     signals.lease_lost.disconnect(note)
 
 
-def write(in_hand, ended):
+def write(in_flight, ended):
     """Write outcomes, all in one batch."""
     finisher = Finisher(
         session=Session("default", "pgjobs test"),
         worker_id=WORKER,
-        in_hand=in_hand,
+        in_flight=in_flight,
         backoff_base=timedelta(seconds=1),
         backoff_cap=timedelta(seconds=1),
         random=Random(1),
@@ -59,7 +59,7 @@ def write(in_hand, ended):
 
 
 def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
-    in_hand = AttemptsInHand({"threads": Load(10)})
+    in_flight = AttemptsInHand({"threads": Load(10)})
     factories.pending_job()
     old = claim(connection)
     # Its lease was lost, and the same worker claims the job again.
@@ -68,27 +68,27 @@ def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
         "lease_expires = NULL, fence_token = NULL"
     )
     new = claim(connection)
-    in_hand.add([old, new])
+    in_flight.add([old, new])
 
-    write(in_hand, [(old, Success(*old.key, None)), (new, Success(*new.key, None))])
+    write(in_flight, [(old, Success(*old.key, None)), (new, Success(*new.key, None))])
 
     assert lost == [old.job.fence_token]
     assert (old.is_lost, new.is_lost) == (True, False)
-    assert len(in_hand) == 0
+    assert len(in_flight) == 0
     (token,) = connection.execute("SELECT fence_token FROM jobs_completed").fetchone()
     assert token == new.job.fence_token
 
 
 def test_a_result_that_the_server_refuses_leaves_a_note_and_the_success(connection):
-    in_hand = AttemptsInHand({"threads": Load(10)})
+    in_flight = AttemptsInHand({"threads": Load(10)})
     factories.pending_job()
     refused = claim(connection)
     factories.pending_job()
     kept = claim(connection)
-    in_hand.add([refused, kept])
+    in_flight.add([refused, kept])
 
     write(
-        in_hand, [(refused, Success(*refused.key, '"\\u0000"')), (kept, Success(*kept.key, "7"))]
+        in_flight, [(refused, Success(*refused.key, '"\\u0000"')), (kept, Success(*kept.key, "7"))]
     )
 
     jobs = CompletedJob.objects.in_bulk()
@@ -99,14 +99,14 @@ def test_a_result_that_the_server_refuses_leaves_a_note_and_the_success(connecti
 def test_an_attempt_that_was_never_in_hand_frees_no_place(connection):
     """A job that its limits refuse is released before it gets one, and its row may be locked."""
     load = Load(10)
-    in_hand = AttemptsInHand({"threads": load})
+    in_flight = AttemptsInHand({"threads": load})
     factories.pending_job()
     begun = claim(connection)
     factories.pending_job()
     refused = claim(connection)
-    in_hand.add([begun])
+    in_flight.add([begun])
 
-    in_hand.set_aside([refused])
+    in_flight.set_aside([refused])
 
     assert load.free == 9
 

@@ -15,7 +15,7 @@ from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.enqueue import enqueue_job
-from django_pgjobs.store.gates import Refusal, place_jobs, step_aside
+from django_pgjobs.store.gates.admission import Refusal, assign_positions, block_jobs
 from django_pgjobs.worker.claim import admission
 from tests.app.jobs import noop
 from tests.store import calls
@@ -117,7 +117,7 @@ def test_a_job_that_is_put_off_loses_its_turn(connection, worker, declare, put_o
     (begun,) = worker.begin()
     assert begun.id == second
     refusals = [Refusal(second, "limit bank", 1)]
-    step_aside(connection, refusals, [begun.fence_token], worker_id=worker.name)
+    block_jobs(connection, refusals, [begun.fence_token], worker_id=worker.name)
 
     if put_off == "rescheduled":
         reschedule(None, [second], delay=HOUR)
@@ -137,7 +137,7 @@ def test_the_order_is_that_of_the_commits_and_not_of_the_ids(connection, connect
         other = connect()
         with other.transaction():
             first = enqueue_job(other, new_job(job_name="tests.noop", group_key="k")).id
-            place_jobs(other, [first])
+            assign_positions(other, [first])
 
     assert first > last
     assert ids(worker.drain()) == [first, last]

@@ -8,8 +8,8 @@ import psycopg
 import pytest
 
 from django_pgjobs.states import Outcome
+from django_pgjobs.store.connections.sessions import SessionOptions, connect
 from django_pgjobs.store.finish import Ending, Recorded, Success
-from django_pgjobs.store.sessions import SessionOptions, connect
 from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.handover import Handover
@@ -66,14 +66,14 @@ def test_the_next_job_is_claimed_in_the_transaction_of_the_success(connection, p
 
 def test_a_place_without_a_successor_is_free_for_other_workers(connection, place):
     configure(connection, 1, cap=0)
-    in_hand = AttemptsInHand({"threads": Load(1)})
-    in_hand.add([place.attempt])
+    in_flight = AttemptsInHand({"threads": Load(1)})
+    in_flight.add([place.attempt])
 
     assert place.hand_over() == []
 
     assert place.finished == [Recorded(*place.attempt.key)]
-    in_hand.remove([place.attempt])
-    assert in_hand.below_caps == {1}
+    in_flight.remove([place.attempt])
+    assert in_flight.below_caps == {1}
 
 
 def test_a_job_that_was_to_be_cancelled_is_counted_as_cancelled(connection, place):

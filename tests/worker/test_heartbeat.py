@@ -11,7 +11,7 @@ import pytest
 
 from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, JobWorker
-from django_pgjobs.store.sessions import Session
+from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
@@ -22,7 +22,7 @@ from tests.store.calls import claim_jobs, complete
 
 
 @pytest.fixture
-def in_hand():
+def in_flight():
     return AttemptsInHand({"threads": Load(10)})
 
 
@@ -38,12 +38,12 @@ def queues():
 
 
 @pytest.fixture
-def heartbeat(tables, in_hand, unwanted, queues):
+def heartbeat(tables, in_flight, unwanted, queues):
     session = Session("default", "pgjobs test")
     yield Heartbeat(
         session=session,
         worker_id=WORKER,
-        in_hand=in_hand,
+        in_flight=in_flight,
         lease=timedelta(minutes=5),
         interval=timedelta(seconds=30),
         check_interval=timedelta(seconds=1),
@@ -62,12 +62,12 @@ def heartbeat(tables, in_hand, unwanted, queues):
 
 
 @pytest.fixture
-def attempt(connection, in_hand):
+def attempt(connection, in_flight):
     """Return an attempt that has just been claimed."""
     factories.pending_job()
     (job,) = claim_jobs(connection).jobs
     attempt = Attempt(job, context_of(job, WORKER, threading.Event()), "threads")
-    in_hand.add([attempt])
+    in_flight.add([attempt])
     return attempt
 
 

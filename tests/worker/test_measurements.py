@@ -10,8 +10,13 @@ import pytest
 
 from django_pgjobs.maintenance.statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from django_pgjobs.states import JobStatus, Outcome
-from django_pgjobs.store.minutes import MinuteCount, QueueHistory, count_minute, read_history
-from django_pgjobs.store.statistics import read_statistics
+from django_pgjobs.store.monitoring.minutes import (
+    MinuteCount,
+    QueueHistory,
+    count_minute,
+    read_history,
+)
+from django_pgjobs.store.monitoring.statistics import read_statistics
 from django_pgjobs.worker.attempts import Attempt, context_of
 from django_pgjobs.worker.finish.measurements import Measurements
 from tests import factories

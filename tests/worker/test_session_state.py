@@ -9,7 +9,7 @@ from django.db import connection, connections
 from django.db.backends.signals import connection_created
 
 from django_pgjobs import JobContext
-from django_pgjobs.definitions.context import set_running_job
+from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.worker.run import connection_cleanup
 from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, leaves_state
 

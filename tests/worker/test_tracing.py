@@ -16,7 +16,7 @@ from opentelemetry.sdk.trace.export.in_memory_span_exporter import InMemorySpanE
 from opentelemetry.trace import SpanKind, StatusCode
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.definitions import tracing
+from django_pgjobs.definitions.attempts import tracing
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import add, echo_async, fail_once, noop, snooze

@@ -11,8 +11,8 @@ import psycopg
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.claim import ClaimedJob
-from django_pgjobs.store.dependencies import gates_of
 from django_pgjobs.store.finish import EndedJob, Success, complete_jobs
+from django_pgjobs.store.gates.dependencies import gates_of
 from django_pgjobs.worker.claim.admission import Admission
 from django_pgjobs.worker.unblocker import Unblocker
 from tests.store import calls

@@ -10,7 +10,7 @@ from django.core.management import call_command
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.maintenance.partitions import Partitioner
-from django_pgjobs.store.sessions import connect
+from django_pgjobs.store.connections.sessions import connect
 
 from .driving import drive
 

@@ -11,8 +11,8 @@ from django.utils.translation import gettext_lazy as _
 
 from ...administration.actors import may
 from ...states import FINAL, JobStatus
-from ..addresses import address_of
-from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
+from ..common.links import address_of
+from ..confirmations.bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
 from .filters import JobFilter
 
 #: By name: a title in the language of the user would give another hash.

@@ -8,11 +8,11 @@ from typing import Any, Final
 from django import forms
 from django.utils.translation import gettext as _
 
+from ...definitions.arguments.encryption import upcast_arguments
+from ...definitions.arguments.files import files_of
+from ...definitions.arguments.typed_text import kinds_of, text_of, value_of
 from ...definitions.definition import JobDefinition
-from ...definitions.encryption import upcast_arguments
-from ...definitions.payload_files import files_of
 from ...definitions.registry import registry
-from ...definitions.typed_text import kinds_of, text_of, value_of
 from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
 
 #: Longer texts get several lines.

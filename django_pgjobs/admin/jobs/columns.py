@@ -15,14 +15,14 @@ from django.utils.safestring import SafeString
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...definitions.encryption import encrypted_names
-from ...definitions.payload_files import files_of
-from ...definitions.payloads import decode_stored
-from ...definitions.progress import progress_of
+from ...definitions.arguments.encryption import encrypted_names
+from ...definitions.arguments.files import files_of
+from ...definitions.arguments.payloads import decode_stored
+from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
 from ...observability.durations import duration
 from ...states import JobStatus
-from ..markup import NONE, distance, moment
+from ..common.markup import NONE, distance, moment
 from .facts import Facts, is_unusual
 
 #: Characters of the arguments that a list shows.

@@ -16,12 +16,12 @@ from django.utils.translation import gettext as _
 from ...administration.actors import may
 from ...administration.tenants import tenants_of
 from ...conf import get_settings
-from ...definitions.code import code_of
-from ...definitions.encryption import stored_arguments
-from ...definitions.payload_files import files_of
-from ...definitions.payloads import decode_stored, unkept_reason
+from ...definitions.arguments.code import code_of
+from ...definitions.arguments.encryption import stored_arguments
+from ...definitions.arguments.files import files_of
+from ...definitions.arguments.payloads import decode_stored, unkept_reason
+from ...definitions.arguments.typed_text import text_of
 from ...definitions.registry import registry
-from ...definitions.typed_text import text_of
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobCursor
 from ...observability.diagnosis import diagnose_row
@@ -29,17 +29,17 @@ from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
 from ...store.bundles import Bundle
-from ...store.dependencies import Relative, list_relatives
-from ...store.observe import UsualTime, find_query
-from ..addresses import address_of, id_in
-from ..base import may_see_payloads
-from ..bulk import REDRIVE
-from ..hosts import workers_with_silence
-from ..remedies import remedy_for_job
-from ..tenant_names import names_of
-from ..timeouts import in_time
-from ..usual_times import add_usual_times
-from .acts import acts_on
+from ...store.gates.dependencies import Relative, list_relatives
+from ...store.monitoring.state import UsualTime, find_query
+from ..common.base import may_see_payloads
+from ..common.links import address_of, id_in
+from ..common.tenant_names import names_of
+from ..common.timeouts import in_time
+from ..common.usual_times import add_usual_times
+from ..confirmations.bulk import REDRIVE
+from ..overview.hosts import workers_with_silence
+from ..overview.remedies import remedy_for_job
+from .actions import acts_on
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar, short_class, state_badge
 from .counts import Count, Counted, count_all

@@ -17,9 +17,9 @@ from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import own_frames
 from ...states import JobStatus
 from ...store.bundles import Bundle
-from ...store.observe import TenantCap, UsualTime, list_caps
-from ..hosts import workers_with_silence
-from ..usual_times import add_usual_times
+from ...store.monitoring.state import TenantCap, UsualTime, list_caps
+from ..common.usual_times import add_usual_times
+from ..overview.hosts import workers_with_silence
 
 #: States whose last attempt tells why.
 _AFTER_FAILURE: Final = frozenset(

@@ -18,8 +18,8 @@ from ...conf import get_settings
 from ...definitions.registry import registry
 from ...models import CompletedJob
 from ...states import JobStatus
-from ..base import BIGINT
-from ..search import Search, SearchError, parse
+from ..common.base import BIGINT
+from .search import Search, SearchError, parse
 
 PERIODS: Final = {
     "hour": (timedelta(hours=1), _("Last hour")),

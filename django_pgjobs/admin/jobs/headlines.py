@@ -11,12 +11,12 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ...definitions.progress import progress_of
+from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
 from ...observability.durations import duration
 from ...states import JobStatus
-from ...store.observe import UsualTime
-from ..columns import local_time
+from ...store.monitoring.state import UsualTime
+from ..common.columns import local_time
 from .columns import progress_text
 
 

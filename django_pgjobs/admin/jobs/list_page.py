@@ -17,12 +17,12 @@ from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.tenants import tenants_of
 from ...states import FINAL, JobStatus
-from ..addresses import address_of
-from ..base import may_see_payloads
-from ..csv_export import export_jobs
-from ..keysets import Scan, Stretch, read_position, read_stretches, write_position
-from ..tenant_names import names_of
-from ..timeouts import in_time, shared
+from ..common.base import may_see_payloads
+from ..common.csv_export import export_jobs
+from ..common.keysets import Scan, Stretch, read_position, read_stretches, write_position
+from ..common.links import address_of
+from ..common.tenant_names import names_of
+from ..common.timeouts import in_time, shared
 from .bulk_buttons import bulk_of
 from .columns import COLUMNS, preview
 from .counts import Count, Counted, count_all, in_history

@@ -12,7 +12,7 @@ from django.utils.translation import gettext_lazy as _
 
 from ...models import ActiveJob, CompletedJob
 from ...states import WAITING, JobStatus
-from ..keysets import Keyset
+from ..common.keysets import Keyset
 
 _NEWEST: Final = Keyset(("id",), descending=True)
 _NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")

@@ -14,10 +14,17 @@ from django.urls import URLPattern, path
 from ...administration import operations
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
-from ..base import ReadOnlyAdmin, is_key, may_see_payloads
-from ..bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE, pages
-from ..direct_actions import DirectAction, DirectActionAdmin
-from .acts import ACTS, act_on_job
+from ..common.base import ReadOnlyAdmin, is_key, may_see_payloads
+from ..confirmations.bulk import (
+    CANCEL,
+    PURGE_FINISHED,
+    PURGE_UNFINISHED,
+    REDRIVE,
+    RESCHEDULE,
+    pages,
+)
+from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
+from .actions import ACTS, act_on_job
 from .detail_page import show_job
 from .list_page import show_jobs
 from .tables import ungrouped

@@ -17,7 +17,7 @@ from ...administration.tenants import tenants_of, within
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ...store.bundles import Bundle
-from ..base import is_storable
+from ..common.base import is_storable
 
 
 def visible_jobs(site: Any, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:

@@ -11,9 +11,9 @@ from django.db.models.functions import Now
 
 from ...models import BulkAct
 from ...store.administer import Ends, FoundJobs, count_ends
-from ..deputies import Deputy
 from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
 from ..operations.selection import BATCH, connection
+from ..system_actors import SystemActor
 from .kinds import KINDS
 from .pace import Batch, Pace, next_batch
 from .requests import from_json
@@ -45,7 +45,7 @@ def _do(act: Any, batch: Batch) -> int:
     """Do one batch, and write how far the act is."""
     found = _find(act)
     ids = found.ids[: batch.size]
-    actor = Deputy(
+    actor = SystemActor(
         name=act.asked_by,
         tenants=None if act.tenants is None else frozenset(act.tenants),
         entry_id=act.pk,

@@ -14,9 +14,9 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 from ...producer.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
 from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
-from ...store.dependencies import find_dependents, hold_cancellations, hold_jobs
 from ...store.execute import JobId
-from ...store.gates import forget_places, place_jobs
+from ...store.gates.admission import assign_positions, forget_positions
+from ...store.gates.dependencies import find_dependents, hold_cancellations, hold_jobs
 from ..actors import require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
@@ -113,8 +113,8 @@ def redrive(actor: Any, ids: Iterable[int], *, reason: str = "") -> Redrive:
         redriven = [job for job in found if job.is_redriven]
         dependents = _redrive_dependents(redriven)
         returned = [job.id for job in redriven + dependents]
-        forget_places(connection(), returned)
-        place_jobs(connection(), sorted(returned))
+        forget_positions(connection(), returned)
+        assign_positions(connection(), sorted(returned))
         unblock_after_commit(hold_jobs(connection(), returned))
         wake_queues(connection(), Counter(job.queue_name for job in redriven))
         if returned:

@@ -15,8 +15,13 @@ from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import count_days_ahead
 from ...observability.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.findings import Check, Finding
-from ...store.database_state import DatabaseState, ServerState, inspect_server, inspect_tables
-from ...store.sessions import SessionOptions, connect
+from ...store.connections.sessions import SessionOptions, connect
+from ...store.maintenance.database_state import (
+    DatabaseState,
+    ServerState,
+    inspect_server,
+    inspect_tables,
+)
 from ..preflight import first_line, require_usable_schema
 from ..shard_command import ShardCommand
 

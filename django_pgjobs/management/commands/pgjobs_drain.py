@@ -13,7 +13,7 @@ from ...administration.workers import drain_worker, resume_worker
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
-from ...store.lists import WorkerRow, list_workers
+from ...store.monitoring.lists import WorkerRow, list_workers
 from ..answers import add_json_option, as_json
 from ..preflight import require_schema
 from ..shard_command import ShardCommand

@@ -9,7 +9,7 @@ from django.core.management.base import CommandError
 
 from ...administration.reencryption import reencrypt
 from ...conf import get_settings
-from ...definitions.encryption import new_key
+from ...definitions.arguments.encryption import new_key
 from ...exceptions import OperationError
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema

@@ -11,7 +11,7 @@ from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
-from ...store.sessions import SessionOptions, connect
+from ...store.connections.sessions import SessionOptions, connect
 from ..answers import add_json_option, write_answer
 from ..preflight import require_schema
 from ..shard_command import ShardCommand

@@ -13,7 +13,7 @@ from django.core.management.base import CommandError
 from ...conf import get_settings
 from ...observability.health import read_health
 from ...shards import ask_each
-from ...store.sessions import SessionOptions, connect
+from ...store.connections.sessions import SessionOptions, connect
 from ..preflight import first_line, require_usable_schema
 from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 

@@ -12,7 +12,7 @@ from django.core.management.base import BaseCommand, CommandError
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
-from ...store.sessions import RESPONSE_FACTOR
+from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
 from ..preflight import (

@@ -14,8 +14,8 @@ from django.core.management.base import CommandError
 from ...administration.declared_schedules import compare, synchronise
 from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
 from ...conf import get_settings
-from ...definitions.previews import preview
 from ...definitions.registry import registry
+from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, OperationError
 from ...models import CronSchedule
 from ..answers import add_json_option, write_answer

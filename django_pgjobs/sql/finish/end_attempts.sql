@@ -162,7 +162,7 @@ owned AS MATERIALIZED (
             jobs_active.claims,
             jobs_active.generation,
             jobs_active.cancel_requested,
-            -- A replace took this claim for a start, and has added another job: see give_up_keys.
+            -- A replace took this claim for a start, and has added another job: see release_keys.
             jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded,
             jobs_active.job_name,
             jobs_active.queue_name

@@ -3,7 +3,7 @@
 -- gates    text[]
 -- timeout  text    longest wait for a lock, as lock_timeout takes it
 --
--- The first half of take_seats and take_turns, which come in the same transaction. They are later
+-- The first half of take_permits and take_turns, which come in the same transaction. They are later
 -- statements, so their snapshot has everybody whom the one before has let through.
 --
 -- Locked are 1,024 buckets and not each gate, so that no claim can fill the server's table of

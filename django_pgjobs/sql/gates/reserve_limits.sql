@@ -1,6 +1,6 @@
 -- reserve_limits: keep jobs with several limits from starving, by reserving some while they wait for another.
 --
--- ids        bigint[]  jobs that take_seats has just refused, most urgent first; each comes once for each limit
+-- ids        bigint[]  jobs that take_permits has just refused, most urgent first; each comes once for each limit
 -- gates      text[]    of the same length, as all that follow
 -- costs      int[]
 -- waits_for  text[]    the limit that refused the job: the first by name that has no room

@@ -25,18 +25,18 @@ from ...definitions.registry import Registry
 from ...store.breakers import check_breakers
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
-from ...store.gate_names import BREAKER, GROUP
-from ...store.gates import (
+from ...store.gates.admission import (
     GATE_LOCK_TIMEOUT,
     Entry,
     Refusal,
     admit_by_groups,
     admit_by_limits,
+    block_jobs,
     declare_limits,
     reserve_limits,
-    step_aside,
 )
-from ...store.hooks import DeclaredHook, declare_hooks
+from ...store.gates.hooks import DeclaredHook, declare_hooks
+from ...store.gates.names import BREAKER, GROUP
 from ..unblocker import StrayFinder, Unblocker
 from .outdated import update_outdated
 
@@ -149,7 +149,7 @@ class Admission:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
         admitted = jobs
         if refusals:
-            self._step_aside(connection, [job for job in jobs if job.id in refusals], refusals)
+            self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
             admitted = [job for job in jobs if job.id not in refusals]
         self._reach = 0 if admitted else min(2 * len(jobs), _REACH_AT_MOST)
         if self._debounced:
@@ -285,14 +285,14 @@ class Admission:
             for limit in definition.limits
         ]
 
-    def _step_aside(
+    def _block_jobs(
         self,
         connection: psycopg.Connection[Any],
         jobs: Sequence[ClaimedJob],
         refusals: dict[JobId, Refusal],
     ) -> None:
         aside = set(
-            step_aside(
+            block_jobs(
                 connection,
                 [refusals[job.id] for job in jobs],
                 [job.fence_token for job in jobs],

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 import psycopg
 
-from ...definitions.payloads import encode
+from ...definitions.arguments.payloads import encode
 from ...definitions.registry import Registry
 from ...store.claim import ClaimedJob, claim_chunk
 from ...store.execute import WorkerId

@@ -20,8 +20,8 @@ from ...store.claim import (
     stage_jobs,
     wake_idle_workers,
 )
+from ...store.connections.sessions import Session
 from ...store.execute import WorkerId
-from ...store.sessions import Session
 from ..attempts import AttemptsInHand
 from ..capacity import Capacity, Turns
 from ..finish.handover import Handover
@@ -71,7 +71,7 @@ class Claimer(ServiceThread):
         order: which queue comes next.
         discovers_queues: whether to serve queues that nobody declared, too.
         capacity: how many jobs there is room for.
-        in_hand: the attempts whose outcome is not written yet.
+        in_flight: the attempts whose outcome is not written yet.
         turns: which shard's claimer gets the room.
         admission: which of the claimed jobs may begin.
         chunks: claims further jobs for handlers that take many at once.
@@ -99,7 +99,7 @@ class Claimer(ServiceThread):
         order: QueueOrder,
         discovers_queues: bool,
         capacity: Capacity,
-        in_hand: AttemptsInHand,
+        in_flight: AttemptsInHand,
         turns: Turns,
         admission: Admission,
         chunks: Chunks,
@@ -125,7 +125,7 @@ class Claimer(ServiceThread):
         self._order = order
         self._discovers_queues = discovers_queues
         self._capacity = capacity
-        self._in_hand = in_hand
+        self._in_flight = in_flight
         self._turns = turns
         self._shard = settings.database
         self._admission = admission
@@ -158,7 +158,7 @@ class Claimer(ServiceThread):
     def prefer(self, queue: str) -> None:
         """Claim soon, and from ``queue`` first. For any thread."""
         self._order.prefer(queue)
-        self._in_hand.wake_claimer()
+        self._in_flight.wake_claimer()
 
     def note_notified(self, queue: str) -> None:
         """Claim soon, because another process has woken this worker. For any thread.
@@ -167,7 +167,7 @@ class Claimer(ServiceThread):
             queue: with a job for it; empty if a notification may have been missed.
         """
         if not queue:
-            self._in_hand.wake_claimer()
+            self._in_flight.wake_claimer()
             return
         if queue not in self._order:
             self._idle.discover_at = 0.0
@@ -183,14 +183,14 @@ class Claimer(ServiceThread):
         """Wait for room and claim once; if there is no job, sleep until there may be one."""
         self._do_chores()
         timeout = FULL_AFTER if self._idle.is_advertised else CHECK_AHEAD_EVERY
-        has_room = self._in_hand.wait_for(self._take_turn, timeout=timeout)
+        has_room = self._in_flight.wait_for(self._take_turn, timeout=timeout)
         self._note_wake_ups()
         if self._stopping.is_set():
             return
         # Read before the claim: what ended handlers have enqueued is committed, and the claim
         # sees it.
-        was_empty_handed = not self._in_hand
-        below_caps = self._in_hand.take_below_caps()
+        was_empty_handed = not self._in_flight
+        below_caps = self._in_flight.take_below_caps()
         with_places = below_caps | self._handover.take()
         try:
             self._note_places(with_places)
@@ -199,7 +199,7 @@ class Claimer(ServiceThread):
             self._handover.pass_on()
         if has_room:
             self._turns.end(self._shard, wants_more=bool(jobs) and not self._order.is_empty)
-        ended_meanwhile = self._in_hand.below_caps
+        ended_meanwhile = self._in_flight.below_caps
         self._wake_for_tenants(below_caps - ended_meanwhile - {job.tenant_id for job in jobs})
         if not has_room:
             self._withdraw()
@@ -256,7 +256,7 @@ class Claimer(ServiceThread):
     def _note_blocked(self, jobs: list[ClaimedJob], admitted: list[ClaimedJob]) -> None:
         """Treat the slots of blocked jobs under caps as freed: other workers may wait for them."""
         running = {job.id for job in admitted}
-        self._in_hand.note_below_caps(
+        self._in_flight.note_below_caps(
             {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
         )
 
@@ -267,7 +267,7 @@ class Claimer(ServiceThread):
             if monotonic() >= self._share_at:
                 self._share_places(tenant_ids)
                 self._share_at = monotonic() + SHARE_EVERY
-        elif not self._in_hand:
+        elif not self._in_flight:
             # It holds no place. If it gets one, that is for a whole turn.
             self._share_at = monotonic() + SHARE_EVERY
 
@@ -296,7 +296,7 @@ class Claimer(ServiceThread):
     def _pause_briefly(self) -> None:
         """Wait one poll, without idle back-off: the last claim may have skipped queues."""
         self._stage_if_due()
-        self._in_hand.wait_for(self._has_place_under_cap, timeout=POLL_EVERY)
+        self._in_flight.wait_for(self._has_place_under_cap, timeout=POLL_EVERY)
 
     def _end_or_rest(self, *, was_empty_handed: bool) -> None:
         if not was_empty_handed or self._on_empty is None:
@@ -322,7 +322,7 @@ class Claimer(ServiceThread):
 
     def _release_orphans(self) -> None:
         if self._orphans.is_due:
-            self._orphans.release(self._session.connection, self._in_hand.tokens())
+            self._orphans.release(self._session.connection, self._in_flight.tokens())
 
     def _withdraw(self) -> None:
         if self._idle.is_advertised:
@@ -357,7 +357,7 @@ class Claimer(ServiceThread):
         return any(self._capacity.room(queue) > 0 for queue in self._order.names)
 
     def _has_place_under_cap(self) -> bool:
-        return self._handover.is_waiting or bool(self._in_hand.below_caps)
+        return self._handover.is_waiting or bool(self._in_flight.below_caps)
 
     def _rest(self) -> None:
         """Wait for work. Producers wake the worker only for queues with jobs that could begin."""
@@ -370,7 +370,7 @@ class Claimer(ServiceThread):
         if self._idle.is_advertised_for(full):
             # Still marked idle for queues that are full by now. Most jobs end soon: give them a
             # moment before the mark is withdrawn for these.
-            if not self._in_hand.wait_for(has_more_places, timeout=FULL_AFTER):
+            if not self._in_flight.wait_for(has_more_places, timeout=FULL_AFTER):
                 self._withdraw_to(free)
             return
         if self._idle.should_advertise(free):
@@ -381,7 +381,7 @@ class Claimer(ServiceThread):
         if (opens_in := self._admission.opens_in()) is not None:
             wait = min(wait, max(0.0, opens_in))
         self._note_waiting()
-        self._in_hand.wait_for(has_more_places, timeout=wait)
+        self._in_flight.wait_for(has_more_places, timeout=wait)
 
     def _stage_if_due(self) -> None:
         if monotonic() >= self._idle.stage_at:

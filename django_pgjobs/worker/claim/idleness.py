@@ -24,7 +24,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
-from ...store.sessions import Session
+from ...store.connections.sessions import Session
 from ..service_thread import ServiceThread
 
 #: Seconds between two polls until the worker may sleep; doubled each time if it cannot be woken.

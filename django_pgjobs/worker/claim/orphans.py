@@ -59,19 +59,19 @@ class OrphanedClaims:
         self._search_at = [now, now + _ARRIVED_AFTER + self.statement_timeout.total_seconds()]
 
     def release(
-        self, connection: psycopg.Connection[Any], in_hand: Iterable[FenceToken]
+        self, connection: psycopg.Connection[Any], in_flight: Iterable[FenceToken]
     ) -> list[int]:
         """Release every attempt that is not in hand, uncounted; return the jobs.
 
         Args:
             connection: of the thread that claims.
-            in_hand: tokens of all attempts whose outcome is not written.
+            in_flight: tokens of all attempts whose outcome is not written.
 
         Raises:
             psycopg.Error: the search failed, and is still due.
         """
         lost = find_orphaned_claims(
-            connection, worker_id=self.worker_id, fence_tokens=list(in_hand), limit=_AT_MOST
+            connection, worker_id=self.worker_id, fence_tokens=list(in_flight), limit=_AT_MOST
         )
         if lost:
             ended = end_attempts(

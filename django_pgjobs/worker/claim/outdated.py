@@ -9,7 +9,7 @@ import psycopg
 
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import JobId
-from ...store.gate_changes import note_changes
+from ...store.gates.changes import note_changes
 from ...store.keys import Outdated, lock_outdated, replace_jobs
 
 

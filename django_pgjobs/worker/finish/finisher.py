@@ -16,9 +16,9 @@ from typing import Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.payloads import encode_unkept
+from ...definitions.arguments.payloads import encode_unkept
 from ...states import JobStatus, Outcome
-from ...store.dependencies import gates_of
+from ...store.connections.sessions import Session
 from ...store.execute import JobId, WorkerId
 from ...store.finish import (
     AttemptOutcome,
@@ -31,7 +31,7 @@ from ...store.finish import (
     find_row_locked_jobs,
     resolve_attempts,
 )
-from ...store.sessions import Session
+from ...store.gates.dependencies import gates_of
 from ..attempts import Attempt, AttemptsInHand
 from ..outages import describe, is_transient
 from ..run.endings import is_interrupted, released, settled
@@ -68,7 +68,7 @@ class Finisher(ServiceThread):
     Args:
         session: a connection of its own.
         worker_id: of the worker.
-        in_hand: attempts are removed from it when written or refused.
+        in_flight: attempts are removed from it when written or refused.
         backoff_base: see sql/finish/end_attempts.sql.
         backoff_cap: see there.
         random: source of jitter.
@@ -86,7 +86,7 @@ class Finisher(ServiceThread):
         *,
         session: Session,
         worker_id: WorkerId,
-        in_hand: AttemptsInHand,
+        in_flight: AttemptsInHand,
         backoff_base: timedelta,
         backoff_cap: timedelta,
         random: Random,
@@ -101,7 +101,7 @@ class Finisher(ServiceThread):
             random=random,
         )
         self._worker_id = worker_id
-        self._in_hand = in_hand
+        self._in_flight = in_flight
         self._backoff_base = backoff_base
         self._backoff_cap = backoff_cap
         self._tally = tally
@@ -115,7 +115,7 @@ class Finisher(ServiceThread):
         self._retry_locked_at = 0.0
         self._stop_requested = False
         self.deaths = 0
-        self.handover = Handover(worker_id, in_hand.wake_claimer, self._submitted.put)
+        self.handover = Handover(worker_id, in_flight.wake_claimer, self._submitted.put)
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Queue an outcome for writing.
@@ -177,7 +177,7 @@ class Finisher(ServiceThread):
             instead = self._reduce(batch, error)
         else:
             self._batches.popleft()
-            self._in_hand.remove([attempt for attempt, _ in batch])
+            self._in_flight.remove([attempt for attempt, _ in batch])
             # A hint: if it fails, maintenance does it.
             self._unblocker.unblock_after(
                 self._session.connection, [attempt.job for attempt, _ in batch]
@@ -205,7 +205,7 @@ class Finisher(ServiceThread):
         locked = self._find_locked(batch)
         aside = [item for item in batch if item[0].job.id in locked]
         if aside:
-            self._in_hand.set_aside([attempt for attempt, _ in aside])
+            self._in_flight.set_aside([attempt for attempt, _ in aside])
             self._locked += aside
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
             logger.info("outcomes wait for locked rows: jobs=%s", sorted(locked))
@@ -311,7 +311,7 @@ class Finisher(ServiceThread):
             instead = settled(attempt, released(attempt, delay=self._backoff_cap))
             if instead != outcome:
                 return [[(attempt, instead)]]
-        self._in_hand.remove([attempt])
+        self._in_flight.remove([attempt])
         return []
 
 

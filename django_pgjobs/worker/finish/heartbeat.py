@@ -14,6 +14,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
+from ...store.connections.sessions import Session
 from ...store.execute import FenceToken, JobId, WorkerId
 from ...store.finish import (
     Renewal,
@@ -22,8 +23,7 @@ from ...store.finish import (
     report_progress,
     resolve_attempts,
 )
-from ...store.maintain import forget_worker, record_worker
-from ...store.sessions import Session
+from ...store.maintenance.upkeep import forget_worker, record_worker
 from ..attempts import Attempt, AttemptsInHand
 from ..run.reporting import cancel_lost
 from ..service_thread import ServiceThread
@@ -47,7 +47,7 @@ class Heartbeat(ServiceThread):
     Args:
         session: a connection of its own.
         worker_id: of the worker.
-        in_hand: the attempts to renew.
+        in_flight: the attempts to renew.
         lease: how long a lease lasts.
         interval: between two beats.
         check_interval: between two checks.
@@ -71,7 +71,7 @@ class Heartbeat(ServiceThread):
         *,
         session: Session,
         worker_id: WorkerId,
-        in_hand: AttemptsInHand,
+        in_flight: AttemptsInHand,
         lease: timedelta,
         interval: timedelta,
         check_interval: timedelta,
@@ -95,7 +95,7 @@ class Heartbeat(ServiceThread):
             longest_pause=min(1.0, interval.total_seconds()),
         )
         self._worker_id = worker_id
-        self._in_hand = in_hand
+        self._in_flight = in_flight
         self._lease = lease
         self._interval = interval.total_seconds()
         self._check_interval = check_interval.total_seconds()
@@ -140,7 +140,7 @@ class Heartbeat(ServiceThread):
         Raises:
             psycopg.Error: the statement failed.
         """
-        attempts = self._in_hand.all()
+        attempts = self._in_flight.all()
         self._recorded_queues = queues = self._queues()
         connection = self._session.connection
         began = monotonic()
@@ -175,7 +175,7 @@ class Heartbeat(ServiceThread):
         Raises:
             psycopg.Error: the statement failed.
         """
-        attempts = [attempt for attempt in self._in_hand.all() if not attempt.has_ended]
+        attempts = [attempt for attempt in self._in_flight.all() if not attempt.has_ended]
         long = [attempt for attempt in attempts if attempt.job.fence_token in self._checked]
         self._checked = frozenset(attempt.job.fence_token for attempt in attempts)
         if long:
@@ -193,7 +193,7 @@ class Heartbeat(ServiceThread):
         """
         reported = {
             attempt.key: text
-            for attempt in self._in_hand.all()
+            for attempt in self._in_flight.all()
             if not (attempt.has_ended or attempt.is_lost)
             and (progress := attempt.context.last_progress) is not None
             and (text := progress.encode()) is not None
@@ -260,7 +260,7 @@ class Heartbeat(ServiceThread):
     def _after_error(self) -> None:
         self._beat_at = 0.0
         if monotonic() - self._renewed_at > self._lease.total_seconds():
-            for attempt in self._in_hand.all():
+            for attempt in self._in_flight.all():
                 cancel_lost(attempt)
                 self._on_unwanted(attempt)
             self._on_isolation()

@@ -16,8 +16,16 @@ import psycopg
 
 from ...states import JobStatus, Outcome
 from ...store.claim import ClaimedJob
-from ...store.minutes import MinuteCount, count_minute
-from ...store.statistics import BOUNDS, CLAIM, DEAD, LOST, WAIT, Statistic, add_statistics
+from ...store.monitoring.minutes import MinuteCount, count_minute
+from ...store.monitoring.statistics import (
+    BOUNDS,
+    CLAIM,
+    DEAD,
+    LOST,
+    WAIT,
+    Statistic,
+    add_statistics,
+)
 from ..attempts import Attempt
 
 #: What an attempt counts as in the charts, by the status that it leaves its job in. Others count

@@ -15,9 +15,9 @@ from typing import Any, Final
 import psycopg
 from psycopg import errors
 
-from ...definitions.breaker_states import due_change, exceeds_failure_ratio
-from ...definitions.breakers import Breaker, RetryBudget
 from ...definitions.definition import JobDefinition
+from ...definitions.gates.breaker_states import due_change, exceeds_failure_ratio
+from ...definitions.gates.breakers import Breaker, RetryBudget
 from ...definitions.registry import Registry
 from ...states import Outcome
 from ...store.breakers import (
@@ -31,7 +31,7 @@ from ...store.breakers import (
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending
-from ...store.gate_names import BREAKER
+from ...store.gates.names import BREAKER
 
 logger = logging.getLogger("django_pgjobs.worker")
 

@@ -21,8 +21,8 @@ from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
-from ...definitions.context import running_job
-from ...store.observe import comment_of
+from ...definitions.attempts.context import running_job
+from ...store.monitoring.state import comment_of
 from .reporting import errors_logged
 
 _FAILED: Final = "Cleaning up after a handler failed"

@@ -9,8 +9,7 @@ from datetime import timedelta
 from typing import Final
 
 from ...conf import LONGEST_DURATION
-from ...definitions.definition import JobDefinition
-from ...definitions.errors import (
+from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
     NEEDS_NEWER_CODE,
@@ -20,6 +19,7 @@ from ...definitions.errors import (
     storable,
     traceback_of,
 )
+from ...definitions.definition import JobDefinition
 from ...definitions.retries import Backoff, chosen_delay, may_succeed
 from ...exceptions import (
     EncryptionKeyMissing,

@@ -11,10 +11,10 @@ from typing import Any, Self, TypeVar
 
 from ... import signals
 from ...conf import PgJobsSettings
-from ...definitions.context import JobContext
+from ...definitions.arguments.files import FILE_MARK
+from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.middleware import GetResult
 from ...definitions.definition import JobDefinition
-from ...definitions.middleware import GetResult
-from ...definitions.payload_files import FILE_MARK
 from ...definitions.registry import Registry
 from ...outcomes import Cancel
 from ...store.execute import WorkerId

@@ -25,10 +25,10 @@ from typing import Any, Final, NoReturn
 from asgiref.sync import async_to_sync, sync_to_async
 from django.core.exceptions import ImproperlyConfigured, MiddlewareNotUsed
 
-from ...definitions.chunks import ChunkedJob
-from ...definitions.context import JobContext
+from ...definitions.attempts.chunks import ChunkedJob
+from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
 from ...definitions.definition import JobDefinition
-from ...definitions.middleware import Factory, GetResult, can_run, find_factory
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import logging
 
 from ...conf import PgJobsSettings
-from ...definitions.attempt_logs import AttemptLog
-from ...definitions.context import running_job
+from ...definitions.attempts.context import running_job
+from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 

@@ -20,13 +20,13 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from ... import signals
-from ...definitions.context import JobContext
+from ...definitions.attempts.context import JobContext
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
 from ...states import JobStatus, Outcome
 from ...store.execute import WorkerId
 from ...store.finish import Ending
-from ...store.maintain import ReapedAttempt
+from ...store.maintenance.upkeep import ReapedAttempt
 from ..attempts import Attempt
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -34,7 +34,7 @@ logger = logging.getLogger("django_pgjobs.worker")
 _EXPECTED: Final = frozenset(
     {Outcome.COMPLETED, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.RELEASED}
 )
-_GIVEN_BACK: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
+_REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 #: Outcomes by which an attempt has failed.
 FAILURES: Final = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
 
@@ -68,7 +68,7 @@ class AttemptEnd:
         if self.ending is None or self.outcome is Outcome.CANCELLED:
             return False
         is_last = self.context.attempt >= self.context.max_attempts
-        return self.outcome in _GIVEN_BACK or (self.ending.may_retry and not is_last)
+        return self.outcome in _REQUEUED or (self.ending.may_retry and not is_last)
 
     @property
     def is_expected(self) -> bool:

@@ -8,15 +8,15 @@ from collections.abc import Callable, Sequence
 from time import perf_counter
 from typing import Any
 
-from ...definitions.chunks import ChunkedJob, Completion
-from ...definitions.context import set_running_job
+from ...definitions.arguments.encryption import read_arguments
+from ...definitions.arguments.files import FILE_MARK
+from ...definitions.arguments.payloads import encode_result, encode_unkept
+from ...definitions.attempts.chunks import ChunkedJob, Completion
+from ...definitions.attempts.context import set_running_job
+from ...definitions.attempts.errors import message_of
+from ...definitions.attempts.languages import activate_language
+from ...definitions.attempts.middleware import GetResult
 from ...definitions.definition import JobDefinition
-from ...definitions.encryption import read_arguments
-from ...definitions.errors import message_of
-from ...definitions.languages import activate_language
-from ...definitions.middleware import GetResult
-from ...definitions.payload_files import FILE_MARK
-from ...definitions.payloads import encode_result, encode_unkept
 from ...definitions.registry import Registry
 from ...exceptions import JobInterrupted, NewerPayload, StorageUnavailable, UnknownJob
 from ...store.finish import Ending, Success

@@ -1,0 +1,343 @@
+"""Base classes of the admin pages: no access by URL to hidden columns, no errors for bad ids."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from datetime import MAXYEAR, MINYEAR, datetime, timedelta
+from functools import partial, wraps
+from typing import TYPE_CHECKING, Any, ClassVar, Final
+
+from django.contrib import admin, messages
+from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
+from django.contrib.admin.widgets import AdminTextInputWidget
+from django.core.exceptions import PermissionDenied, ValidationError
+from django.db import connections, models, transaction
+from django.http import HttpRequest, HttpResponse
+from django.template.response import TemplateResponse
+from django.urls import URLPattern, path
+from django.utils.text import capfirst
+from django.utils.translation import gettext as _
+
+from ...administration.actors import is_in_reach, may
+from ...administration.audit import acting_from, record
+from ...administration.tenants import is_own, tenants_of, within
+from ...conf import get_settings
+from ...definitions.definition import is_text
+from ...shards import shard_of_tenant
+from ...store.connections.hidden_values import bound_on_server
+from .links import address_of
+from .shards import View, on_its_shard
+
+if TYPE_CHECKING:
+    Admin = admin.ModelAdmin[Any]
+else:
+    Admin = admin.ModelAdmin
+
+VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
+
+#: The range of the type bigint.
+BIGINT: Final = range(-(2**63), 2**63)
+
+#: Of a time zone, in PostgreSQL.
+_OFFSET_BELOW: Final = timedelta(hours=16)
+
+
+def may_see_payloads(request: HttpRequest) -> bool:
+    """Return whether the user may see payloads, results, error texts and tracebacks."""
+    return request.user.has_perm(VIEW_PAYLOAD)
+
+
+class GuardedAdmin(Admin):
+    """A page whose URL cannot filter by columns that it does not show.
+
+    Django lets every reader of a list filter it by any local field, so that
+    ``?payload__token__startswith=a`` would reveal a hidden payload letter by letter.
+    """
+
+    show_full_result_count = False
+    # Facets count the rows of each choice.
+    show_facets = admin.ShowFacets.NEVER
+    list_per_page = 100
+    list_max_show_all = 0
+    # Frames what Django has for each: see _framed.
+    change_list_template = "pgjobs/page.html"
+    change_form_template = "pgjobs/form.html"
+    object_history_template = "pgjobs/form.html"
+    delete_confirmation_template = "pgjobs/form.html"
+    formfield_overrides: ClassVar[Any] = {models.TextField: {"widget": AdminTextInputWidget}}
+
+    #: Lookups in the URL beside the parameters of the page's own filters.
+    allowed_lookups: ClassVar[frozenset[str]] = frozenset()
+
+    @property
+    def urls(self) -> list[URLPattern]:
+        """The addresses of all its pages, each of which works on the shard of its request."""
+        return [
+            URLPattern(
+                one.pattern,
+                on_its_shard(self, _with_origin(one.callback)),
+                one.default_args,
+                one.name,
+            )
+            for one in self.get_urls()
+        ]
+
+    def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
+        """Return the rows of the tenants that the user is limited to."""
+        rows: models.QuerySet[Any] = super().get_queryset(request)
+        is_of_tenant = any(field.name == "tenant_id" for field in self.opts.fields)
+        return within(rows, tenants_of(request.user)) if is_of_tenant else rows
+
+    def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        """Return whether the user may see the list: not what is shared, if he has his tenants."""
+        return super().has_view_permission(request, obj) and self._is_in_reach(request)
+
+    def has_add_permission(self, request: HttpRequest) -> bool:
+        return super().has_add_permission(request) and self._is_in_reach(request)
+
+    def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return super().has_change_permission(request, obj) and self._is_in_reach(request)
+
+    def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return super().has_delete_permission(request, obj) and self._is_in_reach(request)
+
+    def _is_in_reach(self, request: HttpRequest) -> bool:
+        return is_in_reach(request.user, f"view_{self.opts.model_name}")
+
+    def lookup_allowed(self, lookup: str, value: Any, request: HttpRequest | None = None) -> bool:
+        """Allow the page's own filters and nothing else."""
+        return lookup in self.allowed_lookups or lookup in self._own_parameters(request)
+
+    def changelist_view(
+        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
+    ) -> Any:
+        """Show the list with the plural name of the model as its title."""
+        context = {
+            "title": capfirst(self.opts.verbose_name_plural),
+            "admin_template": "admin/change_list.html",
+        }
+        return super().changelist_view(request, context | (extra_context or {}))
+
+    def render_change_form(
+        self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
+    ) -> HttpResponse:
+        """Show a row with its name as the title."""
+        context |= self._framed(request, "admin/change_form.html")
+        if context.get("subtitle"):
+            context |= {"title": context["subtitle"], "subtitle": None}
+        return super().render_change_form(request, context, *args, **kwargs)
+
+    def history_view(
+        self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
+    ) -> HttpResponse:
+        """Show what the admin's log has about a row."""
+        framed = self._framed(request, "admin/object_history.html")
+        return super().history_view(request, object_id, framed | (extra_context or {}))
+
+    def delete_view(
+        self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
+    ) -> HttpResponse:
+        """Ask before a row is deleted."""
+        framed = self._framed(request, "admin/delete_confirmation.html")
+        return super().delete_view(request, object_id, framed | (extra_context or {}))
+
+    def _framed(self, request: HttpRequest, template: str) -> dict[str, Any]:
+        """Return the context that puts our frame around a template of the admin."""
+        return {"admin_template": template, "parents": [self.crumb(request)]}
+
+    def crumb(self, request: HttpRequest) -> tuple[str, str]:
+        """Return the name and the address of the list, for the breadcrumbs of its pages."""
+        title = str(capfirst(self.opts.verbose_name_plural))
+        return title, address_of(request, self.opts.model_name)
+
+    def get_object(
+        self, request: HttpRequest, object_id: str, from_field: str | None = None
+    ) -> Any:
+        """Return the row; None also for an id that no row can have."""
+        if not is_key(self.model, object_id):
+            return None
+        return super().get_object(request, object_id, from_field)
+
+    def response_action(
+        self, request: HttpRequest, queryset: models.QuerySet[Any], *args: Any, **kwargs: Any
+    ) -> Any:
+        """Refuse a selection that no checkbox of the page could have made."""
+        selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
+        if not all(is_key(self.model, key) for key in selected):
+            self.message_user(request, _("That selection is invalid."), messages.ERROR)
+            return None
+        return super().response_action(request, queryset, *args, **kwargs)
+
+    def _own_parameters(self, request: HttpRequest | None) -> set[str]:
+        filters = self.get_list_filter(request) if request else self.list_filter
+        return {getattr(item, "parameter_name", "") for item in filters or ()} - {"", None}
+
+
+class LinkedAdmin(GuardedAdmin):
+    """A list with further pages, each at a URL below the list's.
+
+    A page is a name, a title, a permission that it needs besides that for the list, or None, and a
+    view.
+    """
+
+    #: Further pages.
+    pages: ClassVar[tuple[tuple[str, Any, str | None, Callable[..., HttpResponse]], ...]] = ()
+
+    def get_urls(self) -> list[URLPattern]:
+        """Return the URLs of the list, of its rows, and of the further pages."""
+        own = [
+            path(f"{name}/", self._guarded(view), name=f"{self._url_prefix}_{name}")
+            for name, _title, _permission, view in self.pages
+        ]
+        return [*own, *super().get_urls()]
+
+    def changelist_view(
+        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
+    ) -> Any:
+        """Show the list, with links to the pages that the user may see."""
+        links = [
+            (f"admin:{self._url_prefix}_{name}", title)
+            for name, title, permission, _view in self.pages
+            if title and (permission is None or may(request.user, permission))
+        ]
+        return super().changelist_view(request, {"links": links} | (extra_context or {}))
+
+    def render(
+        self, request: HttpRequest, template: str, *, title: Any, **context: Any
+    ) -> TemplateResponse:
+        """Return one of the further pages; its template extends ``pgjobs/page.html``."""
+        request.current_app = self.admin_site.name
+        common = {
+            **self.admin_site.each_context(request),
+            "title": title,
+            "opts": self.opts,
+            "parents": [self.crumb(request)],
+        }
+        return TemplateResponse(request, template, common | context)
+
+    @property
+    def _url_prefix(self) -> str:
+        return f"{self.opts.app_label}_{self.opts.model_name}"
+
+    def _guarded(self, view: Callable[..., HttpResponse]) -> Callable[..., Any]:
+        return self.admin_site.admin_view(partial(view, self))
+
+
+class ReadOnlyAdmin(LinkedAdmin):
+    """Rows that only workers and maintenance write: nobody adds, changes or deletes them here."""
+
+    def has_add_permission(self, request: HttpRequest) -> bool:
+        return False
+
+    def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return False
+
+    def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        return False
+
+    def get_readonly_fields(self, request: HttpRequest, obj: Any = None) -> Any:
+        return [
+            name
+            for _title, options in self.get_fieldsets(request, obj)
+            for name in options["fields"]
+        ]
+
+
+class ConfigAdmin(GuardedAdmin):
+    """Rows that people edit, in the database of the jobs whatever the routers."""
+
+    def get_form(
+        self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
+    ) -> Any:
+        """Return a form that checks the tenant before uniqueness, which would leak other rows."""
+        form: Any = super().get_form(request, obj, change, **kwargs)
+
+        class OwnForm(form):  # type: ignore[misc]
+            def clean(self) -> Any:
+                if "tenant_id" in self.cleaned_data:
+                    _require_own(request, self.cleaned_data["tenant_id"])
+                return super().clean()
+
+        return OwnForm
+
+    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
+        """Write only the changed fields: maintenance may have written others meanwhile."""
+        if hasattr(obj, "tenant_id"):
+            _require_own(request, obj.tenant_id)
+        fields = {"update_fields": self.written_fields(form)} if change else {}
+        # Not the arguments of a schedule's jobs: more people see the log than may see payloads.
+        written = {
+            name: "…" if name == "payload" else str(form.cleaned_data[name])
+            for name in form.changed_data
+        }
+        alias = get_settings().database
+        with transaction.atomic(using=alias), bound_on_server(connections[alias]):
+            obj.save(using=get_settings().database, **fields)
+            record(
+                request.user,
+                f"change {self.opts.verbose_name_raw}",
+                str(obj),
+                tenants=_tenants_of(obj),
+                details=written,
+            )
+        tenant = getattr(obj, "tenant_id", None)
+        if tenant and (home := shard_of_tenant(tenant)) != alias:
+            text = _("Tenant %(tenant)s is on the shard %(shard)s. This has no effect there.")
+            self.message_user(request, text % {"tenant": tenant, "shard": home}, messages.WARNING)
+
+    def written_fields(self, form: Any) -> list[str]:
+        """Return the fields to write when a row is changed."""
+        return list(form.changed_data)
+
+    def delete_model(self, request: HttpRequest, obj: Any) -> None:
+        with transaction.atomic(using=get_settings().database):
+            act = f"delete {self.opts.verbose_name_raw}"
+            record(request.user, act, str(obj), tenants=_tenants_of(obj))
+            obj.delete(using=get_settings().database)
+
+    def delete_queryset(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
+        """Delete the selected rows one by one, each with an entry in the audit log."""
+        for obj in queryset:
+            self.delete_model(request, obj)
+
+
+def _require_own(request: HttpRequest, tenant: Any) -> None:
+    if not is_own(request.user, tenant):
+        raise PermissionDenied(_("You are limited to other tenants."))
+
+
+def _with_origin(view: View) -> View:
+    """Return a view whose acts are logged with the address of the client."""
+
+    @wraps(view)
+    def traced(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        # Not X-Forwarded-For, which any client can write: only the project knows its proxies.
+        address = request.META.get("REMOTE_ADDR")
+        with acting_from(f"admin, {address}" if address else "admin"):
+            return view(request, *args, **kwargs)
+
+    return traced
+
+
+def _tenants_of(row: Any) -> list[int] | None:
+    tenant = getattr(row, "tenant_id", None)
+    return None if tenant is None else [tenant]
+
+
+def is_storable(value: Any) -> bool:
+    """Return whether a value is safe in a query: no NUL, no number or time out of range."""
+    if isinstance(value, datetime):
+        offset = abs(value.utcoffset() or timedelta(0))
+        return MINYEAR < value.year < MAXYEAR and offset < _OFFSET_BELOW
+    if isinstance(value, int):
+        return value in BIGINT
+    return value == "" or is_text(str(value), sys.maxsize)
+
+
+def is_key(model: type[models.Model], text: str) -> bool:
+    """Return whether a row of a model could have a text as its primary key."""
+    try:
+        return is_storable(model._meta.pk.to_python(text))
+    except ValidationError:
+        return False

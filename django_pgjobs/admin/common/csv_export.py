@@ -1,0 +1,114 @@
+"""CSV export of jobs and of the audit log: streamed, so that its length costs no memory."""
+
+from __future__ import annotations
+
+import csv
+import json
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain, islice
+from typing import Any, Final
+
+from django.db.models import QuerySet
+from django.http import StreamingHttpResponse
+
+from ...models import BulkAct
+
+#: Rows of a file at most.
+EXPORTED_AT_MOST: Final = 100_000
+
+_OF_JOBS: Final = (
+    "id",
+    "job_name",
+    "status",
+    "queue_name",
+    "tenant_id",
+    "priority",
+    "attempt",
+    "max_attempts",
+    "created_at",
+    "scheduled_at",
+    "locked_at",
+    "completed_at",
+    "locked_by",
+    "held_by",
+    "error_class",
+)
+_PRIVATE: Final = ("error_message", "payload")
+_OF_LOG: Final = (
+    "id",
+    "acted_at",
+    "actor",
+    "origin",
+    "act",
+    "subject",
+    "jobs",
+    "reason",
+    "details",
+)
+
+#: A spreadsheet takes a text that begins so for a formula, and runs it.
+_FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
+
+
+class _Echo:
+    """A file that returns what is written to it."""
+
+    def write(self, text: str) -> str:
+        return text
+
+
+def export_jobs(
+    pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool, shows_workers: bool
+) -> StreamingHttpResponse:
+    """Return a CSV file of jobs.
+
+    Args:
+        pages: returns the jobs, some at a time.
+        shows_payloads: with arguments and messages of errors.
+        shows_workers: with their ids.
+    """
+    columns = (name for name in _OF_JOBS if shows_workers or name != "locked_by")
+    return _download("jobs", pages(), (*columns, *(_PRIVATE if shows_payloads else ())))
+
+
+def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:
+    """Return a CSV file of entries of the audit log, the newest first."""
+
+    def pages() -> Iterator[list[Any]]:
+        rest = newest = entries.only(*_OF_LOG).order_by("-pk")
+        while page := list(rest[:1_000]):
+            # The entry of a bulk act has what was asked for.
+            acts = BulkAct.objects.using(entries.db).filter(pk__in=[entry.pk for entry in page])
+            done = dict(acts.values_list("pk", "done"))
+            for entry in page:
+                entry.jobs = done.get(entry.pk, entry.jobs)
+            yield page
+            rest = newest.filter(pk__lt=page[-1].pk)
+
+    columns = tuple(name for name in _OF_LOG if shows_origins or name != "origin")
+    return _download("log", pages(), columns)
+
+
+def _download(
+    name: str, pages: Iterable[list[Any]], columns: tuple[str, ...]
+) -> StreamingHttpResponse:
+    return StreamingHttpResponse(
+        _lines(pages, columns),
+        content_type="text/csv; charset=utf-8",
+        headers={"Content-Disposition": f'attachment; filename="{name}.csv"'},
+    )
+
+
+def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str]:
+    writer: Any = csv.writer(_Echo())
+    yield writer.writerow(columns)
+    for row in islice(chain.from_iterable(pages), EXPORTED_AT_MOST):
+        yield writer.writerow([_text(row, column) for column in columns])
+
+
+def _text(row: Any, column: str) -> Any:
+    value = getattr(row, "small_payload" if column == "payload" else column, None)
+    if isinstance(value, dict):
+        return json.dumps(value, ensure_ascii=False)
+    is_formula = isinstance(value, str) and value.startswith(_FORMULA)
+    return f"'{value}" if is_formula else value

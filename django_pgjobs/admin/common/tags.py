@@ -1,0 +1,82 @@
+"""Template tags and filters of the admin pages."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+import django
+from django import template
+
+from ...administration.actors import shown
+from ...observability.durations import duration
+from ...observability.holds import reason_of
+from ..audit.labels import reason_to_stop, sentence_of
+from ..overview.page import overview
+from . import markup
+from .links import overview_address
+from .shards import switches_of
+from .tabs import tabs_of
+
+register = template.Library()
+
+register.filter("actor", shown)
+register.filter("bounded", markup.bounded)
+register.filter("breakable", markup.breakable)
+register.filter("clock", markup.clock)
+register.filter("distance", markup.distance)
+register.filter("duration", duration)
+register.filter("exact", markup.exact)
+register.filter("figure", markup.figure)
+register.filter("reason_to_stop", reason_to_stop)
+register.filter("sentence", sentence_of)
+register.filter("why", reason_of)
+
+_OVERVIEW: Final = "pgjobs_overview"
+
+
+@register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)
+def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
+    """Show the tabs that the user may see, and the shards."""
+    tabs = list(tabs_of(context["request"]))
+    section = next((tab for tab in tabs if tab.current), tabs[0]).address.partition("?")[0]
+    return {"tabs": tabs, "shards": switches_of(context["request"], section)}
+
+
+@register.inclusion_tag("pgjobs/includes/breadcrumbs.html", takes_context=True)
+def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
+    """Show the way to the page: the overview, the ``parents`` of the context, and the page itself.
+
+    That is its ``crumb``, if the view gives one, or else its title.
+    """
+    request = context["request"]
+    overview = overview_address(request)
+    return {
+        "request": request,
+        "overview": overview,
+        "is_overview": request.path == overview,
+        "parents": context.get("parents", ()),
+        "title": context.get("crumb") or context.get("title"),
+        # The markup that the style sheets of the admin know.
+        "are_list": django.VERSION >= (6, 1),
+    }
+
+
+@register.inclusion_tag("pgjobs/overview.html", takes_context=True)
+def pgjobs_overview(context: Any) -> dict[str, Any]:
+    """Show the problems, queues, errors, workers and next schedules that the user may see."""
+    return _overview_of(context)
+
+
+@register.simple_tag(takes_context=True)
+def pgjobs_overview_title(context: Any) -> str:
+    """Return the title of the overview, such as "5 problems"."""
+    return str(_overview_of(context)["title"])
+
+
+def _overview_of(context: Any) -> dict[str, Any]:
+    # Read once, whichever part of the page asks first.
+    page = context.render_context
+    if _OVERVIEW not in page:
+        page[_OVERVIEW] = overview(context["request"])
+    found: dict[str, Any] = page[_OVERVIEW]
+    return found

@@ -1,0 +1,32 @@
+"""Names of tenants, from the project's function ``PGJOBS["TENANT_NAMES"]``."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from contextlib import ExitStack
+
+from django.db import connections, transaction
+
+from ...conf import find_function, get_settings
+
+logger = logging.getLogger("django_pgjobs")
+
+
+def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
+    """Return the names that the project knows, by one call for a whole page."""
+    path, ids = get_settings().tenant_names, sorted(set(tenant_ids) - {0})
+    if path is None or not ids:
+        return {}
+    try:
+        with ExitStack() as savepoints:
+            # With ATOMIC_REQUESTS an error would abort the transaction of the page.
+            for connection in connections.all(initialized_only=True):
+                if connection.in_atomic_block:
+                    savepoints.enter_context(transaction.atomic(using=connection.alias))
+            found = dict(find_function("TENANT_NAMES", path)(ids))
+        return {tenant: str(name) for tenant, name in found.items() if name}
+    except Exception:
+        # These pages are needed most when something of the project's is broken.
+        logger.exception("PGJOBS['TENANT_NAMES'] has failed; tenants are shown by their ids.")
+        return {}

@@ -1,0 +1,61 @@
+"""Admin actions that a script or a project's own form posts to a list, without a confirmation.
+
+They take Django's fields ``action`` and ``_selected_action``. The lists do not offer them: their
+buttons lead to confirmation pages.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Any, ClassVar, NamedTuple
+
+from django.contrib import messages
+from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
+from django.core.exceptions import PermissionDenied
+from django.http import HttpRequest, HttpResponseRedirect
+from django.utils.translation import gettext as _
+
+from ...administration.actors import may
+from ...shards import on_shard
+from ..common.base import GuardedAdmin, is_key
+
+
+class DirectAction(NamedTuple):
+    """The permission of an action, and a function of the user and the selected primary keys."""
+
+    permission: str
+    run: Callable[[Any, list[Any]], object]
+
+
+def for_each(operation: Callable[[Any, Any], object]) -> Callable[[Any, list[Any]], None]:
+    """Return a function that calls an operation for each key, on all shards."""
+
+    def run(user: Any, keys: list[Any]) -> None:
+        with on_shard(None):
+            for key in keys:
+                operation(user, key)
+
+    return run
+
+
+class DirectActionAdmin(GuardedAdmin):
+    """A list that accepts direct actions. It must come first among the base classes."""
+
+    direct_actions: ClassVar[Mapping[str, DirectAction]] = {}
+
+    def changelist_view(
+        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
+    ) -> Any:
+        """Run the posted action on the selected rows that the user may see, or show the list."""
+        action = self.direct_actions.get(request.POST.get("action", ""))
+        if action is None:
+            return super().changelist_view(request, extra_context)
+        if not (self.has_view_permission(request) and may(request.user, action.permission)):
+            raise PermissionDenied
+        selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
+        if all(is_key(self.model, key) for key in selected):
+            rows = self.get_queryset(request).filter(pk__in=selected)
+            action.run(request.user, list(rows.values_list("pk", flat=True)))
+        else:
+            self.message_user(request, _("That selection is invalid."), messages.ERROR)
+        return HttpResponseRedirect(request.get_full_path())

@@ -1,0 +1,1 @@
+"""Admin pages for gates: limits, circuit breakers and batches."""

@@ -1,0 +1,1 @@
+"""Overview page: problems and their fixes, queues, errors, workers and schedules."""

@@ -1,0 +1,207 @@
+"""Form of a schedule: validates the cron expression, the options and the job's arguments."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, ClassVar
+
+from django import forms
+from django.core.exceptions import ValidationError
+from django.forms.fields import InvalidJSONInput
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration.schedule_columns import encrypted_columns, readable_payload, route_schedule
+from ...conf import get_settings
+from ...definitions.arguments.encryption import (
+    encrypt_arguments,
+    encrypted_names,
+    upcast_arguments,
+)
+from ...definitions.arguments.payloads import decode_payload, encode_payload
+from ...definitions.definition import MAX_NAME_BYTES
+from ...definitions.registry import registry
+from ...definitions.schedules.declaration import ScheduleOptions
+from ...exceptions import (
+    EncryptionKeyMissing,
+    InvalidPayload,
+    InvalidSchedule,
+    OperationError,
+    UndecodablePayload,
+)
+from ...models import CronSchedule
+
+#: Fields of the form, and the options of ScheduleOptions that they set.
+_OPTIONS = {
+    "cron_expression": "cron",
+    "timezone": "timezone",
+    "tenant_id": "tenant",
+    "priority": "priority",
+    "max_attempts": "max_attempts",
+    "catch_up": "catch_up",
+    "catch_up_limit": "catch_up_limit",
+    "overlap": "overlap",
+    "jitter": "jitter",
+    "expires": "expires",
+}
+
+
+class PayloadField(forms.JSONField):
+    """A JSON field that shows the typed text again: its value may not be printable."""
+
+    def to_python(self, value: Any) -> Any:
+        try:
+            return super().to_python(value)
+        except RecursionError:
+            raise ValidationError(
+                self.error_messages["invalid"], code="invalid", params={"value": "…"}
+            ) from None
+
+    def bound_data(self, data: Any, initial: Any) -> Any:
+        return initial if self.disabled else InvalidJSONInput(data or "")
+
+
+class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
+    """A schedule, checked as one that code declares."""
+
+    class Meta:
+        model = CronSchedule
+        fields: ClassVar[Any] = (
+            "name",
+            "enabled",
+            "cron_expression",
+            "timezone",
+            "job_name",
+            "tenant_id",
+            "payload",
+            "queue_name",
+            "priority",
+            "max_attempts",
+            "catch_up",
+            "catch_up_limit",
+            "overlap",
+            "jitter",
+            "expires",
+        )
+        field_classes: ClassVar[Any] = {"payload": PayloadField}
+        widgets: ClassVar[Any] = {"payload": forms.Textarea({"rows": 8, "cols": 60})}
+        help_texts: ClassVar[Any] = {
+            "cron_expression": gettext_lazy(
+                "Minute, hour, day of the month, month, day of the week: 30 6 * * 1-5."
+            ),
+            "timezone": gettext_lazy("In which the expression is read, such as Europe/Vienna."),
+            "job_name": gettext_lazy("Name of a registered job."),
+            "payload": gettext_lazy('The job\'s arguments: a JSON object, such as {"days": 7}.'),
+        }
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        stored = self.instance.payload
+        self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
+        self._payload, self._problem = _present_payload(self.instance)
+        # Those who have no field for it may not see it.
+        if "payload" in self.fields:
+            if self.instance.pk:
+                self.initial["payload"] = self._payload
+        elif self._encrypted:
+            # Nor may they have it decrypted for another job or tenant.
+            for name in self.fields.keys() & {"job_name", "tenant_id"}:
+                self.fields[name].disabled = True
+
+    def clean_name(self) -> str:
+        return _name(self.cleaned_data["name"])
+
+    def clean_job_name(self) -> str:
+        return _name(self.cleaned_data["job_name"])
+
+    def clean_queue_name(self) -> str:
+        name: str = self.cleaned_data["queue_name"]
+        if name:
+            _refuse_invalid(cron="@daily", queue=name)
+        return name
+
+    def clean_payload(self) -> dict[str, Any]:
+        payload = self.cleaned_data["payload"]
+        payload = {} if payload is None else payload
+        if not isinstance(payload, dict):
+            raise ValidationError(_("The payload must be a JSON object, {…}."))
+        try:
+            encode_payload(payload, max_bytes=get_settings().max_payload_bytes)
+        except InvalidPayload as error:
+            raise ValidationError(str(error)) from None
+        return payload
+
+    def clean(self) -> dict[str, Any]:
+        """Refuse a schedule that could not be fired, or whose job would refuse its arguments."""
+        values: dict[str, Any] = super().clean() or {}
+        if not self.errors:
+            _refuse_invalid(**{_OPTIONS[name]: values[name] for name in _OPTIONS})
+            self._check_arguments(values)
+            _refuse_misplaced(values)
+        return values
+
+    def _check_arguments(self, values: dict[str, Any]) -> None:
+        # A user who may not see the payload has no field for it, but may choose another job.
+        payload = values.get("payload", self._payload)
+        if self._problem and payload == self._payload:
+            raise ValidationError(self._problem)
+        definition = registry.find(values["job_name"])
+        if definition is None:
+            # No declaration says what to encrypt: what was encrypted stays so.
+            if names := self._encrypted - encrypted_names(payload):
+                owner = {name: values[name] for name in ("job_name", "tenant_id")}
+                payload = encrypt_arguments(payload, names, **owner)
+            self._keep(payload, values)
+            return
+        try:
+            arguments = definition.bind((), decode_payload(json.dumps(payload)))
+            limit = get_settings().max_payload_bytes
+            # bind() may have changed them, by the job's schema.
+            encoded = json.loads(encode_payload(arguments, max_bytes=limit))
+            columns = {"job_name": definition.name, "payload": encoded}
+            written = encrypted_columns(columns, values["tenant_id"])["payload"]
+        except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
+            raise ValidationError(str(error)) from None
+        self._keep(written, values)
+        self.instance.payload_version = definition.payload_version
+
+    def _keep(self, payload: dict[str, Any], values: dict[str, Any]) -> None:
+        if "payload" in values:
+            values["payload"] = payload
+        self.instance.payload = payload
+
+
+def _present_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
+    """Return a payload decrypted and upcast; or else as far as it can be read, and why."""
+    if not schedule.pk:
+        return schedule.payload, None
+    try:
+        limit = get_settings().max_payload_bytes
+        return json.loads(encode_payload(upcast_arguments(schedule), max_bytes=limit)), None
+    except (EncryptionKeyMissing, InvalidPayload, UndecodablePayload) as error:
+        return readable_payload(schedule), str(error)
+
+
+def _name(name: str) -> str:
+    if len(name.encode()) > MAX_NAME_BYTES:
+        raise ValidationError(_("A name has at most %d bytes.") % MAX_NAME_BYTES)
+    return name
+
+
+def _refuse_misplaced(values: dict[str, Any]) -> None:
+    try:
+        shard = route_schedule(
+            values["name"], values["tenant_id"], values["queue_name"], values["job_name"]
+        )
+    except OperationError as error:
+        raise ValidationError(str(error)) from None
+    if shard != get_settings().database:
+        text = _("This schedule belongs on the shard %(shard)s. Choose that one first.")
+        raise ValidationError(text % {"shard": shard})
+
+
+def _refuse_invalid(**options: Any) -> None:
+    try:
+        ScheduleOptions(**options)
+    except InvalidSchedule as error:
+        raise ValidationError(str(error)) from None

@@ -1,0 +1,238 @@
+"""Admin of schedules: add, edit, pause, resume and run them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final
+
+from django.conf import settings
+from django.contrib import admin, messages
+from django.db import connections, models
+from django.http import HttpRequest
+from django.utils import timezone
+from django.utils.formats import date_format
+from django.utils.html import format_html_join
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy, ngettext
+
+from ...administration import schedules
+from ...administration.actors import may
+from ...conf import get_settings
+from ...definitions.registry import registry
+from ...definitions.schedules.previews import preview
+from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
+from ...models import CronSchedule
+from ...states import JobStatus
+from ...store.schedules import SlotRecord, list_slots
+from ..common.base import ConfigAdmin, may_see_payloads
+from ..common.columns import NOTHING, local_time, moment
+from ..common.lists import ListPage
+from ..common.timeouts import in_time
+from ..confirmations.single import Asked, Question
+from .forms import ScheduleForm
+from .list_page import SHOWN, read_schedules
+
+#: Times on the page of a schedule.
+_UPCOMING: Final = 10
+_RECENT: Final = 20
+
+
+def _ask_pause(schedule: CronSchedule) -> Asked:
+    return Asked(
+        title=_("Pause %(name)s?") % {"name": schedule.name},
+        sentences=(
+            _("It fires no more until somebody resumes it. What is due meanwhile never runs."),
+            _("A job of it that runs now goes on."),
+        ),
+        button=_("Pause it"),
+    )
+
+
+def _pause(user: Any, schedule: CronSchedule, reason: str) -> str:
+    schedules.pause_schedule(user, schedule.pk, reason=reason)
+    return _("%(name)s is paused.") % {"name": schedule.name}
+
+
+PAUSE: Final = Question(
+    name="pause", permission=schedules.PAUSE_SCHEDULE, describe=_ask_pause, act=_pause
+)
+
+
+@admin.register(CronSchedule)
+class CronScheduleAdmin(ConfigAdmin, ListPage):
+    """Schedules. Those that code declares can be paused and run here, and changed there."""
+
+    form = ScheduleForm
+    list_template = "pgjobs/schedules.html"
+    pages = (PAUSE.page,)
+    ordering = ("name", "tenant_id")
+    readonly_fields = (
+        "state",
+        "declared_by",
+        "next_run",
+        "upcoming",
+        "last_run",
+        "recent",
+        "created",
+    )
+    actions = ("pause_schedules", "resume_schedules", "run_schedules")
+
+    next_run = moment("next_run_at", gettext_lazy("next run"))
+    last_run = moment("last_run_at", gettext_lazy("last run"))
+    created = moment("created_at", gettext_lazy("created at"))
+
+    def read(self, request: HttpRequest) -> dict[str, Any]:
+        """Return the schedules, those that are late first."""
+        text = request.GET.get("q", "").replace("\x00", "").strip()
+        rows = self.get_queryset(request)
+        if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
+            rows = rows.filter(enabled=enabled == "1")
+        found = in_time(lambda: read_schedules(rows, text))
+        return {
+            "schedules": found and found[:SHOWN],
+            "has_more": found is not None and len(found) > SHOWN,
+            "text": text,
+            "zone": timezone.get_current_timezone_name(),
+            "may_pause": self.has_pause_permission(request),
+            "may_run": self.has_run_permission(request),
+            "may_add": self.has_add_permission(request),
+        }
+
+    def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
+        """Return the fields; the payload only for those who may see payloads."""
+        fields = [*ScheduleForm.Meta.fields, *(self.readonly_fields if obj else ())]
+        return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
+
+    def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
+        return {"timezone": settings.TIME_ZONE, **super().get_changeform_initial_data(request)}
+
+    # Rights
+
+    def has_add_permission(self, request: HttpRequest) -> bool:
+        """Return whether the user may add schedules: they run any job, so that right is needed."""
+        return super().has_add_permission(request) and self.has_run_permission(request)
+
+    def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        """Return whether the user may change a schedule: not one that code declares."""
+        may_change = super().has_change_permission(request, obj)
+        return may_change and self.has_run_permission(request) and not (obj and obj.owner)
+
+    def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
+        """Return whether the user may delete a schedule: not one that a deploy would restore."""
+        is_declared = obj is not None and obj.owner and obj.removed_at is None
+        return super().has_delete_permission(request, obj) and not is_declared
+
+    def has_pause_permission(self, request: HttpRequest) -> bool:
+        """Return whether the user may pause and resume schedules."""
+        return may(request.user, schedules.PAUSE_SCHEDULE)
+
+    def has_run_permission(self, request: HttpRequest) -> bool:
+        """Return whether the user may run schedules at once."""
+        return may(request.user, schedules.RUN_SCHEDULE)
+
+    # Columns
+
+    @admin.display(description=gettext_lazy("state"))
+    def state(self, schedule: Any) -> str:
+        """Return whether it fires, or why it does not."""
+        if schedule.removed_at is not None:
+            return _("removed from code")
+        if not schedule.enabled:
+            return _("paused")
+        return schedule.problem or _("active")
+
+    @admin.display(description=gettext_lazy("declared by"))
+    def declared_by(self, schedule: Any) -> str:
+        """Return the code base that declares it."""
+        return schedule.owner or NOTHING
+
+    @admin.display(description=gettext_lazy("next times"))
+    def upcoming(self, schedule: Any) -> str:
+        """Return its next due times, with notes about changes of the clock."""
+        try:
+            slots = preview(schedule.cron_expression, schedule.timezone, count=_UPCOMING)
+        except InvalidSchedule as error:
+            return str(error)
+        return _lines((date_format(slot.at, "D Y-m-d H:i:s T"), slot.note) for slot in slots)
+
+    @admin.display(description=gettext_lazy("last slots"))
+    def recent(self, schedule: Any) -> str:
+        """Return its last slots, each with its job."""
+        connection = connections[get_settings().database]
+        records = list_slots(connection, schedule_id=schedule.pk, limit=_RECENT)
+        return (
+            _lines((local_time(record.slot_at), _describe(record)) for record in records)
+            or NOTHING
+        )
+
+    # Saving
+
+    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
+        """Write the schedule; restart it when its timing has changed."""
+        if change and schedules.TIMING & set(form.changed_data):
+            for name, value in schedules.restart().items():
+                setattr(obj, name, value)
+        super().save_model(request, obj, form, change)
+        if obj.job_name not in registry:
+            self.message_user(request, registry.explain_missing(obj.job_name), messages.WARNING)
+
+    def written_fields(self, form: Any) -> list[str]:
+        fields = super().written_fields(form)
+        if schedules.TIMING & set(fields):
+            fields += schedules.restart()
+        if {"payload", "job_name", "tenant_id"} & set(fields):
+            fields += ["payload", "payload_version"]
+        return fields
+
+    # Actions
+
+    @admin.action(description=gettext_lazy("Pause selected schedules"), permissions=["pause"])
+    def pause_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
+        """Stop the selected schedules."""
+        self._act(request, queryset, schedules.pause_schedule, _("Paused."))
+
+    @admin.action(description=gettext_lazy("Resume selected schedules"), permissions=["pause"])
+    def resume_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
+        """Resume the selected schedules."""
+        self._act(request, queryset, schedules.resume_schedule, _("Resumed."))
+
+    @admin.action(description=gettext_lazy("Run selected schedules at once"), permissions=["run"])
+    def run_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
+        """Enqueue the jobs of the selected schedules."""
+        self._act(request, queryset, schedules.run_schedule, _("Run at once."))
+
+    def _act(
+        self,
+        request: HttpRequest,
+        queryset: models.QuerySet[Any],
+        operation: Callable[[Any, int], Any],
+        entry: str,
+    ) -> None:
+        done = 0
+        # In the order in which migrate locks them.
+        for schedule in queryset.order_by("pk"):
+            try:
+                is_done = operation(request.user, schedule.pk)
+            except PermissionRequired:
+                raise
+            except OperationError as error:
+                self.message_user(request, str(error), messages.WARNING)
+                continue
+            if is_done:
+                self.log_change(request, schedule, entry)
+                done += 1
+        text = ngettext("%(entry)s %(count)d schedule.", "%(entry)s %(count)d schedules.", done)
+        level = messages.SUCCESS if done else messages.INFO
+        self.message_user(request, text % {"entry": entry, "count": done}, level)
+
+
+def _lines(pairs: Any) -> str:
+    return format_html_join("", "<div>{} {}</div>", pairs)
+
+
+def _describe(record: SlotRecord) -> str:
+    if record.job_id is None:
+        return _("skipped: the last job was unfinished")
+    status = JobStatus(record.status).label if record.status else _("gone")
+    text = _("job %(id)d: %(status)s") % {"id": record.job_id, "status": status}
+    return _("%(run)s, by hand") % {"run": text} if record.kind == "manual" else text

@@ -1,0 +1,1 @@
+"""Job arguments: signatures, encoding, encryption and large payloads."""

@@ -1,0 +1,71 @@
+"""A job as code: the statement that enqueues one like it, to paste into a shell."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from datetime import date, time, timedelta
+from decimal import Decimal
+from typing import Any, Final
+from uuid import UUID
+
+from ..definition import JobDefinition
+
+#: Longest call on a single line.
+_WIDTH: Final = 80
+
+_IMPORTS: Final = {
+    Decimal: "from decimal import Decimal",
+    UUID: "from uuid import UUID",
+    date: "import datetime",
+    time: "import datetime",
+    timedelta: "import datetime",
+}
+
+
+def code_of(
+    name: str, definition: JobDefinition | None, arguments: Mapping[str, Any], *, tenant: int
+) -> str:
+    """Return Python code that enqueues a job.
+
+    Args:
+        name: of the job.
+        definition: of that name; None if this process has none.
+        arguments: by name.
+        tenant: 0 for none.
+    """
+    imports = _imports_of(list(arguments.values()))
+    options = {"tenant": tenant} if tenant else {}
+    if definition is None or not _is_importable(definition):
+        imports.add("from django_pgjobs import enqueue")
+        call = _call("enqueue", [repr(name), repr(dict(arguments))], options)
+    else:
+        function = definition.function
+        imports.add(f"from {function.__module__} import {function.__name__}")
+        target = function.__name__ + (f".using(tenant={tenant})" if tenant else "")
+        call = _call(f"{target}.enqueue", [], arguments)
+    if "zoneinfo.ZoneInfo" in call:
+        imports.add("import zoneinfo")
+    # "import x" before "from x import y", as isort has it.
+    ordered = sorted(imports, key=lambda line: (line.startswith("from"), line))
+    return "\n".join([*ordered, "", call])
+
+
+def _call(function: str, positional: list[str], named: Mapping[str, Any]) -> str:
+    arguments = [*positional, *(f"{name}={value!r}" for name, value in named.items())]
+    if not all(name.isidentifier() for name in named):
+        arguments = [f"**{dict(named)!r}"]
+    line = f"{function}({', '.join(arguments)})"
+    if len(line) <= _WIDTH:
+        return line
+    return "\n".join([f"{function}(", *(f"    {argument}," for argument in arguments), ")"])
+
+
+def _is_importable(definition: JobDefinition) -> bool:
+    return "." not in definition.function.__qualname__
+
+
+def _imports_of(value: Any) -> set[str]:
+    if isinstance(value, list | dict):
+        parts = value.values() if isinstance(value, dict) else value
+        return {line for part in parts for line in _imports_of(part)}
+    return {line for kind, line in _IMPORTS.items() if isinstance(value, kind)}

@@ -1,0 +1,1 @@
+"""What a handler sees and leaves behind in an attempt: context, progress, logs and errors."""

@@ -1,0 +1,52 @@
+"""Checkpoints: the cursor of a job, from which its next attempt goes on."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from django.db import connections
+
+from ...conf import get_settings
+from ...exceptions import LeaseLost
+from ...store.cursors import save_cursor, take_cursor
+from ..arguments.payloads import decode_value, encode_value
+
+
+def cursor_of(job_id: int, fence_token: int) -> Any:
+    """Return the cursor of a job; None before the first save.
+
+    Raises:
+        LeaseLost: the attempt has lost the job.
+    """
+    found = take_cursor(connections[get_settings().database], job_id, fence_token)
+    if not found:
+        raise _lost(job_id, fence_token)
+    return None if found[0] is None else decode_value(found[0])
+
+
+def move_cursor(job_id: int, fence_token: int, value: Any) -> None:
+    """Save the cursor of a job, in the transaction that is open.
+
+    Raises:
+        LeaseLost: the attempt has lost the job. The transaction must be rolled back.
+        InvalidPayload: the value cannot be stored.
+    """
+    connection = connections[get_settings().database]
+    text = encode_value(value, "cursor")
+    if save_cursor(connection, job_id, fence_token, text):
+        return
+    # Perhaps this attempt has never read it.
+    if take_cursor(connection, job_id, fence_token) and save_cursor(
+        connection, job_id, fence_token, text
+    ):
+        return
+    raise _lost(job_id, fence_token)
+
+
+def _lost(job_id: int, fence_token: int) -> LeaseLost:
+    return LeaseLost(
+        f"The lease of job {job_id} was lost, so its cursor cannot be used any more. The next "
+        "attempt goes on from what was committed.",
+        job_id=job_id,
+        fence_token=fence_token,
+    )

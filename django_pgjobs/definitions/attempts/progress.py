@@ -1,0 +1,112 @@
+"""Progress of a handler: as it reports it, and as it is stored with its job."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass
+from time import monotonic
+from typing import Any, Final
+
+from .errors import storable
+
+#: Longest message, in characters.
+MAX_MESSAGE: Final = 200
+
+#: Far beyond what is counted, and exact as a float.
+_LARGEST: Final = 1e15
+
+
+@dataclass(frozen=True, slots=True)
+class JobProgress:
+    """The latest progress report of a running job.
+
+    Attributes:
+        current: amount of work done.
+        total: amount of work in all, or None if that is not known.
+        message: a few words.
+    """
+
+    current: float
+    total: float | None = None
+    message: str = ""
+
+    @property
+    def percent(self) -> int | None:
+        """The part that is done, from 0 to 100; None if the total is not known."""
+        return percent_of(self.current, self.total)
+
+
+def progress_of(stored: Mapping[str, Any] | None) -> JobProgress | None:
+    """Return the progress that is stored with a job."""
+    return None if stored is None else JobProgress(**stored)
+
+
+def percent_of(current: float, total: float | None) -> int | None:
+    """Return a part in whole percent, rounded down; None if there is no total."""
+    return None if not total else max(0, min(100, int(100 * current / total)))
+
+
+class Progress:
+    """The progress that a handler reported last.
+
+    Updates are cheap, so that a handler may report from its innermost loop: three values are kept,
+    and the heartbeat reads them once a second. Thread-safe.
+
+    Args:
+        timeout: seconds for which ``current`` may stay unchanged, or None for ever.
+    """
+
+    __slots__ = ("_latest", "_moved_at", "_timeout")
+
+    def __init__(self, timeout: float | None = None) -> None:
+        self._timeout = timeout
+        self._moved_at = monotonic()
+        self._latest: tuple[float | None, float | None, str] = (None, None, "")
+
+    @property
+    def has_stalled(self) -> bool:
+        """True when ``current`` has not changed for the timeout."""
+        return self._timeout is not None and monotonic() - self._moved_at > self._timeout
+
+    @property
+    def latest(self) -> tuple[float | None, float | None, str]:
+        """Current, total and message; no current before the first report."""
+        return self._latest
+
+    def update(self, current: float, total: float | None, message: str) -> None:
+        """Record new values.
+
+        Raises:
+            TypeError: a value is of the wrong type.
+            ValueError: a number is not finite, or beyond 10^15.
+        """
+        _check(current, total, message)
+        if current != self._latest[0]:
+            self._moved_at = monotonic()
+        self._latest = (current, total, message)
+
+    def encode(self) -> str | None:
+        """Return the latest values as JSON text; None before the first report."""
+        current, total, message = self._latest
+        if current is None:
+            return None
+        values: dict[str, Any] = {"current": current}
+        if total is not None:
+            values["total"] = total
+        if message:
+            values["message"] = storable(message, MAX_MESSAGE)
+        return json.dumps(values)
+
+
+def _check(current: Any, total: Any, message: Any) -> None:
+    for number in (current,) if total is None else (current, total):
+        if type(number) not in (int, float):
+            raise TypeError(
+                f"Progress is counted in numbers of type int or float, not {number!r}."
+            )
+        # Also of what is not a number, and not finite.
+        if not -_LARGEST <= number <= _LARGEST:
+            raise ValueError(f"Progress must be a number of at most 10^15, not {number!r}.")
+    if not isinstance(message, str):
+        raise TypeError(f"The message of a progress must be text, not {message!r}.")

@@ -1,0 +1,1 @@
+"""Gates as a job declares them: limits, circuit breakers and unique keys."""

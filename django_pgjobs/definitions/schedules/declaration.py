@@ -1,0 +1,191 @@
+"""Schedule declaration: a job's cron expression, time zone, policies and arguments."""
+
+from __future__ import annotations
+
+import dataclasses
+import json
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from ...exceptions import InvalidPayload, InvalidSchedule
+from ...schedule_policies import CatchUp, Overlap
+from ..arguments.payloads import encode_payload, other_than_names
+from ..definition import JobDefinition, expiry_problems, is_text, overriding_problems
+from .timetables import read_timetable
+
+MAX_NAME_BYTES: Final = 255
+MOST_CAUGHT_UP: Final = 1_000
+LONGEST_JITTER: Final = timedelta(hours=24)
+_BIGINT: Final = range(-(2**63) + 1, 2**63)
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class ScheduleOptions:
+    """Options of a schedule: when it enqueues its job, and how.
+
+    Attributes:
+        cron: five fields, or six with the seconds at the end, or ``@daily`` and the like.
+        timezone: IANA name of the zone whose wall clock the expression means; None for the
+            project's ``TIME_ZONE``.
+        tenant: of its jobs; 0 for none.
+        queue: of its jobs; None for the job's own.
+        priority: of its jobs; None for the job's own.
+        max_attempts: of its jobs; None for the job's own.
+        catch_up: policy for missed slots: ``skip``, ``catch_up`` or ``collapse``.
+        catch_up_limit: most missed slots to fire, or to list in a job's meta, 1 to 1000.
+        overlap: policy for a slot while the last job is unfinished: ``allow``, ``skip`` or
+            ``queue_one``.
+        jitter: longest delay of a job after its slot; at most a day.
+        expires: latest start of a job, as a time from its earliest start. One that has not started
+            by then is cancelled.
+
+    Raises:
+        InvalidSchedule: a value is invalid, or the expression is never due.
+    """
+
+    cron: str
+    timezone: str | None = None
+    tenant: int = 0
+    queue: str | None = None
+    priority: int | None = None
+    max_attempts: int | None = None
+    catch_up: str = CatchUp.SKIP.value
+    catch_up_limit: int = 100
+    overlap: str = Overlap.ALLOW.value
+    jitter: timedelta = timedelta(0)
+    expires: timedelta | None = None
+
+    def __post_init__(self) -> None:
+        # Django checks the project's own zone, and no setting is read while jobs are imported.
+        read_timetable(self.cron, "UTC" if self.timezone is None else self.timezone)
+        for problem in _problems(self):
+            raise InvalidSchedule(problem)
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class Schedule:
+    """A schedule with its job and arguments. Made by :func:`declared`.
+
+    Attributes:
+        name: unique among the schedules of a tenant.
+        job_name: of the job that it enqueues.
+        payload: the arguments, as JSON text.
+        payload_version: of the arguments.
+        options: when and how.
+    """
+
+    name: str
+    job_name: str
+    payload: str = dataclasses.field(repr=False)
+    payload_version: int
+    options: ScheduleOptions
+
+    @property
+    def key(self) -> tuple[str, int]:
+        """The unique key: name and tenant."""
+        return self.name, self.options.tenant
+
+    def columns(self, *, default_timezone: str) -> dict[str, Any]:
+        """Return the columns of the schedule's row, without its name and tenant."""
+        options = self.options
+        return {
+            "job_name": self.job_name,
+            "cron_expression": options.cron,
+            "timezone": options.timezone or default_timezone,
+            "queue_name": options.queue or "",
+            "priority": options.priority,
+            "max_attempts": options.max_attempts,
+            "payload": json.loads(self.payload),
+            "payload_version": self.payload_version,
+            "catch_up": str(options.catch_up),
+            "catch_up_limit": options.catch_up_limit,
+            "overlap": str(options.overlap),
+            "jitter": options.jitter,
+            "expires": options.expires,
+        }
+
+
+def declared(
+    definition: JobDefinition,
+    options: ScheduleOptions,
+    *,
+    name: str | None,
+    arguments: Mapping[str, Any],
+    max_payload_bytes: int,
+) -> Schedule:
+    """Return the schedule of a job, with the job's own options where the schedule has none.
+
+    So the row has everything that maintenance needs, where the job's code is not installed.
+
+    Args:
+        definition: of the job.
+        options: when and how.
+        name: of the schedule; None for the job's.
+        arguments: of the handler, by name.
+        max_payload_bytes: limit of the encoded arguments.
+
+    Raises:
+        InvalidSchedule: the name is invalid, or the arguments do not fit the handler.
+    """
+    name = definition.name if name is None else name
+    if not is_text(name, MAX_NAME_BYTES):
+        raise InvalidSchedule(
+            f"The name of a schedule must be text of 1 to {MAX_NAME_BYTES} bytes without NUL, "
+            f"not {name!r}."
+        )
+    if not isinstance(arguments, Mapping) or not all(isinstance(key, str) for key in arguments):
+        raise InvalidSchedule(
+            f"The schedule {name!r}: arguments must be a dict with the names of parameters as "
+            f"keys, not {other_than_names(arguments)}."
+        )
+    try:
+        payload = encode_payload(definition.bind((), dict(arguments)), max_bytes=max_payload_bytes)
+    except InvalidPayload as error:
+        raise InvalidSchedule(f"The schedule {name!r}: {error}") from error
+    options = dataclasses.replace(
+        options,
+        queue=options.queue or definition.queue,
+        priority=definition.priority if options.priority is None else options.priority,
+        max_attempts=options.max_attempts or definition.max_attempts,
+    )
+    return Schedule(
+        name=name,
+        job_name=definition.name,
+        payload=payload,
+        payload_version=definition.payload_version,
+        options=options,
+    )
+
+
+def policy_problems(catch_up: object, overlap: object) -> list[str]:
+    """Return the problems of a schedule's policies."""
+    problems = []
+    if catch_up not in CatchUp.values:
+        problems.append(f"catch_up must be one of {', '.join(CatchUp.values)}, not {catch_up!r}.")
+    if overlap not in Overlap.values:
+        problems.append(f"overlap must be one of {', '.join(Overlap.values)}, not {overlap!r}.")
+    if catch_up == CatchUp.CATCH_UP and overlap != Overlap.ALLOW:
+        problems.append(
+            "A schedule that catches up with each missed slot needs overlap='allow': it enqueues "
+            "several jobs at once. To run one job for them, choose catch_up='collapse'."
+        )
+    return problems
+
+
+def _problems(options: ScheduleOptions) -> list[str]:
+    problems = policy_problems(options.catch_up, options.overlap)
+    problems += overriding_problems(options.queue, options.priority, options.max_attempts)
+    if type(options.tenant) is not int or options.tenant not in _BIGINT:
+        problems.append(
+            f"tenant must be a whole number of at most 63 bits, not {options.tenant!r}."
+        )
+    limit = options.catch_up_limit
+    if type(limit) is not int or not 1 <= limit <= MOST_CAUGHT_UP:
+        problems.append(f"catch_up_limit must be 1 to {MOST_CAUGHT_UP}, not {limit!r}.")
+    jitter = options.jitter
+    if not isinstance(jitter, timedelta) or not timedelta(0) <= jitter <= LONGEST_JITTER:
+        problems.append(f"jitter must be a timedelta of 0 to 24 hours, not {jitter!r}.")
+    if options.expires is not None:
+        problems += expiry_problems(options.expires)
+    return problems

@@ -1,0 +1,20 @@
+-- prune_positions: forget up to `limit` places in groups of jobs that are gone.
+--
+-- limit  int  at least 1
+--
+-- Left over are those of jobs that were cancelled, or whose worker died before it could sweep them
+-- up. They count for nothing.
+--
+-- Returns `job_id` of each.
+-- Locks   job_places rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH gone AS MATERIALIZED (
+    SELECT job_places.ctid
+    FROM job_places
+    WHERE (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = job_places.job_id) IS NULL
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+)
+DELETE FROM job_places
+WHERE job_places.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
+RETURNING job_places.job_id

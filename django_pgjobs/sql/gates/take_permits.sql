@@ -1,0 +1,154 @@
+-- take_permits: let jobs that were just claimed begin, as far as their limits have room.
+--
+-- ids           bigint[]  most urgent first; a job that needs several limits comes once for each
+-- fence_tokens  bigint[]  of the same length, as all that follow
+-- gates         text[]    'limit NAME' or 'limit NAME/KEY'
+-- costs         int[]     how much of the limit the job needs, at most all of it
+-- now           timestamptz  null for the server's clock; only tests pass a value
+--
+-- Runs after lock_gates in the same transaction: that makes limits strict. A job gets all of its
+-- seats or none. Room that other jobs have reserved does not count: see reserve_limits.
+--
+-- A job does not overtake those of its tenant that are in line before it, unless it has been in a
+-- line itself (held_cost). Else a steady stream of new jobs would keep the oldest waiting for ever.
+--
+-- A limit that has no row is closed: it is declared, but could not be written yet.
+--
+-- Returns `id`, `gate` and `cost` of each job that may not begin, with a limit that has no room for
+-- it, and whether that `has_row`. One whose lease is lost may not begin either.
+-- Locks   new rows, and the reservations of jobs that begin.
+-- Index   jobs_active_pkey, jobs_active_lines
+WITH clock AS MATERIALIZED (
+    SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
+),
+asked AS MATERIALIZED (
+    SELECT given.id,
+        given.fence_token,
+        given.gate,
+        given.cost,
+        given.position,
+        job.id IS NOT NULL AS is_owned,
+        job.tenant_id,
+        job.claim_order,
+        job.held_cost
+    FROM unnest(
+        %(ids)s::bigint[],
+        %(fence_tokens)s::bigint[],
+        %(gates)s::text[],
+        %(costs)s::integer[]
+    ) WITH ORDINALITY AS given (id, fence_token, gate, cost, position)
+    LEFT JOIN LATERAL (
+        SELECT jobs_active.id,
+            jobs_active.tenant_id,
+            jobs_active.claim_order,
+            jobs_active.held_cost
+        FROM jobs_active
+        WHERE jobs_active.id = given.id
+            AND jobs_active.fence_token = given.fence_token
+        LIMIT 1
+    ) AS job ON true
+),
+reserved AS MATERIALIZED (
+    SELECT reservation.job_id,
+        reservation.gate,
+        reservation.cost,
+        reservation.job_id = ANY (%(ids)s::bigint[]) AS is_asking
+    FROM clock
+    CROSS JOIN pgjobs_reserved(clock.now) AS reservation
+),
+-- The first in each line. Looked up once, not for each job: every look reads a whole page of the index.
+heads AS MATERIALIZED (
+    SELECT line.gate, line.tenant_id, head.claim_order, head.id
+    FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.claim_order, jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.held_by = line.gate
+            AND jobs_active.tenant_id = line.tenant_id
+        ORDER BY jobs_active.claim_order, jobs_active.id
+        LIMIT 1
+    ) AS head
+),
+rooms AS MATERIALIZED (
+    SELECT named.gate,
+        room.seats,
+        room.uses,
+        room.most,
+        room.period,
+        room.total,
+        (SELECT coalesce(sum(reserved.cost), 0) FROM reserved WHERE reserved.gate = named.gate AND NOT reserved.is_asking)
+            AS reserved,
+        greatest(room.used_at, clock.now) AS now
+    FROM clock
+    CROSS JOIN (SELECT DISTINCT asked.gate FROM asked) AS named
+    LEFT JOIN LATERAL room_of_limit(named.gate, clock.now) AS room ON true
+),
+judged AS MATERIALIZED (
+    SELECT asked.id,
+        asked.fence_token,
+        asked.gate,
+        least(asked.cost, rooms.most) AS cost,
+        rooms.period IS NOT NULL AS has_row,
+        asked.is_owned
+            AND heads.id IS NULL
+            AND rooms.period IS NOT NULL
+            AND sum(least(asked.cost, rooms.most)) OVER (
+                PARTITION BY asked.gate
+                ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position
+            ) <= coalesce(least(rooms.seats, rooms.uses) - rooms.reserved, 9223372036854775807) AS is_open
+    FROM asked
+    JOIN rooms ON rooms.gate = asked.gate
+    LEFT JOIN heads ON heads.gate = asked.gate
+        AND heads.tenant_id = asked.tenant_id
+        AND asked.held_cost IS NULL
+        AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
+),
+closed AS MATERIALIZED (
+    SELECT DISTINCT ON (judged.id) judged.id,
+        judged.gate,
+        judged.cost,
+        judged.has_row
+    FROM judged
+    WHERE NOT judged.is_open
+    ORDER BY judged.id, judged.has_row, judged.gate
+),
+passed AS MATERIALIZED (
+    SELECT judged.id,
+        judged.fence_token,
+        judged.gate,
+        judged.cost
+    FROM judged
+    WHERE judged.id NOT IN (SELECT closed.id FROM closed)
+),
+redeemed AS (
+    DELETE FROM pgjobs_reservations
+    WHERE pgjobs_reservations.job_id = ANY (ARRAY(SELECT passed.id FROM passed))
+),
+seated AS (
+    INSERT INTO job_seats (gate, fence_token, job_id, cost)
+    SELECT passed.gate,
+        passed.fence_token,
+        passed.id,
+        passed.cost
+    FROM passed
+    JOIN rooms ON rooms.gate = passed.gate
+    WHERE rooms.seats IS NOT NULL
+),
+used AS (
+    INSERT INTO limit_uses (gate, used_at, total, cost, expires_at)
+    SELECT rooms.gate,
+        rooms.now,
+        rooms.total + sum(passed.cost),
+        sum(passed.cost),
+        rooms.now + rooms.period
+    FROM passed
+    JOIN rooms ON rooms.gate = passed.gate
+    WHERE rooms.uses IS NOT NULL
+    GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period
+    HAVING sum(passed.cost) > 0
+)
+SELECT closed.id,
+    closed.gate,
+    closed.cost,
+    closed.has_row
+FROM closed

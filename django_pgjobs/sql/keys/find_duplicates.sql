@@ -1,0 +1,40 @@
+-- find_duplicates: find the unfinished jobs that have some keys, and whether they have started.
+--
+-- tenant_ids        bigint[]
+-- job_names         text[]    of the same length, as all that follow
+-- idempotency_keys  text[]
+-- key_gates         text[]    see pgjobs_jobs_with_key
+-- starts_within     interval  a worker starts or requeues a job within this time of claiming it
+-- own_id            bigint    the job whose handler is asking, which has started; null for none
+--
+-- Returns `position` (from 1), `id`, `state`: waiting, claimed (it may or may not start), started or
+-- expired, and `holds_key`: it has the key in the unique index.
+-- Index   jobs_active_idempotency, jobs_active_pkey
+SELECT wanted.position,
+    twin.id,
+    job.state,
+    job.idempotency_key IS NOT NULL AS holds_key
+FROM unnest(
+    %(tenant_ids)s::bigint[],
+    %(job_names)s::text[],
+    %(idempotency_keys)s::text[],
+    %(key_gates)s::text[]
+) WITH ORDINALITY AS wanted (tenant_id, job_name, idempotency_key, key_gate, position)
+CROSS JOIN pgjobs_jobs_with_key(wanted.tenant_id, wanted.job_name, wanted.idempotency_key, wanted.key_gate) AS twin
+CROSS JOIN LATERAL (
+    SELECT jobs_active.idempotency_key,
+        CASE
+            WHEN jobs_active.started_at = jobs_active.locked_at
+                AND jobs_active.locked_at > clock_timestamp() - %(starts_within)s::interval
+                AND jobs_active.locked_at <= clock_timestamp()
+                AND jobs_active.id IS DISTINCT FROM %(own_id)s::bigint THEN 'claimed'
+            WHEN jobs_active.started_at IS NOT NULL THEN 'started'
+            -- It was redriven, and would resume with a cursor that belongs to its old arguments.
+            WHEN (SELECT job_cursors.job_id FROM job_cursors WHERE job_cursors.job_id = twin.id) IS NOT NULL THEN 'started'
+            WHEN jobs_active.expires_at <= clock_timestamp() THEN 'expired'
+            ELSE 'waiting'
+        END AS state
+    FROM jobs_active
+    WHERE jobs_active.id = twin.id
+    LIMIT 1
+) AS job

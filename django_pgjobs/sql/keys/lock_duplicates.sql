@@ -1,0 +1,15 @@
+-- lock_duplicates: lock the jobs that are about to be replaced, as far as no other session has.
+--
+-- ids  bigint[]
+--
+-- Returns `id` of each that was locked.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+SELECT job.id
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+CROSS JOIN LATERAL (
+    SELECT jobs_active.id
+    FROM jobs_active
+    WHERE jobs_active.id = wanted.id
+    FOR NO KEY UPDATE SKIP LOCKED
+) AS job

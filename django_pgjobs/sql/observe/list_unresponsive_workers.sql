@@ -1,0 +1,30 @@
+-- list_unresponsive_workers: list the workers that have jobs in hand and missed several heartbeats.
+--
+-- silent_after  interval  without a heartbeat
+-- limit         int       at least 1
+--
+-- Returns `worker_id`, `hostname`, `pid`, `running` (jobs), `tenants` (whose they are; 0 where tenants are not
+-- used), `silence`, and `lease_left` (until the last of its leases ends; null where none is left).
+-- Index   jobs_active_running
+SELECT job_workers.worker_id,
+    job_workers.hostname,
+    job_workers.pid,
+    held.running,
+    held.tenants,
+    clock_timestamp() - job_workers.heartbeat_at AS silence,
+    greatest(interval '0', held.lease_expires - clock_timestamp()) AS lease_left
+FROM job_workers
+CROSS JOIN LATERAL (
+    SELECT count(*)::integer AS running,
+        count(DISTINCT nullif(jobs_active.tenant_id, 0))::integer AS tenants,
+        max(jobs_active.lease_expires) AS lease_expires
+    FROM jobs_active
+    WHERE jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+        AND jobs_active.locked_at IS NOT NULL
+        AND jobs_active.status = 'running'
+        AND jobs_active.locked_by = job_workers.worker_id
+) AS held
+WHERE job_workers.heartbeat_at < statement_timestamp() - %(silent_after)s::interval
+    AND held.running > 0
+ORDER BY job_workers.heartbeat_at
+LIMIT %(limit)s::integer

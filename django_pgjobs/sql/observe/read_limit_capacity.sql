@@ -1,0 +1,22 @@
+-- read_limit_capacity: read how much room a limit has, and which jobs are inside.
+--
+-- gate  text  'limit NAME' or 'limit NAME/KEY'
+--
+-- Returns one row, or none where there is no such limit: `seats` and `uses` (free; null for no
+-- bound), `opens_in` (until a use is over that still counts) and `inside` (ids of running jobs, at
+-- most 10).
+-- Index   jobs_active_pkey
+SELECT room.seats,
+    room.uses,
+    room.opens_at - clock.now AS opens_in,
+    ARRAY(
+        SELECT job_seats.job_id
+        FROM job_seats
+        JOIN jobs_active ON jobs_active.id = job_seats.job_id
+            AND jobs_active.fence_token = job_seats.fence_token
+        WHERE job_seats.gate = %(gate)s::text
+        ORDER BY job_seats.job_id
+        LIMIT 10
+    ) AS inside
+FROM (SELECT clock_timestamp() AS now) AS clock
+CROSS JOIN LATERAL room_of_limit(%(gate)s::text, clock.now) AS room

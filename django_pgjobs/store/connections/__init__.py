@@ -1,0 +1,1 @@
+"""Database connections: sessions, timeouts, pipelining and parameter binding."""

@@ -1,0 +1,133 @@
+"""Pipelining: several statements as one transaction, given to the server in one write.
+
+psycopg's own pipeline writes each statement as soon as it has it. The server then takes the locks
+of the first while the rest is still to come. If the client freezes there, they are held for ever:
+no timeout of the server runs between two messages of a pipeline. So this uses libpq's, which
+buffers up to 8 kB: https://www.postgresql.org/docs/current/libpq-pipeline-mode.html
+"""
+
+from __future__ import annotations
+
+from collections.abc import Generator, Mapping, Sequence
+from itertools import count
+from typing import Any, Final
+
+import psycopg
+from psycopg import errors
+from psycopg.adapt import PyFormat, Transformer
+from psycopg.pq import ConnStatus, ExecStatus
+from psycopg.pq.abc import PGconn, PGresult
+from psycopg.waiting import Ready, Wait
+
+from .bounded import BoundedConnection
+from .hidden_values import hide_details
+from .placeholders import numbered
+
+Statement = tuple[str, Mapping[str, Any]]
+
+_numbers: Final = count(1)
+
+
+def execute_pipelined(
+    connection: psycopg.Connection[Any], statements: Sequence[Statement]
+) -> list[list[tuple[Any, ...]]]:
+    """Execute statements that return rows in one implicit transaction; return the rows of each.
+
+    Raises:
+        psycopg.Error: one failed, and all are rolled back; or the connection broke, and is closed.
+    """
+    if not isinstance(connection, BoundedConnection):
+        return _execute(connection, statements, {}, prepares=False)
+    try:
+        return _execute(connection, statements, connection.pipelined, prepares=True)
+    except errors.InvalidSqlStatementName:
+        # psycopg deallocates all prepared statements after a rollback.
+        connection.pipelined.clear()
+        return _execute(connection, statements, connection.pipelined, prepares=True)
+
+
+def _execute(
+    connection: psycopg.Connection[Any],
+    statements: Sequence[Statement],
+    prepared: dict[tuple[bytes, Any], bytes],
+    *,
+    prepares: bool,
+) -> list[list[tuple[Any, ...]]]:
+    bound = [_Bound(connection, *one) for one in statements]
+    new = {
+        one.key: b"pgjobs_%d" % next(_numbers)
+        for one in bound
+        if prepares and one.key not in prepared
+    }
+    with connection.lock:
+        try:
+            _send(connection.pgconn, bound, new, prepared | new)
+            results = connection.wait(_receive(connection.pgconn))
+        except BaseException:
+            connection.close()
+            raise
+    prepared |= {
+        key: name
+        for (key, name), result in zip(new.items(), results, strict=False)
+        if result.status == ExecStatus.COMMAND_OK
+    }
+    for result in results:
+        if result.status == ExecStatus.FATAL_ERROR:
+            error = errors.error_from_result(result, encoding=connection.info.encoding)
+            hide_details(error)
+            raise error
+    return [one.rows(result) for one, result in zip(bound, results[len(new) :], strict=True)]
+
+
+class _Bound:
+    """A statement with its values as libpq takes them."""
+
+    def __init__(
+        self, connection: psycopg.Connection[Any], query: str, params: Mapping[str, Any]
+    ) -> None:
+        self.text, names = numbered(query)
+        self._adapters = Transformer(connection)
+        values = [params[name] for name in names]
+        self.values = self._adapters.dump_sequence(values, [PyFormat.AUTO] * len(values))
+        self.types, self.formats = self._adapters.types, self._adapters.formats
+        self.key = (self.text, self.types)
+
+    def rows(self, result: PGresult) -> list[tuple[Any, ...]]:
+        self._adapters.set_pgresult(result)
+        return self._adapters.load_rows(0, result.ntuples, tuple)
+
+
+def _send(
+    libpq: PGconn,
+    bound: Sequence[_Bound],
+    new: Mapping[tuple[bytes, Any], bytes],
+    names: Mapping[tuple[bytes, Any], bytes],
+) -> None:
+    """Queue the pipeline: prepare the ``new`` statements, execute all, then Sync."""
+    libpq.enter_pipeline_mode()
+    for (text, types), name in new.items():
+        libpq.send_prepare(name, text, types)
+    for one in bound:
+        if one.key in names:
+            libpq.send_query_prepared(names[one.key], one.values, one.formats)
+        else:
+            libpq.send_query_params(one.text, one.values, one.types, one.formats)
+    libpq.pipeline_sync()
+
+
+def _receive(libpq: PGconn) -> Generator[Wait, int, list[PGresult]]:
+    """Wait for the end of the pipeline; return a result for each command."""
+    while libpq.flush():
+        if (yield Wait.RW) & Ready.R:
+            libpq.consume_input()
+    results: list[PGresult] = []
+    while libpq.status == ConnStatus.OK:
+        if libpq.is_busy():
+            if (yield Wait.R):
+                libpq.consume_input()
+        elif (result := libpq.get_result()) is not None:
+            if result.status == ExecStatus.PIPELINE_SYNC:
+                libpq.exit_pipeline_mode()
+                return results
+            results.append(result)
+    raise psycopg.OperationalError(f"the connection is lost: {libpq.get_error_message()}")

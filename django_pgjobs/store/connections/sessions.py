@@ -1,0 +1,198 @@
+"""Database sessions of workers and maintenance: psycopg connections of their own, not Django's."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import socket
+from collections.abc import Mapping
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final, Self
+
+import psycopg
+from django.db import connections
+from psycopg import errors
+from psycopg.pq import TransactionStatus
+
+from ...conf import PgJobsSettings
+from .bounded import BoundedConnection
+from .stateless import StatelessConnection, StatelessCursor, settings_statement
+
+#: Parameters of libpq: detect a dead peer within about 20 s instead of hours. The project's
+#: OPTIONS take precedence.
+_LIVENESS: Final = {
+    "connect_timeout": 10,
+    "keepalives_idle": 10,
+    "keepalives_interval": 5,
+    "keepalives_count": 2,
+    "tcp_user_timeout": 20_000,
+}
+
+#: Server settings of every session.
+_SETTINGS: Final = {
+    "idle_in_transaction_session_timeout": "60s",
+    # A row that another session locks, for instance an operator's open transaction, may hold up
+    # its own job and no other. Much longer than our own statements hold a lock.
+    "lock_timeout": "250ms",
+    # A claim that is not durable could be made twice with one fence token after a crash.
+    "synchronous_commit": "on",
+    # Compiling takes longer than any statement here.
+    "jit": "off",
+    # A worker that starts while the queue is empty prepares its statements on an empty table,
+    # where reading all of it is the best plan, and would keep that plan when the queue fills.
+    "enable_seqscan": "off",
+    # It reads the entries of deleted rows again each time; an index scan marks them as dead, once.
+    "enable_bitmapscan": "off",
+    # Planning a claim takes ten times as long as running it, and does not improve the plan: each
+    # of these statements has one good plan, whatever its parameters.
+    "plan_cache_mode": "force_generic_plan",
+}
+
+#: The response timeout, as a multiple of the statement timeout.
+RESPONSE_FACTOR: Final = 1.5
+
+
+def new_process_id() -> str:
+    """Return an id that is unique to this start of a process: host, process id, random part."""
+    return f"{socket.gethostname()[:100]}:{os.getpid()}:{secrets.token_hex(4)}"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class SessionOptions:
+    """Options of the connections of workers and maintenance.
+
+    Attributes:
+        keeps_state: False where a pooler lends the server session to others between two
+            transactions.
+        statement_timeout: of the server, for each statement.
+        response_timeout: how long to wait for a response before the connection is closed.
+    """
+
+    keeps_state: bool = True
+    statement_timeout: timedelta = timedelta(seconds=30)
+    response_timeout: timedelta = timedelta(seconds=45)
+
+    @classmethod
+    def from_settings(
+        cls, settings: PgJobsSettings, *, longest_response: timedelta | None = None
+    ) -> Self:
+        """Return the options of the project's settings.
+
+        Args:
+            settings: of the project.
+            longest_response: upper bound of the response timeout; None for no other bound.
+        """
+        response_timeout = settings.statement_timeout * RESPONSE_FACTOR
+        return cls(
+            keeps_state=settings.keeps_state,
+            statement_timeout=settings.statement_timeout,
+            response_timeout=min(response_timeout, longest_response or response_timeout),
+        )
+
+
+#: For connections without a pooler.
+DIRECT: Final = SessionOptions()
+
+
+class Session:
+    """A connection that is made when needed, and again after it broke.
+
+    For one thread. Autocommit: each statement is a transaction of its own, at READ
+    COMMITTED whatever the role's default is.
+
+    Args:
+        alias: database alias whose settings to connect with.
+        purpose: shown in ``pg_stat_activity.application_name``.
+        options: of the connection.
+    """
+
+    def __init__(self, alias: str, purpose: str, options: SessionOptions = DIRECT) -> None:
+        self.alias = alias
+        self._purpose = purpose
+        self._options = options
+        self._connection: BoundedConnection | None = None
+
+    @property
+    def connection(self) -> psycopg.Connection[Any]:
+        """The connection, made anew if there is none or it broke.
+
+        Raises:
+            psycopg.OperationalError: the server cannot be reached.
+        """
+        if self._connection is None or self._connection.closed:
+            self._connection = connect(self.alias, self._purpose, self._options)
+        return self._connection
+
+    def note_error(self, error: psycopg.Error) -> None:
+        """Close the connection if ``error`` may not happen on a new one."""
+        connection = self._connection
+        if connection is None or connection.closed:
+            return
+        # After a failover: the address may lead to the new primary.
+        is_read_only = isinstance(error, errors.ReadOnlySqlTransaction)
+        if is_read_only or connection.info.transaction_status != TransactionStatus.IDLE:
+            self.close()
+
+    def close(self) -> None:
+        """Close the connection if there is one. It may be opened again."""
+        connection, self._connection = self._connection, None
+        if connection is not None:
+            connection.close()
+
+
+def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> BoundedConnection:
+    """Return a new autocommit connection with the settings of a database alias.
+
+    Args:
+        alias: database alias.
+        purpose: shown in ``pg_stat_activity.application_name``.
+        options: of the connection.
+
+    Raises:
+        psycopg.OperationalError: the server cannot be reached.
+    """
+    params = _params(alias, purpose)
+    role = connections[alias].settings_dict["OPTIONS"].get("assume_role")
+    milliseconds = int(options.statement_timeout / timedelta(milliseconds=1))
+    settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
+    if options.keeps_state:
+        return _connect_stateful(params, settings, role, options.response_timeout.total_seconds())
+    params["prepare_threshold"] = None
+    connection = StatelessConnection.connect(
+        **params, autocommit=True, cursor_factory=StatelessCursor
+    )
+    connection.response_timeout = options.response_timeout.total_seconds()
+    connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+    connection.settings = ({"role": role} if role else {}) | settings
+    return connection
+
+
+def _connect_stateful(
+    params: dict[str, Any], settings: Mapping[str, str], role: str | None, response_timeout: float
+) -> BoundedConnection:
+    # Each statement is executed many times: prepare it at once. Django's default is never.
+    params["prepare_threshold"] = params.get("prepare_threshold") or 1
+    connection = BoundedConnection.connect(**params, autocommit=True)
+    connection.response_timeout = response_timeout
+    try:
+        if role:
+            connection.execute(psycopg.sql.SQL("SET ROLE {}").format(psycopg.sql.Identifier(role)))
+        connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
+        connection.execute(
+            "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED"
+        )
+        connection.execute(*settings_statement(settings, is_local=False))
+    except BaseException:
+        connection.close()
+        raise
+    return connection
+
+
+def _params(alias: str, purpose: str) -> dict[str, Any]:
+    params: dict[str, Any] = {**_LIVENESS, **connections[alias].get_connection_params()}
+    # For Django's own cursors only: these load jsonb as text and bind on the client's side.
+    for name in ("cursor_factory", "context"):
+        params.pop(name, None)
+    params["application_name"] = purpose[:63]
+    return params

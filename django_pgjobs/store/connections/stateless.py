@@ -1,0 +1,118 @@
+"""Stateless connections, for PgBouncer and other poolers in transaction mode.
+
+Such a pooler lends a server session to its client for one transaction, and then to another client.
+So each statement is sent together with the settings that it needs, as
+
+::
+
+    BEGIN ISOLATION LEVEL READ COMMITTED; settings of this transaction; statement; COMMIT
+
+in one message of the simple protocol. Nothing is prepared, nothing is set for longer than the
+transaction. See https://www.pgbouncer.org/features.html#sql-feature-map-for-pooling-modes
+
+psycopg's pipeline would be one round trip too, but ends with a Flush behind its Sync. If that
+reaches PgBouncer after the server session was returned, the client is lent another, and keeps it
+until its next statement: a Flush has no response that would end the loan.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import Any, Final, Self, cast
+
+import psycopg
+from psycopg.pq import TransactionStatus
+
+from .bounded import BoundedConnection
+from .hidden_values import Discreet
+from .pipelines import Statement, execute_pipelined
+
+Params = Mapping[str, Any] | Sequence[Any] | None
+
+_BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
+
+#: Results before the first of a statement: those of BEGIN and of the settings.
+_FIRST: Final = 2
+
+
+class StatelessCursor(Discreet, psycopg.ClientCursor[Any]):
+    """Sends a statement outside a transaction as a transaction of its own, in one message."""
+
+    def execute(self, query: Any, params: Params = None, **options: Any) -> Self:
+        """As in psycopg."""
+        if self.connection.info.transaction_status != TransactionStatus.IDLE:
+            return super().execute(query, params, **options)
+        return self.execute_together([(query, params)]).set_result(_FIRST)
+
+    def execute_together(self, statements: Sequence[tuple[Any, Params]]) -> Self:
+        """Execute statements in one transaction; the result of the first is number 2."""
+        connection = cast("StatelessConnection", self.connection)
+        settings = settings_statement(connection.settings, is_local=True)
+        bound = [self.mogrify(*statement) for statement in (settings, *statements)]
+        with _no_transaction_left(self.connection):
+            # A statement may end with a comment.
+            return super().execute("\n;".join([_BEGIN, *bound, "COMMIT"]).encode())
+
+
+class StatelessConnection(BoundedConnection):
+    """A connection on which each statement is a transaction of its own, settings included.
+
+    Attributes:
+        settings: of each transaction.
+    """
+
+    settings: dict[str, str]
+
+    @contextmanager
+    def transaction(
+        self, savepoint_name: str | None = None, force_rollback: bool = False
+    ) -> Iterator[psycopg.Transaction]:
+        """As in psycopg, with the settings."""
+        with super().transaction(savepoint_name, force_rollback) as transaction:
+            self.execute(*settings_statement(self.settings, is_local=True))
+            yield transaction
+
+
+def execute_together(
+    connection: psycopg.Connection[Any], statements: Sequence[Statement]
+) -> list[list[tuple[Any, ...]]]:
+    """Execute statements in one transaction; return the rows of each.
+
+    Each has its own snapshot, taken when those before it have ended. The server gets them
+    all at once, unless the transaction is one that the caller has opened.
+
+    Args:
+        connection: in autocommit mode, or in a transaction.
+        statements: SQL and its parameters.
+
+    Raises:
+        psycopg.Error: one failed; all are rolled back.
+    """
+    if connection.info.transaction_status == TransactionStatus.INTRANS:
+        return [connection.cursor().execute(*command).fetchall() for command in statements]
+    if isinstance(connection, StatelessConnection):
+        cursor = cast(StatelessCursor, connection.cursor())
+        cursor.execute_together(statements)
+        indexes = range(_FIRST, _FIRST + len(statements))
+        return [cursor.set_result(index).fetchall() for index in indexes]
+    return execute_pipelined(connection, statements)
+
+
+def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[bytes, Params]:
+    """Return a statement that sets server parameters, for the transaction or for the session."""
+    calls = ", ".join(f"set_config(%s, %s, {is_local})" for _ in settings)
+    return f"SELECT {calls}".encode(), [text for setting in settings.items() for text in setting]
+
+
+@contextmanager
+def _no_transaction_left(connection: psycopg.Connection[Any]) -> Iterator[None]:
+    try:
+        yield
+    except BaseException:
+        if connection.info.transaction_status in {
+            TransactionStatus.INTRANS,
+            TransactionStatus.INERROR,
+        }:
+            connection.rollback()
+        raise

@@ -1,0 +1,1 @@
+"""Statements for gates: limits, groups, dependencies and batches."""

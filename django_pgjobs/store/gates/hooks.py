@@ -1,0 +1,53 @@
+"""Hooks: jobs that run when others have failed for good. See enqueue_hook in the migration."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from ..execute import Executor, JobId, execute, fetch_values
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DeclaredHook:
+    """The hook of a job, or that it has none.
+
+    Attributes:
+        job_name: of the job.
+        hook_name: of the job that runs when it has failed; None for none.
+        arguments: names of those that the hook takes; None for any.
+        queue: of the hook.
+        priority: of the hook.
+        max_attempts: of the hook.
+        version: of the hook's arguments.
+    """
+
+    job_name: str
+    hook_name: str | None = None
+    arguments: tuple[str, ...] | None = None
+    queue: str = ""
+    priority: int = 0
+    max_attempts: int = 1
+    version: int = 1
+
+
+def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
+    """Write down what the code declares. See sql/finish/declare_hooks.sql."""
+    ordered = sorted(hooks, key=lambda hook: hook.job_name)
+    params = {
+        "job_names": [hook.job_name for hook in ordered],
+        "hook_names": [hook.hook_name for hook in ordered],
+        "arguments": [
+            None if hook.arguments is None else ",".join(hook.arguments) for hook in ordered
+        ],
+        "queues": [hook.queue for hook in ordered],
+        "priorities": [hook.priority for hook in ordered],
+        "max_attempts": [hook.max_attempts for hook in ordered],
+        "versions": [hook.version for hook in ordered],
+    }
+    execute(connection, "finish/declare_hooks", params)
+
+
+def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the jobs that got the arguments of others. See sql/administer/find_hook_jobs.sql."""
+    return fetch_values(connection, "administer/find_hook_jobs", {"ids": list(ids)})

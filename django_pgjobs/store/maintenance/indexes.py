@@ -1,0 +1,60 @@
+"""Indexes of the tables of jobs: find those that are bloated or invalid, and build them again."""
+
+from __future__ import annotations
+
+import re
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any
+
+import psycopg
+from psycopg import sql
+
+from ..execute import Executor, fetch_rows
+
+
+@dataclass(frozen=True, slots=True)
+class UnfitIndex:
+    """An index that should be built again; its name as SQL has it."""
+
+    name: str
+    is_valid: bool
+    bytes: int
+
+    @property
+    def is_leftover(self) -> bool:
+        """True if REINDEX CONCURRENTLY has left it behind; the index itself is beside it."""
+        return not self.is_valid and is_leftover(self.name)
+
+
+def is_leftover(name: str) -> bool:
+    """Return whether an invalid index of this name is what REINDEX CONCURRENTLY leaves behind."""
+    return re.search(r"_cc(new|old)\d*\"?$", name) is not None
+
+
+def list_unfit_indexes(
+    connection: Executor, *, least_bytes: int, entry_bytes: int, longest: timedelta
+) -> list[UnfitIndex]:
+    """Return invalid and bloated indexes. See sql/maintain/list_unfit_indexes.sql."""
+    params = {"least_bytes": least_bytes, "entry_bytes": entry_bytes, "longest": longest}
+    return fetch_rows(connection, "maintain/list_unfit_indexes", params, UnfitIndex)
+
+
+def repair_index(
+    connection: psycopg.Connection[Any], index: UnfitIndex, *, lock_timeout: timedelta
+) -> int:
+    """Build an index again, or drop a leftover, while jobs go on; return its size in bytes.
+
+    Raises:
+        psycopg.errors.LockNotAvailable: a transaction was in the way for ``lock_timeout``. It may
+            have left an invalid index behind.
+    """
+    milliseconds = int(lock_timeout / timedelta(milliseconds=1))
+    verb = "DROP" if index.is_leftover else "REINDEX"
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT set_config('lock_timeout', %s, false)", [str(milliseconds)])
+        # Quoted by the server, see list_unfit_indexes.
+        cursor.execute(sql.SQL(f"{verb} INDEX CONCURRENTLY {{}}").format(sql.SQL(index.name)))
+        cursor.execute("SELECT pg_relation_size(to_regclass(%s))", [index.name])
+        ((size,),) = cursor.fetchall()
+    return int(size or 0)

@@ -1,0 +1,240 @@
+"""Partitions: create, list and drop the daily partitions of the history tables.
+
+The only SQL that is composed in Python: a partition's name and bounds cannot be
+parameters. Names are made from a date and quoted by psycopg.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, time, timedelta
+from typing import Any, Final
+
+import psycopg
+from psycopg import sql
+
+from ..execute import Executor, fetch_rows, fetch_values, run
+from ..monitoring.state import read_schema_owner
+
+#: The partitioned tables and the column that decides the partition.
+PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
+
+#: Planning for months of partitions takes ten times as long as a query, so reads of the history
+#: say between which times their rows must lie. This margin is for clocks that were set back.
+CLOCK_SKEW: Final = timedelta(days=1)
+
+
+@dataclass(frozen=True, slots=True)
+class Partition:
+    """An attached partition, by the catalogue's bounds.
+
+    Attributes:
+        name: qualified and quoted.
+        starts_at: first instant, or None for unbounded.
+        ends_at: first instant after it, or None for unbounded.
+    """
+
+    name: str
+    starts_at: datetime | None
+    ends_at: datetime | None
+
+
+def list_partitions(connection: psycopg.Connection[Any], *, table: str) -> list[Partition]:
+    """Return the partitions of ``table`` but DEFAULT. See sql/partitions/list_partitions.sql."""
+    return fetch_rows(connection, "partitions/list_partitions", {"table_name": table}, Partition)
+
+
+def find_schema(connection: psycopg.Connection[Any], *, table: str) -> str:
+    """Return the schema of ``table``: its partitions belong there, whatever the search path.
+
+    See sql/partitions/find_schema.sql.
+    """
+    (schema,) = fetch_values(connection, "partitions/find_schema", {"table_name": table})
+    return str(schema)
+
+
+def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | None:
+    """Return the name of the DEFAULT partition of ``table``, qualified and quoted, or None.
+
+    See sql/partitions/find_default.sql.
+    """
+    names = fetch_values(connection, "partitions/find_default", {"table_name": table})
+    return names[0] if names else None
+
+
+def list_publications(connection: Executor) -> list[str]:
+    """Return those that a new partition would break. See sql/observe/list_publications.sql."""
+    return fetch_values(connection, "observe/list_publications", {})
+
+
+def measure_defaults(connection: Executor) -> dict[str, int | None]:
+    """Return the bytes of each table's DEFAULT partition; None where it has none.
+
+    See sql/observe/measure_defaults.sql.
+    """
+    return dict(run(connection, "observe/measure_defaults", {}))
+
+
+def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
+    """Return how many rows of ``table`` have no partition of their day, at most ``limit``."""
+    # Through the parent, since only the owner has rights to a partition. Asked for the times
+    # between the other partitions, the planner prunes all of these.
+    column = sql.Identifier(PARTITIONED[table])
+    conditions = [
+        sql.SQL("{0} >= {1} AND {0} < {2}").format(column, *gap)
+        for gap in _gaps(list_partitions(connection, table=table))
+    ]
+    query = sql.SQL("SELECT count(*) FROM (SELECT FROM {} WHERE {} LIMIT {}) AS netted")
+    anywhere = sql.SQL(" OR ").join([sql.SQL("false"), *conditions])
+    with connection.cursor() as cursor:
+        cursor.execute(query.format(sql.Identifier(table), anywhere, limit))
+        ((rows,),) = cursor.fetchall()
+    return int(rows)
+
+
+def _gaps(partitions: list[Partition]) -> list[tuple[Any, Any]]:
+    """Return start and end of the times that none of some ascending partitions covers."""
+    starts = ["-infinity", *(partition.ends_at for partition in partitions)]
+    ends = [*(partition.starts_at for partition in partitions), "infinity"]
+    pairs = zip(starts, ends, strict=True)
+    return [(start, end) for start, end in pairs if start and end and start != end]
+
+
+def list_default_days(connection: psycopg.Connection[Any], *, table: str) -> list[date]:
+    """Return the UTC days of the rows in the DEFAULT partition of ``table``, ascending."""
+    default = find_default(connection, table=table)
+    if default is None:
+        return []
+    query = sql.SQL("SELECT DISTINCT ({} AT TIME ZONE 'UTC')::date AS day FROM {} ORDER BY day")
+    with connection.cursor() as cursor:
+        cursor.execute(query.format(sql.Identifier(PARTITIONED[table]), sql.SQL(default)))
+        return [day for (day,) in cursor.fetchall()]
+
+
+def create_default(
+    connection: psycopg.Connection[Any], *, table: str, lock_timeout: timedelta
+) -> str:
+    """Make and attach the DEFAULT partition of ``table``; return its name.
+
+    A detached table of its name is attached again, with its rows.
+
+    Raises:
+        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``.
+        psycopg.errors.IntegrityError: that table has rows of a day that has a partition.
+        psycopg.errors.ProgrammingError: that table has other columns.
+    """
+    schema = find_schema(connection, table=table)
+    name = f"{table}_default"
+    names = {"parent": sql.Identifier(schema, table), "default": sql.Identifier(schema, name)}
+    with connection.transaction(), connection.cursor() as cursor:
+        _limit_lock_wait(cursor, lock_timeout)
+        for command in _CREATE_DEFAULT:
+            cursor.execute(sql.SQL(command).format(**names))
+        _give_to_owner(connection, names["default"])
+    return name
+
+
+def create_partition(
+    connection: psycopg.Connection[Any],
+    *,
+    table: str,
+    day: date,
+    lock_timeout: timedelta,
+    is_today: bool = False,
+) -> str:
+    """Make and attach the partition of one UTC day of ``table``; return its name.
+
+    A table like the parent is attached, and gets the rows of that day that the DEFAULT
+    partition held: unlike ``CREATE TABLE … PARTITION OF`` that takes no
+    ACCESS EXCLUSIVE lock on the parent, so completions go on. One partition a
+    transaction, so that no two of them ever wait for each other.
+
+    Where ``is_today``, they wait for the moment that it takes. PostgreSQL refuses a row that
+    was on its way to DEFAULT, and writes all of it, the job's arguments too, to its log.
+
+    Raises:
+        psycopg.errors.DuplicateTable: a table of that name exists and is not attached,
+            for instance a detached partition.
+        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``.
+    """
+    name = f"{table}_{day:%Y%m%d}"
+    starts_at = datetime.combine(day, time(), UTC)
+    schema = find_schema(connection, table=table)
+    default = find_default(connection, table=table)
+    names = {
+        "parent": sql.Identifier(schema, table),
+        "default": sql.SQL(default or ""),
+        "partition": sql.Identifier(schema, name),
+        "staging": sql.Identifier(schema, f"{name}_staging"),
+        "check": sql.Identifier(f"{name}_bounds"),
+        "column": sql.Identifier(PARTITIONED[table]),
+        "starts_at": sql.Literal(starts_at.isoformat()),
+        "ends_at": sql.Literal((starts_at + timedelta(days=1)).isoformat()),
+    }
+    with connection.transaction(), connection.cursor() as cursor:
+        _limit_lock_wait(cursor, lock_timeout)
+        hold = (_HOLD,) if is_today else ()
+        attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
+        for command in (*_CREATE, *hold, *attach):
+            cursor.execute(sql.SQL(command).format(**names))
+        _give_to_owner(connection, names["partition"])
+    return name
+
+
+def drop_partition(
+    connection: psycopg.Connection[Any], partition: Partition, *, lock_timeout: timedelta
+) -> None:
+    """Drop a partition with its rows.
+
+    Raises:
+        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``;
+            completions have waited no longer than that.
+    """
+    with connection.transaction(), connection.cursor() as cursor:
+        _limit_lock_wait(cursor, lock_timeout)
+        # Quoted by the server, see list_partitions.
+        cursor.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(partition.name)))
+
+
+# LIKE copies the CHECK constraints; the primary key and the indexes come with ATTACH. The
+# CHECK on the bounds saves ATTACH a scan under its lock.
+_CREATE: Final = (
+    "CREATE TABLE {partition} (LIKE {parent} INCLUDING DEFAULTS INCLUDING CONSTRAINTS)",
+    "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK "
+    "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
+)
+_HOLD: Final = "LOCK TABLE {parent} IN SHARE ROW EXCLUSIVE MODE"
+# The rows are inserted after ATTACH: before, logical replication would send them as rows of a
+# table that the subscriber does not have, even with publish_via_partition_root.
+_TAKE_OUT: Final = (
+    "CREATE UNLOGGED TABLE {staging} (LIKE {parent})",
+    "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE",
+    "WITH moved AS (DELETE FROM {default} WHERE {column} >= {starts_at}::timestamptz "
+    "AND {column} < {ends_at}::timestamptz RETURNING *) INSERT INTO {staging} "
+    "SELECT * FROM moved",
+)
+_PUT_BACK: Final = ("INSERT INTO {partition} SELECT * FROM {staging}", "DROP TABLE {staging}")
+_ATTACH: Final = (
+    "ALTER TABLE {parent} ATTACH PARTITION {partition} "
+    "FOR VALUES FROM ({starts_at}) TO ({ends_at})",
+    "ALTER TABLE {partition} DROP CONSTRAINT {check}",
+)
+
+
+_CREATE_DEFAULT: Final = (
+    "CREATE TABLE IF NOT EXISTS {default} "
+    "(LIKE {parent} INCLUDING DEFAULTS INCLUDING CONSTRAINTS)",
+    "ALTER TABLE {parent} ATTACH PARTITION {default} DEFAULT",
+)
+
+
+def _give_to_owner(connection: psycopg.Connection[Any], partition: sql.Composable) -> None:
+    """A migration cannot alter a table of which one partition belongs to another role."""
+    if tables := read_schema_owner(connection):
+        command = sql.SQL("ALTER TABLE {} OWNER TO {}")
+        connection.execute(command.format(partition, sql.Identifier(tables.owner)))
+
+
+def _limit_lock_wait(cursor: psycopg.Cursor[Any], lock_timeout: timedelta) -> None:
+    milliseconds = int(lock_timeout / timedelta(milliseconds=1))
+    cursor.execute("SELECT set_config('lock_timeout', %s, true)", [str(milliseconds)])

@@ -1,0 +1,152 @@
+"""Statements of maintenance: reap leases, expire jobs, list workers, elect a leader."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from ...states import JobStatus
+from ..execute import Executor, JobId, WorkerId, execute, fetch_rows, fetch_values
+
+
+@dataclass(frozen=True, slots=True)
+class ReapedAttempt:
+    """An attempt whose lease had expired, and its job's new status."""
+
+    id: JobId
+    job_name: str
+    queue_name: str
+    worker_id: WorkerId
+    attempt: int
+    status: JobStatus
+
+
+@dataclass(frozen=True, slots=True)
+class ServerClock:
+    """The server's clock and uptime."""
+
+    now: datetime
+    uptime: timedelta
+
+
+def reap_leases(
+    connection: Executor,
+    *,
+    limit: int,
+    backoff_base: timedelta,
+    backoff_cap: timedelta,
+    has_shards: bool = False,
+    now: datetime | None = None,
+) -> list[ReapedAttempt]:
+    """End attempts whose lease has expired. See sql/maintain/reap_leases.sql."""
+    params = {
+        "limit": limit,
+        "backoff_base": backoff_base,
+        "backoff_cap": backoff_cap,
+        "has_shards": has_shards,
+        "now": now,
+    }
+    return fetch_rows(connection, "maintain/reap_leases", params, ReapedAttempt)
+
+
+def grant_grace(
+    connection: Executor, *, grace: timedelta, now: datetime | None = None
+) -> list[JobId]:
+    """Give every running lease at least ``grace``. See sql/maintain/grant_grace.sql."""
+    return fetch_values(connection, "maintain/grant_grace", {"grace": grace, "now": now})
+
+
+def read_clock(connection: Executor) -> ServerClock:
+    """Return the server's clock. See sql/maintain/read_clock.sql."""
+    (clock,) = fetch_rows(connection, "maintain/read_clock", {}, ServerClock)
+    return clock
+
+
+def expire_jobs(connection: Executor, *, limit: int, now: datetime | None = None) -> list[JobId]:
+    """Cancel jobs not started in time. See sql/maintain/expire_jobs.sql."""
+    return fetch_values(connection, "maintain/expire_jobs", {"limit": limit, "now": now})
+
+
+def take_leadership(connection: Executor, *, name: str, leader_id: str, term: timedelta) -> bool:
+    """Take or renew the leadership; return success. See sql/maintain/take_leadership.sql."""
+    params = {"name": name, "leader_id": leader_id, "term": term}
+    return bool(fetch_values(connection, "maintain/take_leadership", params))
+
+
+def end_pauses(connection: Executor) -> list[str]:
+    """Resume queues whose pause is over. See sql/maintain/end_pauses.sql."""
+    return fetch_values(connection, "maintain/end_pauses", {})
+
+
+def resign_leadership(connection: Executor, *, name: str, leader_id: str) -> None:
+    """End the leadership, for another process to lead. See sql/maintain/resign_leadership.sql."""
+    execute(connection, "maintain/resign_leadership", {"name": name, "leader_id": leader_id})
+
+
+def record_worker(
+    connection: Executor,
+    *,
+    worker_id: WorkerId,
+    hostname: str,
+    pid: int,
+    queues: Sequence[str],
+    concurrency: int,
+    running: int,
+    slots: Mapping[str, Mapping[str, int]] | None = None,
+    channel: str | None = None,
+    release: str = "",
+    memory_bytes: int = 0,
+    is_draining: bool = False,
+) -> bool:
+    """Record that a worker is alive; return whether it is to drain.
+
+    See sql/maintain/record_worker.sql.
+    """
+    params = {
+        "worker_id": worker_id,
+        "hostname": hostname,
+        "pid": pid,
+        "queues": list(queues),
+        "concurrency": concurrency,
+        "running": running,
+        "slots": json.dumps(slots or {}),
+        "channel": channel,
+        "release": release,
+        "memory_bytes": memory_bytes,
+        "is_draining": is_draining,
+    }
+    return bool(fetch_values(connection, "maintain/record_worker", params)[0])
+
+
+def forget_worker(connection: Executor, *, worker_id: WorkerId) -> None:
+    """Remove a worker that stops from the list. See sql/maintain/forget_worker.sql."""
+    execute(connection, "maintain/forget_worker", {"worker_id": worker_id})
+
+
+def forget_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[WorkerId]:
+    """Remove workers without a heartbeat. See sql/maintain/forget_lost_workers.sql."""
+    return fetch_values(connection, "maintain/forget_lost_workers", {"lost_after": lost_after})
+
+
+def lock_old_history_of_queue(
+    connection: Executor, queue: str, *, retention: timedelta, limit: int
+) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_queue.sql."""
+    params = {"queue": queue, "retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_history_of_queue", params)
+
+
+def lock_old_history_of_job(
+    connection: Executor, job_name: str, *, retention: timedelta, limit: int
+) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_old_history_of_job.sql."""
+    params = {"job_name": job_name, "retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_old_history_of_job", params)
+
+
+def lock_expired_history(connection: Executor, *, retention: timedelta, limit: int) -> list[JobId]:
+    """Lock jobs that are past their retention. See sql/maintain/lock_expired_history.sql."""
+    params = {"retention": retention, "limit": limit}
+    return fetch_values(connection, "maintain/lock_expired_history", params)

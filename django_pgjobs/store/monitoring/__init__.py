@@ -1,0 +1,1 @@
+"""Statements for health checks, metrics and admin pages."""

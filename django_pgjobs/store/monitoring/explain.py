@@ -1,0 +1,46 @@
+"""EXPLAIN: read the planner's plan of a statement."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import psycopg
+
+from ...sql import statement, statement_names
+from ..connections.placeholders import PLACEHOLDER
+
+#: Rare or optional work: a tenant's move, the count before a bulk action, the deletion of whole
+#: days of history, the last check of --until-empty, and quotas with max_backlog.
+_MAY_READ_ALL = (
+    "move/",
+    "administer/count_unfinished_jobs",
+    "maintain/lock_expired_history",
+    "claim/find_work_left",
+    "quotas/count_backlogs",
+)
+
+
+def routine_statements() -> list[str]:
+    """Return the names of all statements but those that may read all rows."""
+    return [name for name in statement_names() if not name.startswith(_MAY_READ_ALL)]
+
+
+def explain(
+    connection: psycopg.Connection[Any], name: str, values: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the plan of a statement, which is not executed.
+
+    Args:
+        connection: to the tables.
+        name: of the statement.
+        values: likely values of its parameters; a missing one is null.
+    """
+    text = statement(name)
+    wanted = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
+    # Bound on the client's side: EXPLAIN takes no parameters.
+    cursor = psycopg.ClientCursor(connection)
+    cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)
+    ((plans,),) = cursor.fetchall()
+    plan: dict[str, Any] = plans[0]["Plan"]
+    return plan

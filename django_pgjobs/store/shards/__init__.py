@@ -1,0 +1,1 @@
+"""Statements for shards: their ids and tenant moves."""
