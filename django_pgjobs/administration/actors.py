@@ -1,16 +1,31 @@
-"""Permission checks of users, and their names for records."""
+"""The actor of an operation: its type, its permissions, and its name in the audit log."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final, Protocol, TypeAlias
 
 from django.utils.translation import gettext as _
 
 from ..exceptions import PermissionRequired
+from .system_actors import SystemActor
 from .tenants import tenants_of
 
-#: What belongs to a tenant, by the last word of a permission. All else is shared by all tenants.
-_OF_TENANTS: Final = frozenset(
+
+class User(Protocol):
+    """What operations need from a user. ``request.user`` always qualifies."""
+
+    def get_username(self) -> str:
+        """Return the name to record in the audit log."""
+
+    def has_perm(self, permission: str, /) -> bool:
+        """Return whether the user has a permission."""
+
+
+#: Who performs an operation. None stands for the project's own code, which may do everything.
+Actor: TypeAlias = User | SystemActor | None
+
+#: The last words of the permissions that apply per tenant. All others affect every tenant.
+_PER_TENANT: Final = frozenset(
     {
         "job",
         "payload",
@@ -25,48 +40,45 @@ _OF_TENANTS: Final = frozenset(
     }
 )
 
-
-#: Name of the project itself in records.
+#: The name that is stored when there is no user.
 _SYSTEM: Final = "the system"
 
 
-def may(actor: Any, permission: str) -> bool:
-    """Return whether a user has a permission, and is not too limited for it.
+def may(actor: Actor, permission: str) -> bool:
+    """Return whether the actor has a permission, such as ``django_pgjobs.cancel_job``.
 
-    Whoever is limited to some tenants neither sees nor changes what all of them share, such as a
-    queue.
-
-    Args:
-        actor: a user, or None for the project itself.
-        permission: of this app, such as ``django_pgjobs.cancel_job``.
+    A user who is limited to some tenants can't view or change what all tenants share, such as a
+    queue, even with the permission.
     """
     return actor is None or (bool(actor.has_perm(permission)) and is_in_reach(actor, permission))
 
 
-def is_in_reach(actor: Any, permission: str) -> bool:
-    """Return whether a permission concerns things of tenants, or the user is not limited."""
-    return permission.rpartition("_")[2] in _OF_TENANTS or tenants_of(actor) is None
+def is_in_reach(actor: Actor, permission: str) -> bool:
+    """Return whether the permission applies per tenant, or the actor can access all tenants."""
+    return permission.rpartition("_")[2] in _PER_TENANT or tenants_of(actor) is None
 
 
-def require(actor: Any, permission: str) -> None:
-    """Check that ``actor``, a user or None for the project itself, has a permission.
+def require(actor: Actor, permission: str) -> None:
+    """Check that the actor has a permission.
 
     Raises:
-        PermissionRequired: the user lacks it, or is limited to some tenants and it concerns all.
+        PermissionRequired: the user lacks it, or it affects all tenants and they are limited to
+            some.
     """
-    if may(actor, permission):
+    if actor is None or may(actor, permission):
         return
     text = f"{name_of(actor)} needs the permission {permission}."
     if actor.has_perm(permission):
-        text = f"{name_of(actor)} is limited to some tenants, and {permission} concerns all."
+        text = f"{name_of(actor)} is limited to some tenants, but {permission} affects all tenants."
     raise PermissionRequired(text, permission=permission)
 
 
-def name_of(actor: Any) -> str:
-    """Return the name of ``actor`` for records."""
+def name_of(actor: Actor) -> str:
+    """Return the actor's name as it is stored in the audit log and on jobs."""
     return str(actor.get_username()) if actor is not None else _SYSTEM
 
 
 def shown(name: str) -> str:
-    """Return a name from the records in the language of the reader, if it is not a user's."""
-    return _("the system") if name == _SYSTEM else name
+    """Return a stored actor name for display. Usernames are returned unchanged."""
+    # Translators: stands in for a username, as in "Paused by code".
+    return _("code") if name == _SYSTEM else name
