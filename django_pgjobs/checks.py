@@ -81,7 +81,7 @@ def check_row_security(
 ) -> list[CheckMessage]:
     """Check that row level security, where it is on, holds for this process: W010."""
     # Only this check, which is asked for, reads the database.
-    from .store.monitoring.state import read_schema_owner  # noqa: PLC0415
+    from .store.monitoring.server import read_schema_owner  # noqa: PLC0415
 
     return [
         Warning(

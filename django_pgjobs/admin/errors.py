@@ -25,7 +25,7 @@ from ..observability.mutes import is_muted
 from ..observability.tracebacks import own_frames
 from ..store.bundles import Bundle
 from ..store.monitoring.mutes import list_muted_errors
-from ..store.monitoring.state import ErrorGroup
+from ..store.monitoring.errors import ErrorGroup
 from .common.base import is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import address_of

@@ -17,7 +17,7 @@ from ..conf import get_settings
 from ..models import JobWorker
 from ..observability.durations import duration
 from ..store.monitoring.lists import WorkerRow, list_workers
-from ..store.monitoring.state import read_vitals
+from ..store.monitoring.workers import read_vitals
 from .common.base import ReadOnlyAdmin
 from .common.columns import moment
 from .common.lists import ListPage

@@ -8,7 +8,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..exceptions import OperationError
-from ..store.monitoring.state import list_hidden_tables
+from ..store.monitoring.server import list_hidden_tables
 
 
 def hidden_tables(connection: BaseDatabaseWrapper) -> list[str]:

@@ -9,7 +9,7 @@ import psycopg
 
 from ..store.execute import JobId
 from ..store.maintenance.epochs import Epochs, move_epoch, raise_epoch_low, restamp_pending
-from ..store.monitoring.state import count_pending
+from ..store.monitoring.queues import count_pending
 from .floors import FloorWriter
 from .horizon import Age
 from .late_writers import LateWriters

@@ -9,7 +9,7 @@ from typing import Any, Final
 import psycopg
 
 from ..store.monitoring.minutes import note_pending, prune_minutes
-from ..store.monitoring.state import read_queues
+from ..store.monitoring.queues import read_queues
 from ..store.monitoring.statistics import merge_statistics
 from .service import Report
 

@@ -21,7 +21,7 @@ from ..observability.connections import explain_shortage
 from ..observability.schema import explain_missing, explain_unusable, missing_migrations
 from ..shards import on_shard
 from ..store.connections.sessions import SessionOptions, connect
-from ..store.monitoring.state import read_backend, read_connection_limits
+from ..store.monitoring.server import read_backend, read_connection_limits
 
 logger = logging.getLogger("django_pgjobs")
 

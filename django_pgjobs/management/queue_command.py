@@ -11,7 +11,7 @@ from django.db import connections
 from ..conf import get_settings
 from ..definitions.registry import registry
 from ..exceptions import OperationError
-from ..store.monitoring.state import read_queues
+from ..store.monitoring.queues import read_queues
 from ..suggestions import suggest
 from .answers import add_json_option, as_json
 from .preflight import require_schema

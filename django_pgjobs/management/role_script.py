@@ -12,7 +12,7 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from psycopg import sql
 
-from ..store.monitoring.state import SchemaOwner, read_schema_owner
+from ..store.monitoring.server import SchemaOwner, read_schema_owner
 
 #: What the processes of each role do.
 ROLES: Final = {

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ..store.monitoring.state import ConnectionLimit
+from ..store.monitoring.server import ConnectionLimit
 
 _LIMITS = {
     "server": "max_connections, less what is reserved for superusers",

@@ -11,7 +11,7 @@ from django.db import connections
 
 from ..conf import get_settings
 from ..store.execute import Executor
-from ..store.monitoring.state import ErrorGroup, count_failed_jobs, read_error_groups
+from ..store.monitoring.errors import ErrorGroup, count_failed_jobs, read_error_groups
 
 #: Attempts of a group are counted no further.
 _COUNT_AT_MOST: Final = 10_000

@@ -3,39 +3,30 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Collection
+from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
 from typing import Any, Final
 
-import psycopg
-
 from ..conf import PgJobsSettings
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..schedule_policies import ON_TIME
 from ..store.breakers import BreakerState, read_breakers
-from ..store.bundles import Bundle
 from ..store.execute import Executor
 from ..store.maintenance.database_state import DatabaseState, read_database_state
 from ..store.maintenance.epochs import Epochs, read_epochs
 from ..store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
+from ..store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, list_refused_jobs
+from ..store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ..store.monitoring.mutes import list_muted_errors
-from ..store.monitoring.state import (
-    DeadJobs,
-    HeldJobs,
-    QueueState,
-    RefusedJobs,
+from ..store.monitoring.queues import QueueState, read_queues, read_waits
+from ..store.monitoring.transactions import read_only
+from ..store.monitoring.workers import (
     UnresponsiveWorker,
     Vitals,
-    count_held,
-    count_waiting,
-    list_dead_jobs,
-    list_refused_jobs,
     list_unresponsive_workers,
-    read_queues,
     read_vitals,
-    read_waits,
 )
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
@@ -52,40 +43,38 @@ from .site_problems import (
     silence_of,
 )
 
-#: Most late schedules to report.
+#: The most rows to report of each kind: late schedules, error groups, unresponsive workers.
 LATE_AT_MOST: Final = 10
+GROUPS_AT_MOST: Final = 10
+UNRESPONSIVE_AT_MOST: Final = 10
 
-#: Most rows of history without a partition to count.
+#: The most rows to count in a default partition.
 STRAYS_AT_MOST: Final = 1_000
 
-#: Dead jobs are a problem for so long, unless they are redriven.
+#: How long a dead job is reported as a problem, unless it is redriven.
 DEAD_WITHIN: Final = timedelta(days=1)
 
-#: Workers try a job that they cannot run at least this often.
+#: Workers retry a job that their code cannot run at least this often.
 REFUSED_WITHIN: Final = timedelta(minutes=15)
 
-GROUPS_AT_MOST: Final = 10
-SILENT_AT_MOST: Final = 10
 
-
-# Without slots: the problems are kept in its __dict__.
+# No slots, because cached_property needs a __dict__.
 @dataclass(frozen=True, kw_only=True)
 class Symptoms:
-    """All that the problems of a site are found in.
+    """The data from which problems are derived. Job counts stop at an upper bound.
 
     Attributes:
-        queues: that have work, are paused, or are served by a worker.
-        vitals: workers and maintenance.
-        strays: rows of each history table without a partition of their day; a bounded count, or
-            None where the DEFAULT partition that holds them is missing.
-        late: schedules that have not fired in time or cannot be fired, the latest first.
-        breakers: that jobs declare.
-        held: jobs that each breaker holds, by its name; bounded counts.
-        dead: jobs that died lately, by error.
+        queues: the queues that have jobs, are paused, or have a worker.
+        vitals: the state of the workers and the maintenance process.
+        strays: for each history table, the rows in its default partition; None if that is missing.
+        late: schedules that are overdue or cannot fire, the most overdue first.
+        breakers: the circuit breakers that jobs declare.
+        held: the jobs that each breaker blocks, by breaker name.
+        dead: recently dead jobs, grouped by error.
         refused: jobs that no worker can run.
-        silent: workers with jobs in hand that have missed heartbeats.
-        database: as maintenance has found it last; None where it never has looked.
-        moving: tenants that are held for a move between shards, and since how long.
+        silent: workers that have jobs in flight and have missed heartbeats.
+        database: the last database check by the maintenance process; None before the first.
+        moving: for each tenant on hold for a move between shards, how long it has been held.
     """
 
     queues: list[QueueState]
@@ -102,7 +91,7 @@ class Symptoms:
 
     @cached_property
     def problems(self) -> list[Problem]:
-        """What is wrong, errors first; empty for a healthy site."""
+        """The problems, errors first; empty if everything is healthy."""
         problems = [
             *problems_of_queues(self.queues, self.vitals),
             *map(deaths_of, self.dead),
@@ -120,22 +109,22 @@ class Symptoms:
 
 @dataclass(frozen=True, kw_only=True)
 class Health(Symptoms):
-    """The state of a site: its symptoms, and further figures for monitoring.
+    """The state of a deployment: its symptoms, plus more figures for monitoring.
 
     Attributes:
-        epochs: of the claim index, and the xmin horizon.
-        waiting: how many jobs wait for each limit; bounded counts.
+        epochs: the epochs of the claim index, and the xmin horizon.
+        waiting: how many jobs are waiting for each limit, up to a bound.
     """
 
     epochs: Epochs
     waiting: dict[str, int]
 
     def held_by(self, breaker: BreakerState) -> HeldJobs:
-        """Return the jobs that a breaker holds."""
+        """Return the jobs that a breaker blocks."""
         return self.held.get(breaker.name, HeldJobs(breaker.name, 0))
 
     def as_dict(self) -> dict[str, Any]:
-        """Return plain values for JSON; durations in seconds."""
+        """Return plain values for JSON, with durations in seconds."""
         return {
             "is_healthy": not self.problems,
             "problems": [str(problem) for problem in self.problems],
@@ -154,127 +143,100 @@ class Health(Symptoms):
         }
 
 
-def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Health:
-    """Return the state of the site.
-
-    Args:
-        connection: to the tables.
-        settings: of the project.
-    """
-    return Health(
-        **vars(read_symptoms(connection, settings)),
-        epochs=read_epochs(connection),
-        waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
-    )
+def read_health(connection: Executor, settings: PgJobsSettings) -> Health:
+    """Return the state of the queues, workers and maintenance process, and their problems."""
+    with read_only(connection):
+        return Health(
+            **vars(read_symptoms(connection, settings)),
+            epochs=read_epochs(connection),
+            waiting={row.name: row.jobs for row in count_waiting(connection, limit=COUNT_AT_MOST)},
+        )
 
 
-def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
-    """Return the symptoms of the site, all as of one moment."""
-    bundle = Bundle(connection)
-    queues = add_queue_states(bundle, silent_after=settings.silent_after)
-    vitals = bundle.add(read_vitals, lost_after=settings.lease_duration)
-    defaults = bundle.add(measure_defaults)
-    late = bundle.add(list_late_schedules, late_after=ON_TIME, limit=LATE_AT_MOST)
-    breakers = bundle.add(read_breakers)
-    held = bundle.add(count_held, limit=COUNT_AT_MOST)
-    dead = _add_dead_jobs(bundle, settings)
-    refused = bundle.add(
-        list_refused_jobs,
-        fingerprint=NEEDS_NEWER_CODE,
-        within=REFUSED_WITHIN,
-        most=COUNT_AT_MOST,
-        limit=GROUPS_AT_MOST,
-    )
-    silent = bundle.add(
-        list_unresponsive_workers, silent_after=settings.silent_after, limit=SILENT_AT_MOST
-    )
-    database = bundle.add(read_database_state)
-    moving = bundle.add(list_held_tenants)
-    return Symptoms(
-        queues=queues(),
-        vitals=vitals(),
-        strays={
-            table: defaults()[table]
-            and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
-            for table in PARTITIONED
-        },
-        late=late(),
-        # Of keys only those that hold jobs: others may be many.
-        breakers=[one for one in breakers() if one.keyed_by is None or one.state != "closed"],
-        held={row.name: row for row in held()},
-        dead=dead(),
-        refused=refused(),
-        silent=silent(),
-        database=database(),
-        moving=moving(),
-    )
+def read_symptoms(connection: Executor, settings: PgJobsSettings) -> Symptoms:
+    """Return the data from which problems are derived, read in one transaction."""
+    with read_only(connection):
+        defaults = measure_defaults(connection)
+        return Symptoms(
+            queues=read_queue_states(connection, silent_after=settings.silent_after),
+            vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            strays={
+                table: defaults[table]
+                and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
+                for table in PARTITIONED
+            },
+            late=list_late_schedules(connection, late_after=ON_TIME, limit=LATE_AT_MOST),
+            # There can be many per-key breakers, so leave out the closed ones.
+            breakers=[
+                breaker
+                for breaker in read_breakers(connection)
+                if breaker.keyed_by is None or breaker.state != "closed"
+            ],
+            held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
+            dead=_read_dead_jobs(connection, settings),
+            refused=list_refused_jobs(
+                connection,
+                fingerprint=NEEDS_NEWER_CODE,
+                within=REFUSED_WITHIN,
+                most=COUNT_AT_MOST,
+                limit=GROUPS_AT_MOST,
+            ),
+            silent=list_unresponsive_workers(
+                connection, silent_after=settings.silent_after, limit=UNRESPONSIVE_AT_MOST
+            ),
+            database=read_database_state(connection),
+            moving=list_held_tenants(connection),
+        )
 
 
 def read_problems_of_tenants(
     connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
 ) -> list[Problem]:
-    """Return the problems that an operator of some tenants sees: their late and dead jobs."""
-    bundle = Bundle(connection)
-    queues = bundle.add(read_queues, limit=1, silent_after=settings.silent_after)
-    waits = bundle.add(read_waits, walked=COUNT_AT_MOST, tenants=tenants)
-    dead = _add_dead_jobs(bundle, settings, tenants)
-    by_queue = {wait.queue_name: wait for wait in waits()}
+    """Return the problems that a user limited to some tenants sees: late and dead jobs."""
+    with read_only(connection):
+        queues = read_queues(connection, limit=1, silent_after=settings.silent_after)
+        waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
+        dead = _read_dead_jobs(connection, settings, tenants)
+    by_queue = {wait.queue_name: wait for wait in waits}
     late = [
         own_wait_of(wait, queue.target)
-        for queue in queues()
+        for queue in queues
         if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
     ]
-    return [*late, *map(deaths_of, dead())]
+    return [*late, *map(deaths_of, dead)]
 
 
-def _add_dead_jobs(
-    bundle: Bundle, settings: PgJobsSettings, tenants: Collection[int] | None = None
-) -> Callable[[], list[DeadJobs]]:
-    """Add the read of jobs that died lately; return a getter of those that are not muted."""
-    muted = bundle.add(list_muted_errors, release=settings.current_release)
-    dead = bundle.add(
-        list_dead_jobs,
-        within=DEAD_WITHIN,
-        most=COUNT_AT_MOST,
-        limit=COUNT_AT_MOST,
-        tenants=tenants,
-    )
+def read_queue_states(
+    connection: Executor, *, silent_after: timedelta, queue: str | None = None
+) -> list[QueueState]:
+    """Return the state of each queue, or only of ``queue``, including its wait time.
 
-    def result() -> list[DeadJobs]:
-        alarming = [jobs for jobs in dead() if not is_muted(jobs.fingerprint, jobs.jobs, muted())]
-        return alarming[:GROUPS_AT_MOST]
-
-    return result
-
-
-def read_queue_states(connection: Executor, *, silent_after: timedelta) -> list[QueueState]:
-    """Return the state of each queue, with how long its jobs have waited."""
-    return add_queue_states(Bundle(connection), silent_after=silent_after)()
-
-
-def add_queue_states(
-    bundle: Bundle, *, silent_after: timedelta, queue: str | None = None
-) -> Callable[[], list[QueueState]]:
-    """As ``read_queue_states``, together with other reads.
-
-    Args:
-        bundle: of those.
-        silent_after: a worker without a sign of life for so long does not count.
-        queue: only this one; None for all.
+    Workers that were last seen more than ``silent_after`` ago are not counted.
     """
-    states = bundle.add(read_queues, limit=COUNT_AT_MOST, silent_after=silent_after, queue=queue)
-    waits = bundle.add(read_waits, walked=COUNT_AT_MOST, queue=queue)
+    with read_only(connection):
+        states = read_queues(
+            connection, limit=COUNT_AT_MOST, silent_after=silent_after, queue=queue
+        )
+        waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
+    by_queue = {wait.queue_name: wait for wait in waits}
+    return [
+        dataclasses.replace(state, oldest_pending_age=wait.age, tenants=wait.tenants)
+        if (wait := by_queue.get(state.queue_name))
+        else state
+        for state in states
+    ]
 
-    def result() -> list[QueueState]:
-        by_queue = {wait.queue_name: wait for wait in waits()}
-        return [
-            dataclasses.replace(state, oldest_pending_age=wait.age, tenants=wait.tenants)
-            if (wait := by_queue.get(state.queue_name))
-            else state
-            for state in states()
-        ]
 
-    return result
+def _read_dead_jobs(
+    connection: Executor, settings: PgJobsSettings, tenants: Collection[int] | None = None
+) -> list[DeadJobs]:
+    """Return the recently dead jobs whose errors are not muted."""
+    muted = list_muted_errors(connection, release=settings.current_release)
+    dead = list_dead_jobs(
+        connection, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST, tenants=tenants
+    )
+    unmuted = [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
+    return unmuted[:GROUPS_AT_MOST]
 
 
 def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:
@@ -310,3 +272,12 @@ def _queue_as_dict(queue: QueueState) -> dict[str, Any]:
         "workers": queue.workers,
         "slots": queue.slots,
     }
+
+
+def add_queue_states(_bundle: Any, **options: Any) -> Any:
+    """Deprecated: call ``read_queue_states``."""
+    from django.db import connections  # noqa: PLC0415
+
+    from ..conf import get_settings  # noqa: PLC0415
+
+    return lambda: read_queue_states(connections[get_settings().database], **options)

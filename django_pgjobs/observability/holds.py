@@ -13,7 +13,7 @@ from django.utils.translation import ngettext
 
 from ..models import ActiveJob, Breaker, Limit
 from ..store.execute import Executor
-from ..store.monitoring.state import LimitCapacity, find_next_of_group, read_limit_capacity
+from ..store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
 from .durations import duration
 from .findings import grouped
 

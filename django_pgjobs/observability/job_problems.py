@@ -11,7 +11,9 @@ from django.utils.translation import ngettext
 
 from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
-from ..store.monitoring.state import DeadJobs, QueueState, QueueWait, RefusedJobs, Vitals
+from ..store.monitoring.errors import DeadJobs, RefusedJobs
+from ..store.monitoring.queues import QueueState, QueueWait
+from ..store.monitoring.workers import Vitals
 from .durations import duration
 from .problems import Problem, Subject, counted, describe
 

@@ -16,18 +16,11 @@ from ..administration.actors import shown
 from ..conf import get_settings
 from ..exceptions import UnknownJob
 from ..models import Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
-from ..store.bundles import Bundle
 from ..store.maintenance.partitions import CLOCK_SKEW
 from ..store.maintenance.upkeep import read_clock
-from ..store.monitoring.state import (
-    Locker,
-    TenantCap,
-    Vitals,
-    count_ahead,
-    find_locker,
-    list_caps,
-    read_vitals,
-)
+from ..store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
+from ..store.monitoring.transactions import read_only
+from ..store.monitoring.workers import Vitals, read_vitals
 from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
 
 
@@ -75,32 +68,25 @@ class Site:
 def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
     """Read all that can keep a job from being claimed."""
     settings = get_settings()
-    bundle = Bundle()
-    clock = bundle.add(read_clock)
-    vitals = bundle.add(read_vitals, lost_after=settings.lease_duration)
-    workers = bundle.rows(JobWorker.objects.all())
-    pause = bundle.first(QueueConfig.objects.filter(pk=job.queue_name, paused=True))
+    connection = connections[settings.database]
+    attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
     declared = Breaker.objects.filter(keyed_by=None)
-    breakers = bundle.rows(declared.exclude(state=Breaker.State.CLOSED))
-    caps = bundle.add(list_caps, [job.tenant_id])
-    locker = bundle.add(find_locker, job.pk)
-    ahead = bundle.add(count_ahead, job.pk, limit=COUNT_AT_MOST)
-    last = bundle.first(attempts_of([job]).defer("traceback", "log").order_by("-claim"))
-    now = clock().now
-    return Site(
-        connection=connections[settings.database],
-        now=now,
-        vitals=vitals(),
-        workers=[one for one in workers() if now - one.heartbeat_at < settings.silent_after],
-        pause=pause(),
-        breakers=breakers(),
-        cap=next(iter(caps()), None),
-        locker=locker(),
-        ahead=ahead(),
-        last_attempt=last(),
-        shows_errors=shows_errors,
-        is_limited=is_limited,
-    )
+    with read_only(connection):
+        now = read_clock(connection).now
+        return Site(
+            connection=connection,
+            now=now,
+            vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            workers=list(JobWorker.objects.filter(heartbeat_at__gte=now - settings.silent_after)),
+            pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
+            breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
+            cap=next(iter(list_caps(connection, [job.tenant_id])), None),
+            locker=find_locker(connection, job.pk),
+            ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
+            last_attempt=attempts.first(),
+            shows_errors=shows_errors,
+            is_limited=is_limited,
+        )
 
 
 def describe_workers(site: Site, job: Any) -> str:

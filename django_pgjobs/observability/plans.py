@@ -14,7 +14,7 @@ from typing import Any, Final
 import psycopg
 
 from ..store.monitoring.explain import explain, routine_statements
-from ..store.monitoring.state import read_table_sizes
+from ..store.monitoring.server import read_table_sizes
 
 Plan = dict[str, Any]
 

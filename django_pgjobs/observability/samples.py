@@ -25,7 +25,7 @@ from ..store.breakers import BreakerState
 from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
 from ..store.monitoring.lists import TenantRow
 from ..store.monitoring.minutes import read_history
-from ..store.monitoring.state import QueueState, UnfinishedJobs, count_unfinished
+from ..store.monitoring.queues import QueueState, UnfinishedJobs, count_unfinished
 from ..store.monitoring.statistics import (
     BOUNDS,
     CLAIM,

@@ -18,7 +18,7 @@ from ..administration.all_shards import on_all_shards
 from ..conf import get_settings
 from ..states import Outcome
 from ..store.monitoring.minutes import QueueHistory, read_history
-from ..store.monitoring.state import QueueState
+from ..store.monitoring.queues import QueueState
 from ..store.monitoring.statistics import Statistic, read_statistics
 from .health import read_queue_states
 from .problems import COUNT_AT_MOST

@@ -13,7 +13,8 @@ from django.utils.translation import ngettext
 from ..conf import get_settings
 from ..store.breakers import BreakerState
 from ..store.maintenance.database_state import DatabaseState, ServerState
-from ..store.monitoring.state import HeldJobs, UnresponsiveWorker, Vitals
+from ..store.monitoring.gates import HeldJobs
+from ..store.monitoring.workers import UnresponsiveWorker, Vitals
 from ..store.schedules import LateSchedule
 from .durations import duration
 from .findings import grouped

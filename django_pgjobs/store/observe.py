@@ -2,6 +2,6 @@
 
 from __future__ import annotations
 
-from .monitoring.state import ErrorGroup
+from .monitoring.errors import ErrorGroup
 
 __all__ = ["ErrorGroup"]

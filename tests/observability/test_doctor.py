@@ -21,7 +21,7 @@ from django_pgjobs.management.role_script import role_script
 from django_pgjobs.observability import live_checks, server_checks, table_checks
 from django_pgjobs.store.maintenance.database_state import Blocker, read_database_state
 from django_pgjobs.store.monitoring.schema import find_drift
-from django_pgjobs.store.monitoring.state import read_connection_limits
+from django_pgjobs.store.monitoring.server import read_connection_limits
 from tests import factories
 from tests.fix_database import wait_until_blocked
 

@@ -19,7 +19,7 @@ from django_pgjobs.store.maintenance.epochs import (
     use_floors,
     write_floors,
 )
-from django_pgjobs.store.monitoring.state import count_pending, read_queues, read_waits
+from django_pgjobs.store.monitoring.queues import count_pending, read_queues, read_waits
 from tests import factories
 from tests.fix_database import FIRST_EPOCHS
 from tests.invariants import check_invariants

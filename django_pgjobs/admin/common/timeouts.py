@@ -14,7 +14,7 @@ from django.db import connections
 from django.http import HttpRequest
 
 from ...conf import get_settings
-from ...store.monitoring.state import read_in_time
+from ...store.monitoring.transactions import read_in_time
 
 T = TypeVar("T")
 

@@ -20,7 +20,7 @@ from ...conf import get_settings
 from ...models import Breaker, Limit, Quota
 from ...observability.durations import duration
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
-from ...store.monitoring.state import count_held
+from ...store.monitoring.gates import count_held
 from ..common.base import ConfigAdmin
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage

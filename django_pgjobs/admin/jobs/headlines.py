@@ -15,7 +15,7 @@ from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
 from ...observability.durations import duration
 from ...states import JobStatus
-from ...store.monitoring.state import UsualTime
+from ...store.monitoring.jobs import UsualTime
 from ..common.columns import local_time
 from .columns import progress_text
 

@@ -25,7 +25,7 @@ from ...observability.health import add_queue_states
 from ...store.bundles import Bundle
 from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.pending import PendingJobs, read_pending
-from ...store.monitoring.state import QueueState
+from ...store.monitoring.queues import QueueState
 from ..common.charts import Sparkline, sparkline
 from ..common.links import address_of
 from ..common.timeouts import in_time

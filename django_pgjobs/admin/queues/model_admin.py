@@ -18,7 +18,7 @@ from ...administration.actors import shown
 from ...administration.targets import LONGEST, SHORTEST
 from ...models import QueueConfig
 from ...observability.durations import duration
-from ...store.monitoring.state import TARGET
+from ...store.monitoring.queues import TARGET
 from ..common.base import ConfigAdmin, LinkedAdmin
 from ..common.columns import NOTHING, moment
 from ..common.duration_field import ShortDurationField

@@ -24,7 +24,7 @@ from ...observability.durations import local_time
 from ...observability.problems import COUNT_AT_MOST, counted
 from ...shards import on_shard
 from ...store.monitoring.minutes import read_history
-from ...store.monitoring.state import QueueState, read_queues
+from ...store.monitoring.queues import QueueState, read_queues
 from ..common.links import overview_address
 from ..common.shards import ask_those_up, silence_of
 from ..jobs.filters import known_queues

@@ -10,7 +10,7 @@ from typing import Any, Final, Self
 
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
-from ...store.monitoring.state import read_in_time
+from ...store.monitoring.transactions import read_in_time
 from ..filters import JobFilter, UnfinishedFilter, parameters_of, search
 from ..operations.selection import connection
 from ..tenants import tenants_of

@@ -23,7 +23,7 @@ from psycopg.errors import InvalidSqlStatementName
 from psycopg.pq import TransactionStatus
 
 from ..execute import Executor, cursor_of
-from ..monitoring.state import read_backend
+from ..monitoring.server import read_backend
 from .placeholders import NumberedCursor
 
 #: Statements of a connection before it is asked whether it is direct, as in psycopg's own default.

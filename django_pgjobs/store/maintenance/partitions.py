@@ -14,7 +14,7 @@ import psycopg
 from psycopg import sql
 
 from ..execute import Executor, fetch_rows, fetch_values, run
-from ..monitoring.state import read_schema_owner
+from ..monitoring.server import read_schema_owner
 
 #: The partitioned tables and the column that decides the partition.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta
 
 from ..execute import Executor, JobId, fetch_rows, run
 from ..maintenance.partitions import CLOCK_SKEW
-from .state import TARGET
+from .queues import TARGET
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,7 +22,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from ...definitions.attempts.context import running_job
-from ...store.monitoring.state import comment_of
+from ...store.monitoring.jobs import comment_of
 from .reporting import errors_logged
 
 _FAILED: Final = "Cleaning up after a handler failed"

@@ -1,0 +1,101 @@
+"""Queue depths and wait times."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Final
+
+from ..execute import Executor, fetch_rows, fetch_values
+
+#: How long a job may stay pending, unless its queue sets another target.
+TARGET: Final = timedelta(minutes=5)
+
+
+@dataclass(frozen=True, slots=True)
+class QueueState:
+    """The state of a queue.
+
+    How long jobs have waited, and of how many tenants, is read by itself: see ``QueueWait``.
+
+    Attributes:
+        queue_name: of it.
+        is_paused: nothing is claimed from it.
+        pending: jobs that may be claimed; a bounded count.
+        running: jobs that workers have.
+        oldest_pending_age: since the oldest pending job was due; None when there is none.
+        tenants: that have pending jobs; 0 where the site has no tenants.
+        workers: that serve it.
+        draining: further ones that would, but claim nothing; their slots are all taken.
+        slots: how many jobs these can run at a time, of all queues that they serve.
+        target: how long a job may be pending.
+        paused_by: who has paused it.
+        pause_reason: as that person has put it.
+        paused_for: since then.
+    """
+
+    queue_name: str
+    is_paused: bool = False
+    pending: int = 0
+    running: int = 0
+    oldest_pending_age: timedelta | None = None
+    tenants: int = 0
+    workers: int = 0
+    draining: int = 0
+    slots: int = 0
+    target: timedelta = TARGET
+    paused_by: str = ""
+    pause_reason: str = ""
+    paused_for: timedelta | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class QueueWait:
+    """How long the oldest pending job of a queue has been due, and how many tenants have some."""
+
+    queue_name: str
+    age: timedelta
+    tenants: int
+
+
+@dataclass(frozen=True, slots=True)
+class UnfinishedJobs:
+    """How many jobs of a queue are in a status other than pending and running."""
+
+    queue_name: str
+    status: str
+    jobs: int
+
+
+def count_pending(connection: Executor, *, limit: int) -> int:
+    """Return the number of pending jobs, at most ``limit``. See sql/observe/count_pending.sql."""
+    (pending,) = fetch_values(connection, "observe/count_pending", {"limit": limit})
+    return int(pending)
+
+
+def read_queues(
+    connection: Executor, *, limit: int, silent_after: timedelta, queue: str | None = None
+) -> list[QueueState]:
+    """Return the state of each queue. See sql/observe/read_queues.sql."""
+    params = {"limit": limit, "silent_after": silent_after, "target": TARGET, "only": queue}
+    return fetch_rows(connection, "observe/read_queues", params, QueueState)
+
+
+def read_waits(
+    connection: Executor,
+    *,
+    walked: int,
+    queue: str | None = None,
+    tenants: Collection[int] | None = None,
+) -> list[QueueWait]:
+    """Return since when jobs of each queue wait. See sql/observe/read_waits.sql."""
+    asked = None if tenants is None else list(tenants)
+    params = {"walked": walked, "only": queue, "tenants": asked}
+    return fetch_rows(connection, "observe/read_waits", params, QueueWait)
+
+
+def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> list[UnfinishedJobs]:
+    """Return how many jobs wait or are blocked. See sql/observe/count_unfinished.sql."""
+    params = {"waiting": waiting, "blocked": blocked}
+    return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)

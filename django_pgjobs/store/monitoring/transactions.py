@@ -1,0 +1,62 @@
+"""Read-only transactions and statement timeouts for monitoring queries."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, TypeVar, cast
+
+import psycopg
+from django.db import OperationalError, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import QueryCanceled
+from psycopg.pq import TransactionStatus
+
+from ..execute import Executor, open_transaction, run
+
+T = TypeVar("T")
+
+
+@contextmanager
+def read_only(connection: Executor) -> Iterator[None]:
+    """Run a block in one read-only transaction, so that its queries share a snapshot.
+
+    If the caller already has a transaction open, the block joins it and changes nothing about it.
+    """
+    if _is_in_transaction(connection):
+        yield
+        return
+    with open_transaction(connection):
+        with connection.cursor() as cursor:
+            # A transaction that only reads never gets a serialization failure at this level.
+            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
+        yield
+
+
+def limit_run_time(connection: Executor, *, timeout: str, may_scan: bool = False) -> None:
+    """Set statement_timeout for this transaction. See sql/observe/limit_run_time.sql."""
+    run(connection, "observe/limit_run_time", {"timeout": timeout, "may_scan": may_scan})
+
+
+def read_in_time(
+    wrapper: BaseDatabaseWrapper, read: Callable[[], T], *, timeout: str, may_scan: bool = False
+) -> T | None:
+    """Call ``read`` under ``read_only`` and ``limit_run_time``; return None on a timeout."""
+    try:
+        # The savepoint protects the caller's transaction from a timeout and from our settings.
+        with read_only(wrapper), transaction.atomic(using=wrapper.alias):
+            limit_run_time(wrapper, timeout=timeout, may_scan=may_scan)
+            found = read()
+            transaction.set_rollback(True, using=wrapper.alias)
+            return found
+    except OperationalError as error:
+        if isinstance(error.__cause__, QueryCanceled):
+            return None
+        raise
+
+
+def _is_in_transaction(connection: Executor) -> bool:
+    if isinstance(connection, BaseDatabaseWrapper):
+        return not connection.get_autocommit()
+    raw = cast("psycopg.Connection[Any]", connection)
+    return not raw.autocommit or raw.info.transaction_status != TransactionStatus.IDLE
