@@ -8,6 +8,7 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts.context import reported_progress, start_timeouts
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import InvalidHandler
 
@@ -16,35 +17,35 @@ HOUR = timedelta(hours=1)
 
 def context(progress_timeout=None):
     context = JobContext(id=1, name="tests.job")
-    context.begin(None, progress_timeout)
+    start_timeouts(context, None, progress_timeout)
     return context
 
 
-def said(context):
-    text = context.last_progress.encode()
+def stored(context):
+    text = reported_progress(context).encode()
     return json.loads(text) if text else None
 
 
-def test_the_last_word_counts():
+def test_the_latest_report_is_kept():
     job = context()
 
     job.progress(1, 10)
     job.progress(2, 10, "pages")
 
-    assert said(job) == {"current": 2, "total": 10, "message": "pages"}
+    assert stored(job) == {"current": 2, "total": 10, "message": "pages"}
 
 
-def test_without_a_word_there_is_nothing_to_keep():
-    assert context().last_progress is None
-    assert said(context(HOUR)) is None
+def test_nothing_is_stored_without_a_report():
+    assert reported_progress(context()) is None
+    assert stored(context(HOUR)) is None
 
 
-def test_what_is_kept_is_bounded():
+def test_the_message_is_truncated():
     job = context()
 
     job.progress(1, message="x" * 10_000 + "\x00")
 
-    assert len(said(job)["message"]) <= 200
+    assert len(stored(job)["message"]) <= 200
 
 
 @pytest.mark.parametrize("value", ["3", None, True, 3 + 0j])
@@ -54,7 +55,7 @@ def test_progress_is_a_number(value):
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), 10**400, -(10**16)])
-def test_it_is_one_that_can_be_kept(value):
+def test_progress_must_be_finite_and_in_range(value):
     for arguments in ((value,), (1, value)):
         with pytest.raises(ValueError, match="must be a number of at most"):
             context().progress(*arguments)
@@ -69,25 +70,25 @@ def test_without_a_timeout_progress_may_stand_still():
     job = context()
     job.progress(1)
 
-    assert not job.last_progress.has_stalled
+    assert not reported_progress(job).has_stalled
 
 
-def test_progress_that_stands_still_has_stalled(monkeypatch):
+def test_unchanged_progress_stalls_after_the_timeout(monkeypatch):
     now = 0.0
     monkeypatch.setattr("django_pgjobs.definitions.attempts.progress.monotonic", lambda: now)
     job = context(timedelta(seconds=10))
     states = []
 
     for now, current in ((9.0, 1), (18.0, 1), (19.5, 1), (20.0, 2), (29.0, 2)):
-        states.append(job.last_progress.has_stalled)
+        states.append(reported_progress(job).has_stalled)
         job.progress(current, message=str(now))
-        states.append(job.last_progress.has_stalled)
+        states.append(reported_progress(job).has_stalled)
 
-    # Only at 19.5 had nothing changed for longer; repeating it does not help, going on does.
+    # Only at 19.5 was it unchanged for too long. Repeating a value doesn't reset the clock.
     assert states == [False, False, False, False, True, True, True, False, False, False]
 
 
-def test_a_handler_without_a_context_cannot_say_anything():
+def test_a_progress_timeout_requires_a_handler_that_takes_the_context():
     def handler():
         pass
 

@@ -1,4 +1,8 @@
-"""Job context: a handler's view of its attempt, with progress and cancellation."""
+"""The job context: what a handler can see and do during its attempt.
+
+The public members of ``JobContext`` are for handlers and middleware. The worker controls a context
+through the functions below the class.
+"""
 
 from __future__ import annotations
 
@@ -8,7 +12,7 @@ from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic
-from typing import Any
+from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import sync_to_async
 
@@ -25,24 +29,24 @@ from .progress import Progress
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
 class JobContext:
-    """One attempt, as its handler sees it.
+    """The current attempt of a job, as passed to its handler.
 
-    Pass ``(id, claims)`` to outside systems: ``id`` as their idempotency key, ``claims`` as
-    a fence that grows with each attempt, so that they can refuse an older one.
+    When you call an external system, use ``id`` as the idempotency key. Pass ``claims`` as a
+    fencing token: it grows with each attempt, so the system can reject an older one.
 
     Attributes:
-        id: of the job.
-        name: of the job's definition.
-        queue: where it was claimed.
-        priority: higher is claimed earlier.
-        tenant_id: 0 for none.
-        attempt: from 1; not counted are attempts that were given back.
-        max_attempts: the job is dead when this many have failed.
-        claims: every claim ever made of this job.
-        payload_version: of the arguments, as they were enqueued.
-        worker_id: of the worker that runs it.
-        arguments: of the handler, by name; empty before they are decoded. Middleware may change
-            them.
+        id: The job's id, which is the same in every attempt.
+        name: The job's registered name.
+        queue: The queue that the job was claimed from.
+        priority: Jobs with a higher priority are claimed first.
+        tenant_id: The job's tenant, or 0 if it has none.
+        attempt: The attempt number, starting at 1. Snoozed and requeued attempts don't count.
+        max_attempts: The job is dead after this many failed attempts.
+        claims: How often the job has been claimed, including attempts that didn't count.
+        payload_version: The version that the arguments were enqueued with.
+        worker_id: The worker that is running the job.
+        arguments: The handler's arguments by name. Empty until they are decoded. Middleware may
+            change them.
     """
 
     id: int
@@ -62,31 +66,35 @@ class JobContext:
     _meta: str | None = field(default=None, repr=False)
     _deadline: float | None = None
     _is_cancelled: bool = False
-    # One event for all attempts of a worker.
+    # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
     _final_error: BaseException | None = field(default=None, repr=False)
-    #: What the handler has logged; None for nothing. For the worker.
-    log: AttemptLog | None = field(default=None, repr=False)
+    if not TYPE_CHECKING:
+        # Still a constructor argument, but hidden from editors. See captured_log().
+        log: AttemptLog | None = field(default=None, repr=False)
 
     def __hash__(self) -> int:
         # These never change. Two attempts are never equal: their fencing tokens differ.
         return hash((self.id, self._fence_token))
 
-    def progress(self, current: float, total: float | None = None, message: str = "") -> None:
-        """Report the handler's progress, as often as you like: see the how-to on progress.
+    def __dir__(self) -> list[str]:
+        return [name for name in object.__dir__(self) if name not in _HIDDEN]
 
-        Within a second or two it is stored with the job, for people to see. A job declared with
-        ``progress_timeout`` keeps its lease only while ``current`` changes.
+    def progress(self, current: float, total: float | None = None, message: str = "") -> None:
+        """Report the handler's progress. You can call this as often as you like.
+
+        The latest report is stored with the job within a second or two. A job declared with
+        ``progress_timeout`` keeps its lease only as long as ``current`` keeps changing.
 
         Args:
-            current: amount of work done, in any unit.
-            total: amount of work in all, or None if that is not known.
-            message: a few words; cut at 200 characters.
+            current: The amount of work done, in any unit.
+            total: The total amount of work, or None if unknown.
+            message: A short description, truncated to 200 characters.
 
         Raises:
-            TypeError: a value is of the wrong type.
-            ValueError: a number is not finite, or beyond 10^15.
+            TypeError: A value has the wrong type.
+            ValueError: A number is not finite, or exceeds 10^15.
         """
         if self._progress is None:
             self._progress = Progress()
@@ -94,52 +102,54 @@ class JobContext:
 
     @property
     def database(self) -> str:
-        """Alias of the database that has the job: its shard, or ``PGJOBS["DATABASE"]``."""
+        """The alias of the database that stores the job: its shard, or ``PGJOBS["DATABASE"]``."""
         return self._shard or get_settings().database
 
     @property
     def cursor(self) -> Any:
-        """How far the job has come: what ``save_cursor`` has committed last, in any attempt.
+        """The last value that any attempt committed with ``save_cursor``, or None.
 
-        None before that. Read from the database each time. See the how-to on long imports.
+        Each access queries the database.
 
         Raises:
-            LeaseLost: the attempt has lost the job: another one runs it, or has run it.
+            LeaseLost: This attempt lost its lease. Another attempt is running or has run the job.
         """
         with on_shard(self.database):
             return cursor_of(self.id, self._fence_token)
 
     def save_cursor(self, value: Any) -> None:
-        """Save how far the job has come, in the transaction that is open on its ``database``.
+        """Save a checkpoint from which a later attempt can resume.
 
-        So what a step does in that database and the cursor behind it commit together.
+        The cursor is written in the current transaction on ``database``, so it commits together
+        with your own changes to that database.
 
         Args:
-            value: what an argument of a job can be.
+            value: Any value that is valid as a job argument.
 
         Raises:
-            LeaseLost: the attempt has lost the job. Let it pass, so that the step is rolled back.
-            InvalidPayload: the value cannot be stored.
+            LeaseLost: This attempt lost its lease. Don't catch it, so that your transaction is
+                rolled back.
+            InvalidPayload: The value cannot be serialized.
         """
         with on_shard(self.database):
             move_cursor(self.id, self._fence_token, value)
 
     async def acursor(self) -> Any:
-        """Return the cursor to async code."""
+        """Async version of ``cursor``."""
         return await sync_to_async(lambda: self.cursor, thread_sensitive=True)()
 
     async def asave_cursor(self, value: Any) -> None:
-        """Save the cursor from async code, which has no transaction: it is committed at once."""
+        """Async version of ``save_cursor``. Commits at once: async code has no transaction."""
         await sync_to_async(self.save_cursor, thread_sensitive=True)(value)
 
     @property
     def slot(self) -> ScheduledSlot | None:
-        """The slot for which a schedule enqueued the job; None for any other job."""
+        """The scheduled time for which a cron schedule enqueued the job; None for other jobs."""
         return slot_of(self._meta)
 
     @property
     def batch(self) -> int | None:
-        """The batch of which the job is a member, for ``using(batch=context.batch)``."""
+        """The id of the job's batch, or None. Add jobs with ``using(batch=context.batch)``."""
         if self._meta is None or '"batch"' not in self._meta:
             return None
         batch: int | None = json.loads(self._meta).get("batch")
@@ -147,90 +157,122 @@ class JobContext:
 
     @property
     def parents(self) -> list[EndedParent]:
-        """The jobs that this one has waited for, and what they returned, in the order of ids.
+        """The jobs that this job depended on, with their results, ordered by id.
 
-        Of a batch, every member. Read from the history each time.
+        A dependency on a batch returns all of its jobs. Each access queries the job history.
 
         Raises:
-            LookupError: one of them is in the history no more.
+            LookupError: One of the jobs has been deleted from the history.
         """
         with on_shard(self.database):
             return parents_of(self.id)
 
     async def aparents(self) -> list[EndedParent]:
-        """Return the parents to async code."""
+        """Async version of ``parents``."""
         return await sync_to_async(lambda: self.parents, thread_sensitive=True)()
 
     @property
     def is_cancelled(self) -> bool:
-        """True when the job's cancellation was requested, or its lease was lost.
+        """Whether the job's cancellation was requested, or this attempt lost its lease.
 
-        The handler should then clean up and return; its result is not kept.
+        If so, the handler should clean up and return. Its result is discarded.
         """
         return self._is_cancelled
 
     @property
     def is_stopping(self) -> bool:
-        """True when the worker stops; the job may finish until the shutdown timeout."""
+        """Whether the worker is shutting down. The job may run until the shutdown timeout."""
         return self._stopping is not None and self._stopping.is_set()
 
     @property
     def time_left(self) -> timedelta | None:
-        """Time until the job's timeout, negative when it has passed; None without one."""
+        """The time until the job's timeout, negative once it has passed. None if it has none."""
         if self._deadline is None:
             return None
         return timedelta(seconds=self._deadline - monotonic())
 
     @property
     def meta(self) -> dict[str, Any]:
-        """Data that was enqueued beside the arguments, by ``using(meta=…)`` or a processor."""
+        """Metadata attached to the job by ``using(meta=…)`` or by a meta processor."""
         if self._meta is None or '"data"' not in self._meta:
             return {}
         data: dict[str, Any] = decode_value(self._meta).get("data", {})
         return data
 
-    @property
-    def claimed_meta(self) -> dict[str, Any]:
-        """All that was claimed with the job beside its arguments. For the worker."""
-        return {} if self._meta is None else json.loads(self._meta)
 
-    def begin(self, timeout: timedelta | None, progress_timeout: timedelta | None = None) -> None:
-        """Start the timeouts. For the worker."""
-        if timeout is not None:
-            self._deadline = monotonic() + timeout.total_seconds()
-        if progress_timeout is not None:
-            self._progress = Progress(progress_timeout.total_seconds())
+def start_timeouts(
+    context: JobContext, timeout: timedelta | None, progress_timeout: timedelta | None = None
+) -> None:
+    """Start the clocks behind ``time_left`` and the progress timeout."""
+    if timeout is not None:
+        context._deadline = monotonic() + timeout.total_seconds()
+    if progress_timeout is not None:
+        context._progress = Progress(progress_timeout.total_seconds())
 
-    @property
-    def last_progress(self) -> Progress | None:
-        """The progress that the handler has reported. For the worker."""
-        return self._progress
 
-    def is_final(self, error: BaseException) -> bool:
-        """Return whether no further attempt may follow ``error``. For the worker."""
-        return error is self._final_error
+def mark_cancelled(context: JobContext) -> None:
+    """Set ``is_cancelled``. This only tells the handler; it doesn't cancel the job."""
+    context._is_cancelled = True
 
-    def make_final(self, error: BaseException) -> None:
-        """Let no further attempt follow ``error``, whatever its class. For the worker."""
-        self._final_error = error
 
-    def cancel(self) -> None:
-        """Set ``is_cancelled``, for the handler to see. For the worker."""
-        self._is_cancelled = True
+def reported_progress(context: JobContext) -> Progress | None:
+    """Return the progress that the handler has reported."""
+    return context._progress
+
+
+def claimed_meta(context: JobContext) -> dict[str, Any]:
+    """Return all of the job's metadata, including the keys that django-pgjobs uses itself."""
+    return {} if context._meta is None else json.loads(context._meta)
+
+
+def mark_final_error(context: JobContext, error: BaseException) -> None:
+    """Prevent a retry after ``error``, whatever the job's retry policy says."""
+    context._final_error = error
+
+
+def is_final_error(context: JobContext, error: BaseException) -> bool:
+    """Return whether ``mark_final_error`` was called with ``error``."""
+    return error is context._final_error
+
+
+def captured_log(context: JobContext) -> AttemptLog | None:
+    """Return what the handler has logged, or None if it has logged nothing."""
+    return context.log  # type: ignore[attr-defined, no-any-return]
+
+
+def set_captured_log(context: JobContext, log: AttemptLog | None) -> None:
+    """Set the buffer that collects the handler's log records."""
+    context.log = log  # type: ignore[attr-defined]
+
+
+# These names are part of the stable API, so they work as members. They are attached here to keep
+# them out of editors and type checkers.
+_ALIASES: Final = {
+    "begin": start_timeouts,
+    "cancel": mark_cancelled,
+    "last_progress": property(reported_progress),
+    "claimed_meta": property(claimed_meta),
+    "make_final": mark_final_error,
+    "is_final": is_final_error,
+}
+for _name, _member in _ALIASES.items():
+    setattr(JobContext, _name, _member)
+
+#: Left out of ``dir(context)``. ``outcome`` belongs to the subclass ChunkedJob.
+_HIDDEN: Final = frozenset({*_ALIASES, "log", "outcome"})
 
 
 _running: ContextVar[JobContext | None] = ContextVar("pgjobs_running_job", default=None)
 
 
 def set_running_job(context: JobContext) -> None:
-    """Set the job that queries and log lines are attributed to.
+    """Attribute the queries and log records of this thread or task to a job.
 
-    Those of this thread or task, and of what it starts with a copy of its context, such as
-    ``asyncio.to_thread``.
+    Code that runs with a copy of the context variables, as in ``asyncio.to_thread``, inherits it.
     """
     _running.set(context)
 
 
 def running_job() -> JobContext | None:
-    """Return the job that runs in this thread or task, if one does."""
+    """Return the job that is running in this thread or task, if any."""
     return _running.get()
