@@ -7,7 +7,7 @@ BIN := $(VENV)/bin
 READY := $(VENV)/.ready
 READY_FOR_DOCS := $(VENV)/.ready-for-docs
 PIP := $(PYTHON) -m pip --disable-pip-version-check --python $(BIN)/python --quiet
-# Some environments forbid bytecode: hundreds of processes would compile the package anew. The
+# Some environments forbid bytecode: hundreds of processes would compile the package again. The
 # development mode is without its checks of memory, which are slow and find faults of C only.
 PYTEST := PYTHONDONTWRITEBYTECODE= PYTHONDEVMODE=1 PYTHONMALLOC=pymalloc $(BIN)/python -m pytest
 
@@ -36,15 +36,16 @@ demo: $(READY) ## run the example shop from beginning to end, and print what hap
 serve: $(READY) ## open the example shop, with jobs in every state to look at in its admin
 	env -u DJANGO_SETTINGS_MODULE $(BIN)/python -m example_project.serve
 
-# Each of the checks uses one processor only.
+# Each of the checks uses only one CPU.
 test: $(READY) ## check and test everything
 	$(MAKE) --no-print-directory --jobs 2 --output-sync mypy pyright lint migrations || failed=1; \
 	    $(MAKE) --no-print-directory pytest && test -z "$$failed"
 
-lint: $(READY) ## check style, format and the layers of imports
+lint: $(READY) ## check style, format, import layers, SQL files and docs
 	$(BIN)/ruff check .
 	$(BIN)/ruff format --check .
 	$(BIN)/lint-imports
+	DATABASE_URL=postgres://unused/unused $(BIN)/python -m pytest --quiet tests/lint
 
 types: mypy pyright ## check types
 
@@ -113,7 +114,7 @@ sbom: $(READY) ## write a bill of materials of what is shipped: dist/sbom.json
 	mkdir -p dist
 	$(BIN)/tox run --quiet -e sbom
 
-grants: $(READY) ## derive the rights of database roles from the statements
+grants: $(READY) ## derive the privileges of database roles from the statements
 	$(BIN)/python tools/grants.py
 
 format: $(READY) ## put imports and layout in order

@@ -4,33 +4,55 @@ from __future__ import annotations
 
 from .definitions.attempts.chunks import ChunkedJob
 from .definitions.attempts.context import JobContext
+from .definitions.attempts.progress import JobProgress
+from .definitions.definition import JobDefinition
 from .definitions.gates.breakers import Breaker, RetryBudget
 from .definitions.gates.limits import Limit
 from .definitions.retries import Backoff
+from .definitions.schedules.declaration import ScheduleOptions
+from .definitions.schedules.previews import UpcomingSlot
+from .definitions.schedules.previews import preview as preview_schedule
+from .definitions.schedules.slots import ScheduledSlot
 from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze
+from .producer.decorator import job, schedule
 from .producer.enqueued import Batch, EnqueuedJob, aget_job, get_job
-from .producer.jobs import Job, enqueue, enqueue_batch, enqueue_many, job, schedule
+from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
+from .producer.options import EnqueueOptions
+from .states import JobStatus
+from .store.gates.dependencies import BatchProgress, EndedParent
 
 __all__ = [
     "Backoff",
     "Batch",
+    "BatchProgress",
     "Breaker",
     "Cancel",
     "ChunkedJob",
+    "EndedParent",
+    "EnqueueOptions",
     "EnqueuedJob",
     "Job",
     "JobContext",
+    "JobDefinition",
+    "JobProgress",
+    "JobRequest",
+    "JobStatus",
     "Limit",
+    "PreparedJob",
     "Retry",
     "RetryBudget",
+    "ScheduleOptions",
+    "ScheduledSlot",
     "Snooze",
+    "UpcomingSlot",
     "aget_job",
     "enqueue",
     "enqueue_batch",
     "enqueue_many",
     "get_job",
     "job",
+    "preview_schedule",
     "schedule",
     "tenant_number",
 ]

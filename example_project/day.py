@@ -13,9 +13,8 @@ from typing import Final
 
 from django.db import connection
 
-from django_pgjobs.administration.operations import cancel, pause
-from django_pgjobs.administration.targets import set_target
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.operations import pause, set_target
 
 from .mail import FULL
 from .shop.carriers import SERVED
@@ -51,8 +50,8 @@ class Day:
         with connection.cursor() as cursor:
             # Charts show an hour, which the shop has not been open for.
             cursor.execute((DATA / "last_hour.sql").read_text())
-        set_target(None, "reviews", timedelta(seconds=5))
-        pause(None, "reviews", reason="The new template is not ready yet.")
+        set_target("reviews", timedelta(seconds=5))
+        pause("reviews", reason="The new template is not ready yet.")
         orders = [self._place_order() for _ in range(_REVIEWS)]
         for order in orders:
             review = ask_for_review.using(queue="reviews", tenant=order.merchant_id)
@@ -62,7 +61,7 @@ class Day:
         ask_for_review.using(tenant=tenant, delay=timedelta(days=7)).enqueue(order_id=order.pk)
         track_parcel.using(tenant=tenant).enqueue(order_id=order.pk)
         unwanted = ask_for_review.using(tenant=tenant, delay=timedelta(days=1))
-        cancel(None, [unwanted.enqueue(order_id=order.pk).id], reason="The customer has asked so.")
+        unwanted.enqueue(order_id=order.pk).cancel(reason="The customer asked for it.")
 
     def step(self) -> None:
         """Place the next order. If no export is under way, start one."""

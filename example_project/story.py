@@ -13,8 +13,8 @@ from django.core.management import call_command
 from django.db import connection
 from django.utils import timezone
 
+from django_pgjobs import JobStatus
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule
-from django_pgjobs.states import JobStatus
 
 from .browser import Browser
 from .findings import Findings, collect

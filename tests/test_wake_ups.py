@@ -27,7 +27,7 @@ from django_pgjobs.states import JobStatus, Outcome
 from tests import factories
 from tests.app.jobs import noop
 from tests.docs.blocks import DOCS
-from tests.docs.test_docs import rows
+from tests.docs.blocks import rows
 from tests.producer.test_waking import add_worker
 from tests.store import calls
 

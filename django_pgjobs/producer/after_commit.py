@@ -1,10 +1,10 @@
-"""Unblock jobs when the caller's transaction, which may have opened their gates, has committed."""
+"""Unblock jobs after the caller's transaction commits, since it may have opened their gates."""
 
 from __future__ import annotations
 
 import time
 from collections.abc import Iterable
-from typing import Any, Final
+from typing import Final
 from weakref import WeakKeyDictionary
 
 from django.db import connections, transaction
@@ -13,21 +13,21 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from ..conf import get_settings
 from ..store.gates.changes import note_changes
 from .dependents import watch
-from .rights import may_unblock_jobs
+from .privileges import may_unblock_jobs
 from .unblocking import unblock_waiting
 from .waking import wake_queues
 
-#: Attempts to mark a parent that is locked, as during its claim, and the seconds between them.
+#: Tries to mark a parent whose row is locked (by its claim, say), and the seconds between them.
 _TRIES: Final = 10
 _PAUSE: Final = 0.01
 
-#: The gates of each connection's transaction. Its first commit hook looks at all of them together.
-#: Those of work that was rolled back stay, which is harmless.
+#: The gates that each connection's transaction has touched. Its first commit hook checks them all.
+#: Gates from rolled-back work stay in the set, which is harmless.
 _noted: WeakKeyDictionary[BaseDatabaseWrapper, set[str]] = WeakKeyDictionary()
 
 
 def unblock_after_commit(gates: Iterable[str]) -> None:
-    """Look at some gates after the commit. If this process cannot, maintenance does."""
+    """Check these gates after the commit. If this process can't, the maintenance process does."""
     wanted = set(gates)
     if not wanted:
         return
@@ -39,9 +39,9 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
 
 
 def _unblock(alias: str) -> None:
-    connection: Any = connections[alias]
+    connection = connections[alias]
     gates = _noted.pop(connection, None)
-    # In a transaction, the locks would stay until the caller's next commit.
+    # Inside a transaction, the locks would be held until the caller's next commit.
     if not gates or not connection.get_autocommit() or not may_unblock_jobs(connection):
         return
     for _ in range(_TRIES):

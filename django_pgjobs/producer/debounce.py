@@ -1,14 +1,15 @@
-"""Debounce: a job that has not started gets the arguments and the time of the next one like it.
+"""Debounce: an enqueue updates the arguments and start time of a waiting job with the same key.
 
-It never waits for another transaction. If the job is locked, a second one is written: that is one
-run too many, and never one too few.
+It never waits for another transaction. If the waiting job is locked, a second job is inserted, so
+there may be an extra run but never a missed one.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import replace
-from typing import Any
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.enqueue import NewJob
 from ..store.keys import key_gate, lock_debounced, share_keys
@@ -17,12 +18,12 @@ from .inserting import insert_jobs
 from .replacement import change_jobs
 
 
-def enqueue_debounced(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Change the jobs that wait, and write the others. The caller places all in their groups.
+def enqueue_debounced(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> list[EnqueuedJob]:
+    """Update the waiting jobs and insert the rest. The keys of ``jobs`` must be distinct.
 
-    Args:
-        connection: to the tables, in a transaction.
-        jobs: each with a key of its own.
+    Needs an open transaction. The caller then assigns the jobs their positions in their groups.
     """
     if not jobs:
         return []

@@ -1,6 +1,6 @@
-"""Dependencies: unblock the jobs that wait for others, when those have ended.
+"""Dependencies: unblock jobs when the jobs that they wait for have finished.
 
-A hint, like all unblocking: what a process leaves undone when it dies, maintenance does.
+Like all unblocking, this is best effort: if the process dies, maintenance finishes the work.
 """
 
 from __future__ import annotations
@@ -24,28 +24,25 @@ from ..store.gates.dependencies import (
 )
 from ..store.gates.names import JOB
 
-#: Looks at once, so that a long chain of jobs holds up nobody. Maintenance sees to the rest.
-_LOOKS: Final = 10
+#: Rounds per call, so that a long chain doesn't delay the caller. Maintenance does the rest.
+_ROUNDS: Final = 10
 
-#: Jobs behind a cancelled one that are cancelled in the same transaction.
+#: The most descendants of a cancelled job to cancel in the same transaction.
 _DESCENDANTS_AT_MOST: Final = 1_000
 
 _ERROR_CLASS: Final = f"{DependencyNotMet.__module__}.{DependencyNotMet.__qualname__}"
 
 
 def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
-    """Unblock the jobs that wait for some jobs and batches, where these have ended.
+    """Unblock the dependents of finished jobs and batches; return the queue of each.
 
     Args:
-        connection: in autocommit mode: what is written has to be committed before the next look.
+        connection: in autocommit mode, because each round must see the previous one committed.
         gates: ``job ID`` and ``batch ID``.
-
-    Returns:
-        The queue of each job that may run now.
     """
     queues: list[str] = []
     left = set(gates)
-    for _ in range(_LOOKS):
+    for _ in range(_ROUNDS):
         if not left:
             break
         sent = resolve_dependents(connection, left)
@@ -62,10 +59,10 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
 
 
 def watch(connection: Executor, gates: Iterable[str]) -> bool:
-    """Have the workers of awaited jobs look for who waits for them; return whether all will.
+    """Mark parents, so that their workers check for dependents; return whether all were marked.
 
-    The caller looks afterwards whether they have ended: else a job that ends just now could miss
-    the mark, and the caller its end.
+    The caller must then check whether they have finished. Otherwise a parent that is finishing
+    right now could miss the mark while the caller misses its outcome.
     """
     jobs = [id_of(gate) for gate in gates if gate.startswith(JOB)]
     return not (jobs and watch_jobs(connection, jobs))
@@ -74,18 +71,10 @@ def watch(connection: Executor, gates: Iterable[str]) -> bool:
 def _resolve_and_cancel(
     connection: Executor, gates: set[str], found: Sequence[ResolvedJob]
 ) -> tuple[list[ResolvedJob], set[str]]:
-    """Cancel the jobs that are not wanted any more, unless their parents are just being redriven.
+    """Cancel the jobs whose dependencies failed, unless a parent is being redriven right now.
 
-    They are judged again, in the transaction that cancels them: no parent can be redriven between
-    the two.
-
-    Args:
-        connection: in autocommit mode.
-        gates: for which they have waited.
-        found: what became of the jobs at these gates so far.
-
-    Returns:
-        The same with what became of others, and what may have waited for those cancelled.
+    The jobs are evaluated again in the transaction that cancels them, so that no parent can be
+    redriven in between. Returns ``found`` plus the new results, and the cancelled jobs' own gates.
     """
     with open_transaction(connection):
         if not begin_cancellations(connection):
@@ -110,7 +99,7 @@ def _cancel(connection: Executor, judged: Sequence[ResolvedJob]) -> list[JobId]:
 
 
 def _with_doomed(reasons: Mapping[JobId, str], behind: Iterable[Descendant]) -> dict[JobId, str]:
-    """Add the jobs that wait for nothing but cancelled ones, and need one of those to succeed."""
+    """Add the descendants that wait only for cancelled jobs and need one of them to succeed."""
     doomed = dict(reasons)
     for job in behind:
         missed = [parent for parent in job.needs if parent in doomed]

@@ -1,6 +1,6 @@
-"""Handles of what was enqueued: one job, or a batch of them.
+"""Handles for enqueued jobs and batches.
 
-A handle is an id and reads nothing until it is asked, so that an enqueue costs no more for it.
+A handle holds an id and reads the database lazily, so returning one costs an enqueue nothing.
 """
 
 from __future__ import annotations
@@ -11,7 +11,7 @@ from asyncio import sleep
 from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final, Literal, TypeAlias
+from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from asgiref.sync import sync_to_async
 from django.db import connections
@@ -27,7 +27,10 @@ from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.gates.dependencies import BatchProgress, count_batch
 
-#: Seconds between two looks of ``wait``: at first, the growth, and at most.
+if TYPE_CHECKING:
+    from ..operations import Actor
+
+#: The polling interval of ``wait``, in seconds: its start, growth factor and maximum.
 _FIRST_PAUSE: Final = 0.02
 _GROWTH: Final = 1.5
 _LONGEST_PAUSE: Final = 1.0
@@ -37,7 +40,7 @@ Outcome: TypeAlias = Literal["created", "found", "replaced", "added"]
 
 @dataclass(frozen=True, slots=True)
 class JobState:
-    """A job as it was when it was read."""
+    """A snapshot of a job."""
 
     name: str
     tenant_id: int
@@ -59,6 +62,10 @@ class _StateCache:
     def _remember(self, state: JobState) -> None:
         self._state = state
 
+    def _invalidate(self) -> None:
+        if hasattr(self, "_state"):
+            del self._state
+
     def _note(self, outcome: Outcome) -> None:
         self._outcome = outcome
 
@@ -66,16 +73,15 @@ class _StateCache:
 # Not frozen: that would make each enqueue slower.
 @dataclass(slots=True, unsafe_hash=True)
 class EnqueuedJob(_StateCache):
-    """Handle of a job that was enqueued, or that holds the idempotency key.
+    """A handle for a job, as an enqueue or ``get_job`` returns it.
 
-    Its status, progress, result and error are read from the database when the first of them is
-    asked for, and kept until ``refresh``.
+    The status, progress, result and error are read from the database on first access, and cached
+    until ``refresh``.
 
     Attributes:
-        id: of the job. Keep it to ask for the job later, with ``get_job``.
-        name: of its definition.
-        created: False when the job was there before: it had the idempotency key, or ``get_job``
-            has found it.
+        id: pass it to ``get_job`` to get a handle later.
+        name: the job's declared name.
+        created: False if the job already existed: it held the key, or ``get_job`` found it.
     """
 
     id: JobId
@@ -103,82 +109,111 @@ class EnqueuedJob(_StateCache):
 
     @property
     def tenant_id(self) -> int:
-        """Whose job it is; 0 for none."""
+        """The job's tenant, or 0 if it has none."""
         return self._read().tenant_id
 
     @property
     def is_finished(self) -> bool:
-        """True when it is completed, dead or cancelled. A redrive brings back the latter two."""
+        """Whether it is completed, dead or cancelled. The last two can be redriven."""
         return self._read().status in FINAL
 
     @property
     def progress(self) -> JobProgress | None:
-        """What its handler has reported last by ``context.progress()``; None unless it runs."""
+        """The latest report from ``context.progress()``, or None unless the job is running."""
         return self._read().progress
 
     @property
     def result(self) -> Any:
-        """What its handler has returned; None unless the job is completed."""
+        """The handler's return value, or None unless the job is completed."""
         return self._read().result
 
     @property
     def error(self) -> str | None:
-        """The message of its last error; None when it is completed or nothing went wrong."""
+        """The message of the last error, or None if the job completed or has had no error."""
         return self._read().error
 
     def refresh(self) -> None:
-        """Read the job anew.
+        """Reload the job from the database.
 
         Raises:
             JobNotFound: the transaction that enqueued it was rolled back, or is still open on
-                another connection; or the job ended so long ago that its history was dropped.
+                another connection; or the job's history is past its retention.
         """
         self._remember(_read_state(self.id))
 
     async def arefresh(self) -> None:
-        """Read the job anew, from async code. Then its attributes can be used there."""
+        """Reload the job from async code, so that its attributes can be read there."""
         await sync_to_async(self.refresh, thread_sensitive=True)()
 
     def wait(self, timeout: timedelta | float) -> bool:
         """Wait until the job is finished, and return whether it is.
 
-        It looks at the job's row, first every few milliseconds and then once a second.
+        It polls the job's row, at first every few milliseconds and later once a second.
 
         Args:
-            timeout: how long at most, in seconds or as a timedelta.
+            timeout: seconds or a timedelta.
 
         Raises:
-            TransactionManagementError: a transaction is open, so the job could not begin or its
-                end could not be awaited.
+            TransactionManagementError: a transaction is open, so the wait might never end.
             JobNotFound: as for ``refresh``.
         """
         for pause in _pauses(timeout):
-            if self._has_ended():
+            if self._poll():
                 return True
             time.sleep(pause)
-        return self._has_ended()
+        return self._poll()
 
     async def async_wait(self, timeout: timedelta | float) -> bool:
         """Wait as ``wait`` does, without blocking the event loop."""
-        has_ended = sync_to_async(self._has_ended, thread_sensitive=True)
+        poll = sync_to_async(self._poll, thread_sensitive=True)
         for pause in _pauses(timeout):
-            if await has_ended():
+            if await poll():
                 return True
             await sleep(pause)
-        return await has_ended()
+        return await poll()
+
+    def cancel(self, *, reason: str = "", user: Actor = None) -> bool:
+        """Cancel the job, or ask it to stop if it is running. See ``operations.cancel``.
+
+        Returns:
+            False if nothing changed, usually because the job had already finished.
+        """
+        from ..operations import cancel  # noqa: PLC0415
+
+        self._invalidate()
+        return not cancel(self.id, reason=reason, user=user).skipped
+
+    def redrive(self, *, reason: str = "", user: Actor = None) -> bool:
+        """Retry a dead or cancelled job. See ``operations.redrive``.
+
+        Returns:
+            False if it is neither dead nor cancelled, or an unfinished job holds its key.
+        """
+        from ..operations import redrive  # noqa: PLC0415
+
+        self._invalidate()
+        return bool(redrive(self.id, reason=reason, user=user).redriven)
+
+    async def acancel(self, *, reason: str = "", user: Actor = None) -> bool:
+        """Call ``cancel`` from async code."""
+        return await sync_to_async(self.cancel)(reason=reason, user=user)
+
+    async def aredrive(self, *, reason: str = "", user: Actor = None) -> bool:
+        """Call ``redrive`` from async code."""
+        return await sync_to_async(self.redrive)(reason=reason, user=user)
 
     def _read(self) -> JobState:
         if getattr(self, "_state", None) is None:
             self.refresh()
         return self._state
 
-    def _has_ended(self) -> bool:
+    def _poll(self) -> bool:
         self.refresh()
         if not self.is_finished and not connections[self._read().database].get_autocommit():
             raise TransactionManagementError(
-                f"Job {self.id} was waited for in a transaction. What a transaction enqueues "
-                "begins when it commits, so this could wait in vain: wait after it. In a test, "
-                "call run_jobs() first."
+                f"Can't wait for job {self.id} inside a transaction: a job only starts once the "
+                "transaction that enqueued it commits. Wait after the commit. In a test, call "
+                "run_jobs() first."
             )
         return self.is_finished
 
@@ -191,12 +226,10 @@ def handle_of(job_id: JobId, job: NewJob, outcome: Outcome) -> EnqueuedJob:
 
 
 def get_job(job_id: int | str) -> EnqueuedJob:
-    """Return the handle of a job by its id, unfinished or finished.
-
-    The id may be text, as that of a task's result is.
+    """Return a handle for a job, finished or not. The id may be a string.
 
     Raises:
-        JobNotFound: there is none, or its history was dropped.
+        JobNotFound: there is no such job, or its history is past its retention.
     """
     try:
         job_id = int(job_id)
@@ -209,35 +242,29 @@ def get_job(job_id: int | str) -> EnqueuedJob:
 
 
 async def aget_job(job_id: int | str) -> EnqueuedJob:
-    """Return the handle of a job to async code."""
+    """Call ``get_job`` from async code."""
     return await sync_to_async(get_job, thread_sensitive=True)(job_id)
 
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """Jobs that others can wait for together.
+    """A handle for a batch: jobs that other jobs can wait for together.
 
-    Keep its id to ask for its progress later: ``Batch(id).progress()``.
-
-    Attributes:
-        id: of the batch.
+    Keep its ``id`` to read its progress later, with ``Batch(id).progress()``.
     """
 
     id: int
 
     def progress(self) -> BatchProgress:
-        """Return how many of its jobs are unfinished, and how the others have ended.
-
-        Counted are those in the history, so after its retention none is left.
-        """
-        # From an address, perhaps: the server would abort the caller's transaction.
+        """Count its jobs by outcome. Finished jobs count only while they are in the history."""
+        # The id may come from a URL, and a database error would abort the caller's transaction.
         if not re.fullmatch("[0-9]{1,19}", str(self.id)) or int(self.id) >= 2**63:
             return BatchProgress(0, 0, 0, 0)
         with on_shard_of(self.id):
             return count_batch(connections[get_settings().database], self.id)
 
     async def aprogress(self) -> BatchProgress:
-        """Return its progress to async code."""
+        """Call ``progress`` from async code."""
         return await sync_to_async(self.progress, thread_sensitive=True)()
 
 
@@ -246,14 +273,14 @@ def _read_state(job_id: int) -> JobState:
     if state is None:
         raise JobNotFound(
             f"There is no job {job_id}. Either the transaction that enqueued it was rolled back "
-            "or is still open, or it ended longer ago than PGJOBS['HISTORY_RETENTION'].",
+            "or is still open, or it finished longer ago than PGJOBS['HISTORY_RETENTION'].",
             job_id=job_id,
         )
     return state
 
 
 def _find_state(job_id: int) -> JobState | None:
-    # There are no models yet when this module is imported.
+    # Models aren't loaded yet when this module is imported.
     from ..models.jobs import find_error, find_job  # noqa: PLC0415
 
     job = find_job(job_id, without=("payload", "meta"))

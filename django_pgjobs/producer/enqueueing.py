@@ -39,7 +39,7 @@ from .waking import note_woken, should_wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
 
-#: How often to look again when a key's holder has just finished.
+#: How often to retry when a key's holder has just finished.
 _TRIES: Final = 10
 
 
@@ -49,19 +49,13 @@ def new_job(
     arguments: dict[str, Any],
     meta: Mapping[str, Any] = _NOTHING,
 ) -> NewJob:
-    """Return the row of a job, validated and encoded.
-
-    Args:
-        definition: of the job.
-        options: of this enqueue.
-        arguments: of the handler, by name.
-        meta: what django-pgjobs itself has to know when the job runs.
+    """Return a job's validated and encoded row. ``meta`` holds the package's own entries.
 
     Raises:
-        InvalidOption: the project's own data cannot be stored, or the job cannot replace another.
-        InvalidPayload: an argument cannot be stored, or looks like a secret.
-        PayloadTooLarge: they take too much room.
-        PayloadNotStored: the storage of large arguments has failed.
+        InvalidOption: the project's meta can't be stored, or the job can't replace another.
+        InvalidPayload: an argument can't be stored, or looks like a secret.
+        PayloadTooLarge: the arguments exceed the size limit.
+        PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
     if conf.payload_storage is None:
@@ -71,7 +65,7 @@ def new_job(
             arguments, max_bytes=conf.max_stored_payload_bytes, setting="MAX_STORED_PAYLOAD_BYTES"
         )
     tenant = current_tenant(conf.current_tenant) if options.tenant is None else options.tenant
-    # By position and by assignment, which takes half the time that keyword arguments do.
+    # Positional arguments and assignments take half as long as keyword arguments.
     job = NewJob(
         definition.name,
         options.queue or definition.queue or conf.default_queue,
@@ -94,7 +88,7 @@ def new_job(
     job.dependencies = options.dependencies
     if definition.unique_by is not None or options.replace:
         make_unique(job, definition, options)
-    # Its keys are made of what is readable.
+    # Encrypt last, because keys are derived from the plaintext.
     job.payload = safeguard(payload, definition, tenant_id=job.tenant_id)
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
@@ -107,10 +101,10 @@ def new_job(
 
 
 def enqueue_one(job: NewJob) -> EnqueuedJob:
-    """Write one job in the transaction that is open on the tables' database.
+    """Insert one job in the caller's transaction.
 
-    Never aborts that transaction because of a taken key: it waits for the transaction
-    that holds it and returns the job found then.
+    A key that is taken never aborts that transaction. The call waits for the transaction that
+    holds the key, and returns the existing job.
 
     Raises:
         EnqueueError: the job that holds the key was never found.
@@ -118,7 +112,7 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
             taken by a job that the transaction cannot see.
     """
     if job.is_linked or job.key_policy:
-        # That needs more statements, in the same transaction.
+        # These need several statements in one transaction.
         return enqueue_all([job])[0]
     if not get_settings().shards:
         return _insert_or_find(job)
@@ -141,7 +135,7 @@ def _insert_or_find(job: NewJob) -> EnqueuedJob:
 
 
 def insert_one(job: NewJob) -> InsertedJob | None:
-    """Write one job and notify a worker if need be, in one statement; None if its key is taken."""
+    """Insert one job and notify a worker, in one statement. Return None if its key is taken."""
     if get_settings().tracing is None:
         return _insert_one(job)
     with _sending([job]) as (span, (traced,)):
@@ -166,11 +160,11 @@ def _insert_one(job: NewJob) -> InsertedJob | None:
 
 
 def enqueue_all(jobs: Iterable[NewJob]) -> list[EnqueuedJob]:
-    """Write many jobs: all of them or, after an error, none.
+    """Insert many jobs, or none of them after an error.
 
     Raises:
-        EnqueueError, django.db.OperationalError: as for :func:`enqueue_one`; and an unfinished job
-            outside of the batch holds the key of one that was to be in it.
+        EnqueueError, django.db.OperationalError: as for :func:`enqueue_one`, or a job outside a
+            batch holds the key of a new member.
     """
     return write_by_shard(list(jobs), _enqueue_members)
 
@@ -187,7 +181,7 @@ def _enqueue_members(prepared: list[NewJob]) -> list[EnqueuedJob]:
 
 
 def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
-    """Write many jobs as ``enqueue_all``, but return the holder of a key whatever its batch."""
+    """Like ``enqueue_all``, but return a key's holder even if it is in another batch."""
     if not prepared:
         return []
     if get_settings().quotas and not any(map(_is_correction, prepared)):
@@ -202,7 +196,7 @@ def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
 
 
 def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[NewJob]]]:
-    # Needs an extra, which only those have who trace.
+    # OpenTelemetry is an optional dependency.
     from ..definitions.attempts.tracing import sending  # noqa: PLC0415
 
     return sending(jobs)
@@ -216,10 +210,10 @@ def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
         else:
             enqueued = in_key_order(connections[alias], prepared, insert_jobs)
         if get_settings().quotas and any(map(_is_correction, prepared)):
-            # Afterwards, because a full queue must not refuse a correction that adds no job.
+            # Checked afterward, because a full queue must not reject a replace that adds no job.
             pairs = zip(prepared, enqueued, strict=True)
             check_quotas([job for job, one in pairs if one.created or not _is_correction(job)])
-        # At the end: jobs with keys are not always written in the order in which they were given.
+        # Last, because jobs with keys aren't always inserted in the caller's order.
         if any(job.group_key or job.is_debounced for job in prepared):
             assign_positions(connections[alias], _in_group_order(prepared, enqueued))
         return enqueued
@@ -230,7 +224,7 @@ def _is_correction(job: NewJob) -> bool:
 
 
 def _in_group_order(jobs: Sequence[NewJob], enqueued: Sequence[EnqueuedJob]) -> list[JobId]:
-    """Return the jobs that go to the end of their groups. Each debounce sends its job there."""
+    """Return the jobs that go to the end of their groups: new ones and debounced ones."""
     pairs = zip(jobs, enqueued, strict=True)
     ids = [one.id for job, one in pairs if one.created or job.is_debounced]
     return list(reversed(dict.fromkeys(reversed(ids))))

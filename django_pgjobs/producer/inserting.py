@@ -1,10 +1,12 @@
-"""Insert jobs and what belongs to them: one, many by INSERT, or very many by COPY."""
+"""Insert jobs with their links and keys: one or many with INSERT, very many with COPY."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import repeat
-from typing import Any, Final
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished
 from ..store.keys import share_keys
@@ -17,8 +19,8 @@ from .waking import wake_for
 COPY_FROM: Final = 100
 
 
-def insert_jobs(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write the jobs whose keys are free and return the holders of the others; ignore policies.
+def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Insert the jobs whose keys are free and return the holders of the rest. Ignores policies.
 
     Raises:
         ContendedKeyError: the holder of a key has finished meanwhile.
@@ -38,15 +40,15 @@ def insert_jobs(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     return enqueued
 
 
-def _insert(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
     has_ids = jobs[0].id is not None
     if not has_ids and len(jobs) >= COPY_FROM and not any(job.idempotency_key for job in jobs):
-        # Django wraps what a cursor's own methods raise, and COPY is none of them.
+        # Django only wraps the errors of a cursor's own methods, which doesn't include COPY.
         with connection.wrap_database_errors:
             ids = copy_jobs(connection, jobs)
         return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
     if not has_ids and len(jobs) == 1:
-        # The statement for one job is prepared, that for many is not.
+        # The statement for one job is cheaper to plan than the one for many.
         inserted = enqueue_job(connection, jobs[0])
         created = {0: inserted.id} if inserted else {}
     else:

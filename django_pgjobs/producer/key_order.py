@@ -1,9 +1,9 @@
-"""Take the keys of many jobs in one order, so that concurrent calls cannot deadlock.
+"""Lock ordering: take the keys of many jobs in one order, so that concurrent calls can't deadlock.
 
-A call may wait for a key only while it holds no higher one. One statement that inserts in key
-order keeps that rule. If the call then has to go back to a lower key, because the holder has just
-finished or is locked, it releases what it took and does each half of its keys on its own. A call
-with a single key may wait and retry freely.
+A call may wait for a key only while it holds no higher one. A single INSERT in key order follows
+that rule. If the call then has to revisit a lower key, because its holder has just finished or is
+locked, it releases everything and handles each half of its keys separately. A call with a single
+key may wait and retry freely.
 """
 
 from __future__ import annotations
@@ -12,14 +12,16 @@ from collections.abc import Callable, Sequence
 from contextlib import nullcontext
 from dataclasses import replace
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..exceptions import EnqueueError
 from ..store.enqueue import NewJob, reserve_ids
 from ..store.execute import JobId, open_transaction
 from .enqueued import EnqueuedJob
 
-#: Jobs of one INSERT: bounds the size of a statement.
+#: The most jobs in one INSERT, which bounds the statement's size.
 INSERT_AT_MOST: Final = 10_000
 
 #: Attempts at a single key. Each fails only if another transaction changed its holder meanwhile.
@@ -27,14 +29,16 @@ _TRIES: Final = 100
 
 
 class ContendedKeyError(Exception):
-    """An attempt cannot go on without going back to a key."""
+    """An attempt can't continue without revisiting a key."""
 
 
 #: Writes jobs and returns one handle for each, or raises ``ContendedKeyError``.
-Attempt = Callable[[Any, Sequence[NewJob]], list[EnqueuedJob]]
+Attempt = Callable[[BaseDatabaseWrapper, Sequence[NewJob]], list[EnqueuedJob]]
 
 
-def in_key_order(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob]:
+def in_key_order(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
+) -> list[EnqueuedJob]:
     """Write jobs in as few attempts as possible, in the open transaction.
 
     Raises:
@@ -44,7 +48,7 @@ def in_key_order(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> l
         return attempt(connection, jobs) if jobs else []
     if (written := _try(connection, jobs, attempt)) is not None:
         return written
-    # Ids and due times follow the order that was given: they decide what is claimed first.
+    # Ids and due times keep the caller's order, because they decide what is claimed first.
     reserved = reserve_ids(connection, count=len(jobs))
     pinned = [_pin(*pair, reserved.now) for pair in zip(jobs, reserved.ids, strict=True)]
     order = sorted(range(len(jobs)), key=lambda index: _sort_key(jobs[index]))
@@ -52,7 +56,9 @@ def in_key_order(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> l
     return [one for _, one in sorted(zip(order, written, strict=True), key=lambda pair: pair[0])]
 
 
-def _in_halves(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob]:
+def _in_halves(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
+) -> list[EnqueuedJob]:
     middle = len(jobs) // 2
     return [
         one
@@ -61,7 +67,9 @@ def _in_halves(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> lis
     ]
 
 
-def _try(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[EnqueuedJob] | None:
+def _try(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], attempt: Attempt
+) -> list[EnqueuedJob] | None:
     """Return the handles, or None if the jobs have to be split. One job is never split."""
     if len(jobs) > INSERT_AT_MOST:
         return None
@@ -81,14 +89,14 @@ def _try(connection: Any, jobs: Sequence[NewJob], attempt: Attempt) -> list[Enqu
 def holder_not_found(job: NewJob) -> EnqueueError:
     """Return the error for a key that stays taken by a job that cannot be found."""
     return EnqueueError(
-        f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but the "
-        "unfinished job that holds it was not found in many attempts. Either such jobs come and "
-        "go very fast, or a row security policy hides them."
+        f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but the job "
+        "that holds it could not be found. Either jobs with this key start and finish very "
+        "quickly, or a row-level security policy hides them."
     )
 
 
 def _sort_key(job: NewJob) -> tuple[int, str, bool, str]:
-    """Return what the statements sort by. Code points are in the order of UTF-8's bytes."""
+    """Return the statements' sort key. Code points sort the same way as UTF-8 bytes."""
     key = job.idempotency_key
     return (job.tenant_id, job.job_name, key is None, key or "")
 

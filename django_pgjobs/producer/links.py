@@ -1,10 +1,12 @@
-"""Connect new jobs with others: their batch and what they wait for."""
+"""Link new jobs to their batch and to the jobs that they depend on."""
 
 from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
 from ..exceptions import EnqueueError, InvalidOption
@@ -22,47 +24,45 @@ from .after_commit import unblock_after_commit
 
 _PROBLEMS: Final = {
     "unknown": "There is no batch {batch}. It was rolled back, its transaction has not committed "
-    "yet, or it ended before the retention of the history.",
-    "ended": "Batch {batch} has ended: jobs can be added in the transaction that creates it, and "
+    "yet, or it is older than the history's retention.",
+    "ended": "Batch {batch} has finished. You can add jobs in the transaction that creates it, or "
     "while it has an unfinished member.",
-    "circle": "A job of batch {batch} would wait for one that may wait for the batch itself. It "
-    "can wait for others of the batch, and for jobs that are older than it.",
+    "circle": "A job in batch {batch} would wait for a job that may itself wait for the batch. It "
+    "can only wait for other members of the batch, and for jobs older than the batch.",
 }
 
 
-def link_jobs(connection: Any, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
-    """Connect jobs that were just written in the same transaction.
+def link_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[tuple[JobId, NewJob]]) -> None:
+    """Link jobs that were just inserted in the same transaction.
 
     Raises:
-        EnqueueError: a job cannot be in its batch, or waits for one that does not exist. The
-            caller rolls back.
+        EnqueueError: a job can't join its batch, or a parent doesn't exist. The caller rolls back.
     """
     parent_ids = {one.parent_id for _, job in jobs for one in job.dependencies}
     if parent_ids:
         outsiders = {one.batch_id: one.job_ids for one in read_outsiders(connection, parent_ids)}
         wanted = [(job_id, one) for job_id, job in jobs for one in _parents_of(job, outsiders)]
-        _have_wait(connection, wanted)
+        _add_parents(connection, wanted)
     for batch_id, ids in _by_batch(jobs).items():
         hold_batch(connection, batch_id)
         problems = [one.problem for one in join_batch(connection, batch_id, ids) if one.problem]
         if problems:
-            hint = _hint_at_shards() if problems[0] == "unknown" else ""
+            hint = _shard_hint() if problems[0] == "unknown" else ""
             raise EnqueueError(_PROBLEMS[problems[0]].format(batch=batch_id) + hint)
 
 
-def check_members(connection: Any, found: Sequence[tuple[JobId, NewJob]]) -> None:
-    """Check that jobs which were found instead of new ones are in the batches of those.
+def check_members(connection: BaseDatabaseWrapper, found: Sequence[tuple[JobId, NewJob]]) -> None:
+    """Check that existing jobs, which held the keys of new ones, are in the requested batches.
 
     Raises:
-        EnqueueError: what waits for the batch would not wait for one of them. The caller rolls
-            back.
+        EnqueueError: the batch would not wait for one of them. The caller rolls back.
     """
     for batch_id, ids in _by_batch(found).items():
         for job_id in find_outsiders(connection, batch_id, ids):
             raise EnqueueError(
-                f"Job {job_id} has the key of a new job of batch {batch_id}, but is not in that "
-                "batch, which would end without it. Enqueue without the batch, or again when job "
-                f"{job_id} has ended."
+                f"Job {job_id} has the same key as a new job for batch {batch_id}, but is not in "
+                "that batch, so the batch would not wait for it. Enqueue the job without the "
+                f"batch, or try again when job {job_id} has finished."
             )
 
 
@@ -75,10 +75,12 @@ def _by_batch(jobs: Sequence[tuple[JobId, NewJob]]) -> dict[int, list[JobId]]:
 
 
 def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[Dependency]:
-    """Return what a job waits for, with the outsiders of batches: each by its stricter condition.
+    """Return a job's parents, adding the non-members that hold keys of its parent batches.
+
+    A parent that occurs twice keeps the stricter condition.
 
     Raises:
-        InvalidOption: a parent would have to succeed and to fail.
+        InvalidOption: a parent would have to both succeed and fail.
     """
     parents = {one.parent_id: one for one in job.dependencies}
     for batch in job.dependencies:
@@ -86,29 +88,31 @@ def _parents_of(job: NewJob, outsiders: Mapping[int, Sequence[JobId]]) -> list[D
             wants = parents[job_id].wants if job_id in parents else "end"
             if (wants, batch.wants) == ("failure", "success"):
                 raise InvalidOption(
-                    f"{job.job_name} waits for the failure of job {job_id}, which has the key of "
-                    f"a job of batch {batch.parent_id} and so has to succeed."
+                    f"{job.job_name} waits for job {job_id} to fail, but also for it to succeed, "
+                    f"because it holds the key of a job in batch {batch.parent_id}."
                 )
             if wants == "end":
                 parents[job_id] = Dependency(job_id, False, batch.wants)
     return list(parents.values())
 
 
-def _have_wait(connection: Any, wanted: Sequence[tuple[JobId, Dependency]]) -> None:
+def _add_parents(
+    connection: BaseDatabaseWrapper, wanted: Sequence[tuple[JobId, Dependency]]
+) -> None:
     added = add_dependencies(connection, wanted)
     for one in added:
         if one.missing_id is not None:
             raise EnqueueError(
                 f"There is no job or batch {one.missing_id} to wait for. It was rolled back, its "
-                "transaction has not committed yet, or it ended before the retention of the "
-                "history. Enqueue both in one transaction, or this one after the other's commit."
-                + _hint_at_shards()
+                "transaction has not committed yet, or it is older than the history's retention. "
+                "Enqueue both in one transaction, or this one after the other has committed."
+                + _shard_hint()
             )
     unblock_after_commit(one.gate for one in added if one.gate is not None)
 
 
-def _hint_at_shards() -> str:
+def _shard_hint() -> str:
     settings = get_settings()
     if not settings.shards:
         return ""
-    return f" Or it is on another shard than the new job, which belongs on {settings.database!r}."
+    return f" It may also be on another shard: the new job belongs on {settings.database!r}."

@@ -16,18 +16,13 @@ from .options import EnqueueOptions
 def encode_meta(
     options: EnqueueOptions, own: Mapping[str, Any], conf: PgJobsSettings
 ) -> str | None:
-    """Return the meta of a new job; None if there is nothing to keep.
-
-    Args:
-        options: with tags and data of the project.
-        own: what django-pgjobs itself has to know when the job runs.
-        conf: of the project.
+    """Return a new job's meta, or None if it is empty. ``own`` holds the package's own entries.
 
     Raises:
-        InvalidOption: the data cannot be stored.
+        InvalidOption: the project's data can't be stored.
     """
     if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
-        # Most jobs: they stay plain.
+        # The common case, which allows the cheaper INSERT.
         return None
     meta = dict(own)
     if options.tags:
@@ -42,7 +37,7 @@ def encode_meta(
 
 
 def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:
-    """Return the data of all processors and, with the last word, that of the enqueue."""
+    """Merge the data from all processors with the enqueue's own, which takes precedence."""
     data: dict[str, Any] = {}
     for path in conf.meta_processors:
         data.update(find_function("META_PROCESSORS", path)() or {})

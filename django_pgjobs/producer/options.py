@@ -21,18 +21,18 @@ from .enqueued import Batch, EnqueuedJob
 
 MAX_KEY_BYTES: Final = 255
 
-#: A job can wait for so many others; for more, there are batches.
+#: The most jobs that one job can wait for. For more, use a batch.
 MAX_PARENTS: Final = 1_000
 
-#: How parents have to end, by the option that names them.
+#: The outcome that each option requires of the parents.
 _WANTS: Final = {"after": "success", "after_ended": "end", "after_failed": "failure"}
 
-# Not the least bigint, as with priorities.
+# Excludes the smallest bigint, as priorities do.
 _BIGINT: Final = range(-(2**63) + 1, 2**63)
 _IDS: Final = range(1, 2**63)
 
-# Bounds that no real job comes near. What lies further out, PostgreSQL cannot store or
-# Python cannot read again.
+# No real job comes near these bounds. Beyond them, PostgreSQL can't store a time or Python can't
+# read it back.
 _EARLIEST: Final = datetime(1900, 1, 1, tzinfo=UTC)
 _LATEST: Final = datetime(9800, 1, 1, tzinfo=UTC)
 
@@ -65,38 +65,35 @@ class EnqueueValues(TypedDict, total=False):
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class EnqueueOptions:
-    """How one job is enqueued, where it differs from its definition.
+    """The options of one enqueue, as ``using`` takes them.
 
     Attributes:
-        queue: another queue.
-        priority: another priority.
-        max_attempts: another number of attempts.
-        delay: earliest start, from the time of the enqueue on the server's clock.
-        at: earliest start, as an instant. A naive datetime is taken in the default time
-            zone, as Django does.
-        tenant: whose share of the workers it uses; 0 for none. Unless given, the one that
-            ``PGJOBS["CURRENT_TENANT"]`` finds.
-        idempotency_key: while a job of this tenant and name with the same key is
-            unfinished, enqueueing returns that job.
-        replace: if a job with the same key has not started, it gets the arguments of this one and
-            keeps its time and dependencies.
+        queue: overrides the declared queue.
+        priority: overrides the declared priority.
+        max_attempts: overrides the declared number of attempts.
+        delay: start no earlier than this long from now, by the database server's clock.
+        at: start no earlier than this time. A naive datetime is in the default time zone.
+        tenant: the tenant whose share of the workers it uses, or 0 for none. Defaults to the
+            result of ``PGJOBS["CURRENT_TENANT"]``.
+        idempotency_key: while a job with the same tenant, name and key is unfinished, an enqueue
+            returns that job.
+        replace: if the job with the same key has not started, it gets these arguments and keeps
+            its time and dependencies.
         if_started: what ``replace`` does if that job has started: ``"enqueue"`` another one (the
             default), ``"skip"`` this one, or ``"raise"`` JobAlreadyStarted.
-        group: jobs of this tenant with the same key run one after the other, whatever their
-            definitions, in the order in which they were committed.
-        batch: of which it is a member; see ``enqueue_batch``.
-        after: it runs when these have succeeded: what ``enqueue`` or ``enqueue_batch`` returned,
-            an id of a job, or a list of such. If one of them fails for good or is cancelled, so
-            is the job.
-        after_ended: it runs when these have ended, however.
-        after_failed: it runs when these have ended, if one of them has not succeeded.
-        expires: latest start, as an instant or as a time from its earliest start. A job
-            that has not started by then is cancelled.
-        tags: words to find the job by.
-        meta: data of your own that is kept beside the arguments: ``context.meta``.
+        group: a tenant's jobs with the same group run one at a time, whatever their names, in the
+            order in which they were committed.
+        batch: the batch to add it to; see ``enqueue_batch``.
+        after: run when these have succeeded: a job handle, a batch, a job id, or a list of them.
+            If one of them ends up dead or cancelled, this job is cancelled.
+        after_ended: run when these have finished, whatever their outcome.
+        after_failed: run when these have finished, if any of them did not succeed.
+        expires: cancel the job if it hasn't started by this time, or this long after it was due.
+        tags: strings to find the job by.
+        meta: your own data, stored with the job and available as ``context.meta``.
 
     Raises:
-        InvalidOption: a value makes no sense.
+        InvalidOption: a value is invalid.
     """
 
     queue: str | None = None
@@ -130,7 +127,7 @@ class EnqueueOptions:
         """Return these options with ``changes``.
 
         Raises:
-            InvalidOption: there is no such option, or a value makes no sense.
+            InvalidOption: an option is unknown or has an invalid value.
         """
         known = [field.name for field in dataclasses.fields(self)]
         for name in changes:
@@ -147,21 +144,21 @@ class EnqueueOptions:
 
 
 def current_tenant(path: str | None) -> int:
-    """Return the tenant that the function at ``path`` finds; 0 for none.
+    """Call the function at ``path`` and return its tenant, or 0 for none.
 
     Raises:
-        InvalidOption: what it has returned is no tenant.
+        InvalidOption: it returned an invalid tenant.
     """
     if path is None:
         return 0
     tenant: int | None = find_function("CURRENT_TENANT", path)()
     for problem in _tenant_problems(tenant):
-        raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] has returned a wrong value: {problem}")
+        raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
     return tenant or 0
 
 
 def as_stored(instant: datetime) -> datetime:
-    """Return an instant of the server as models have it: naive where USE_TZ is off."""
+    """Return a time as models represent it: naive if USE_TZ is off."""
     if settings.USE_TZ or timezone.is_naive(instant):
         return instant
     return timezone.make_naive(instant, timezone.get_default_timezone())
@@ -170,16 +167,16 @@ def as_stored(instant: datetime) -> datetime:
 def aware(value: datetime) -> datetime:
     """Return ``value`` in UTC; a naive one is in the default time zone.
 
-    Within a zone Python adds and compares by the wall clock, which is wrong when that is changed.
+    Within one zone, Python adds and compares wall clock times, which is wrong across a DST change.
     """
     if timezone.is_aware(value):
         return value.astimezone(UTC)
     if settings.USE_TZ:
         warnings.warn(
             f"A job was enqueued with the naive datetime {value!r} while time zone support is "
-            "active; it is taken in the default time zone.",
+            "active. It is interpreted in the default time zone.",
             RuntimeWarning,
-            # Of who called enqueue, through prepare, new_job and this.
+            # Points at the caller of enqueue().
             stacklevel=5,
         )
     return timezone.make_aware(value, timezone.get_default_timezone()).astimezone(UTC)
@@ -202,8 +199,8 @@ def _dependency(name: str, parent: Any) -> Dependency:
     parent_id = parent.id if isinstance(parent, EnqueuedJob | Batch) else parent
     if type(parent_id) is not int or parent_id not in _IDS:
         raise InvalidOption(
-            f"{name} takes what enqueue() or enqueue_batch() returned, an id of a job, or a list "
-            f"of such, not {parent!r}."
+            f"{name} takes the result of enqueue() or enqueue_batch(), a job id, or a list of "
+            f"them, not {parent!r}."
         )
     return Dependency(parent_id, isinstance(parent, Batch), _WANTS[name])
 
@@ -225,19 +222,19 @@ def _replace_problems(options: EnqueueOptions) -> list[str]:
 def _parent_problems(options: EnqueueOptions) -> list[str]:
     problems = []
     if options.replace and options.dependencies:
-        problems.append("A job that waits for others replaces none: give either replace or after.")
+        problems.append("replace can't be combined with after, after_ended or after_failed.")
     if options.batch is not None and (type(options.batch) is not int or options.batch not in _IDS):
         problems.append(
-            "batch must be what enqueue_batch() returned, or context.batch, not "
+            "batch must be the result of enqueue_batch(), or context.batch, not "
             f"{options.batch!r}."
         )
     parents = [one.parent_id for one in options.dependencies]
     if len(parents) > len(set(parents)):
-        problems.append("A job can wait for another one in one way only.")
+        problems.append("A job can appear in only one of after, after_ended and after_failed.")
     if len(parents) > MAX_PARENTS:
         problems.append(
-            f"A job can wait for {MAX_PARENTS:,} others, not for {len(parents):,}: put them into "
-            "a batch and wait for that."
+            f"A job can wait for at most {MAX_PARENTS:,} others, not {len(parents):,}. Put them "
+            "in a batch and wait for that."
         )
     return problems
 
@@ -246,7 +243,7 @@ def _time_problems(options: EnqueueOptions) -> list[str]:
     problems = []
     delay, at, expires = options.delay, options.at, options.expires
     if delay is not None and at is not None:
-        problems.append("Give either delay or at, not both.")
+        problems.append("Pass either delay or at, not both.")
     if delay is not None and not (
         isinstance(delay, timedelta) and timedelta(0) <= delay <= LONGEST_DURATION
     ):
@@ -274,7 +271,7 @@ def _tenant_problems(tenant: object) -> list[str]:
         return []
     return [
         f"tenant must be a whole number of at most 63 bits, not {tenant!r}. "
-        "tenant_number() makes one of text or a UUID."
+        "Use tenant_number() to convert a string or a UUID."
     ]
 
 

@@ -1,4 +1,4 @@
-"""Backpressure: refuse jobs beyond the quotas of their tenant and queue."""
+"""Backpressure: reject jobs that exceed the quotas of their tenant or queue."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ from ..exceptions import TooManyJobs
 from ..store.enqueue import NewJob
 from ..store.quotas import UsedQuota, admit_jobs
 
-_WHAT: Final = {"rate": "enqueued in a minute", "pending": "pending", "backlog": "waiting"}
+_WHAT: Final = {"rate": "enqueued per minute", "pending": "pending", "backlog": "waiting"}
 
 
 def check_quotas(jobs: Sequence[NewJob]) -> None:
-    """Count jobs that are about to be written.
+    """Count jobs against their quotas before they are inserted.
 
     Raises:
         TooManyJobs: a quota is used up. Nothing was counted; the transaction is usable.
     """
     used = admit_jobs(connections[get_settings().database], jobs)
     if used:
-        # Before the longest wait there is no room.
+        # The jobs only fit once the longest wait is over.
         worst = max(used, key=lambda quota: quota.retry_after or timedelta.max)
         raise TooManyJobs(_message(worst, len(jobs)), retry_after=worst.retry_after)
 
@@ -32,7 +32,7 @@ def check_quotas(jobs: Sequence[NewJob]) -> None:
 def _message(quota: UsedQuota, jobs: int) -> str:
     whose = "" if quota.tenant_id is None else f" of tenant {quota.tenant_id}"
     where = f" in the queue {quota.queue_name!r}" if quota.queue_name else ""
-    sentence = f"{quota.most:,} jobs{whose}{where} may be {_WHAT[quota.exceeded]}, and no more."
+    sentence = f"At most {quota.most:,} jobs{whose}{where} may be {_WHAT[quota.exceeded]}."
     if quota.retry_after is None:
-        return f"{sentence} {jobs:,} at once are too many: enqueue them in parts."
+        return f"{sentence} {jobs:,} at once will never fit, so enqueue them in smaller parts."
     return f"{sentence} Try again in {quota.retry_after.total_seconds():.0f} s."

@@ -1,4 +1,4 @@
-"""Shard routing: write each job to its database, and never beside the caller's transaction."""
+"""Shard routing: insert each job on its shard, and never outside the caller's transaction."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
     if len(aliases) > 1:
         raise EnqueueError(
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
-            f"{' and '.join(aliases)}. Give all the same tenant, or make a batch for each shard."
+            f"{' and '.join(aliases)}. Give them the same tenant, or create one batch per shard."
         )
     _check_transactions(aliases)
     return on_shard(aliases[0])
@@ -37,10 +37,10 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
 def write_by_shard(
     jobs: list[NewJob], write: Callable[[list[NewJob]], list[EnqueuedJob]]
 ) -> list[EnqueuedJob]:
-    """Write jobs to their shards; none commits before all are written. Return them in order.
+    """Insert jobs on their shards, committing only once all are inserted. Keeps their order.
 
     Raises:
-        EnqueueError: the caller's transaction is on another database than one of them.
+        EnqueueError: the caller's transaction is not on the shard of one of the jobs.
     """
     if not get_settings().shards:
         return write(jobs)
@@ -57,17 +57,17 @@ def write_by_shard(
 
 def _route(jobs: Sequence[NewJob]) -> dict[str, list[int]]:
     """Return the positions of the jobs of each shard."""
-    # The project's function may ask a database, and may change its answer in the middle.
+    # Cached: the project's function may run a query, and its answer may change during this call.
     find = cache(shard_for)
     positions: dict[str, list[int]] = {}
     for index, job in enumerate(jobs):
         positions.setdefault(find(tenant=job.tenant_id, queue=job.queue), []).append(index)
-    # Always in one order: no server would notice a deadlock that spans two of them.
+    # Sorted, because neither server would detect a deadlock that spans both.
     return dict(sorted(positions.items()))
 
 
 def _shard_of_caller() -> str:
-    """Return the shard of an empty batch: that on which the caller can enqueue what follows it."""
+    """Return the shard for an empty batch: the one on which the caller can add jobs to it."""
     home = shard_for(tenant=current_tenant(get_settings().current_tenant))
     # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
     first, *others = get_shards()
@@ -76,14 +76,14 @@ def _shard_of_caller() -> str:
 
 
 def _check_transactions(aliases: Iterable[str]) -> None:
-    """Refuse a job that would commit at once while its caller believes it can be rolled back."""
+    """Reject a job that would commit at once although the caller expects a rollback to undo it."""
     busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if _has_transaction(alias)]
     for alias in aliases:
         if busy and alias not in busy:
             raise EnqueueError(
                 f"The job belongs on the shard {alias!r}, but the open transaction is on "
-                f"{busy[0]!r}: it would run even if that is rolled back. Check its tenant and "
-                f"queue; or enqueue in transaction.atomic(using={alias!r}), or in "
+                f"{busy[0]!r}, so the job would run even after a rollback. Check its tenant and "
+                f"queue, or enqueue it in transaction.atomic(using={alias!r}) or in "
                 f"transaction.on_commit(..., using={busy[0]!r})."
             )
 
@@ -93,6 +93,6 @@ def _has_transaction(alias: str) -> bool:
     if not connection.in_atomic_block:
         # Not get_autocommit(), which would connect to each shard.
         return connection.connection is not None and not connection.autocommit
-    # Not those that a TestCase opens on every database: tests should fail as production does.
+    # Ignore the blocks that TestCase opens on every database, so tests fail as production would.
     blocks = connection.atomic_blocks
     return any(not getattr(block, "_from_testcase", False) for block in blocks)

@@ -1,4 +1,4 @@
-"""Secret guard and encryption: what happens to a job's arguments before they are written."""
+"""Encrypt a job's arguments and scan them for secrets before they are stored."""
 
 from __future__ import annotations
 
@@ -19,17 +19,12 @@ logger = logging.getLogger("django_pgjobs")
 
 _ADVICE: Final = (
     "looks like a password or a key, which would be readable in the database, its replicas and "
-    "its backups. Pass a name for it and look it up when the job runs"
+    "its backups. Pass a reference to it and look it up when the job runs"
 )
 
 
 def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str:
-    """Return the payload to store: what is declared so is encrypted, and the rest has no secrets.
-
-    Args:
-        payload: JSON text of the encoded arguments.
-        definition: of the job.
-        tenant_id: of the job.
+    """Encrypt the declared arguments of a JSON payload, and check the others for secrets.
 
     Raises:
         InvalidPayload: an argument looks like a secret, and ``PGJOBS["SECRETS"]`` is ``refuse``.
@@ -51,7 +46,7 @@ def safeguard(payload: str, definition: JobDefinition, *, tenant_id: int) -> str
 
 
 def safeguard_meta(meta: str, job_name: str) -> None:
-    """Look for secrets in the project's data beside the arguments, which is never encrypted.
+    """Check the project's meta for secrets, since it is never encrypted.
 
     Raises:
         InvalidPayload: as ``safeguard``.
@@ -71,4 +66,4 @@ def _report_secret(problem: str, name: str) -> None:
 
 @cache
 def _warn_once(problem: str) -> None:
-    logger.warning("%s PGJOBS['SECRETS'] decides what happens then.", problem)
+    logger.warning("%s Set PGJOBS['SECRETS'] to allow or reject such values.", problem)

@@ -12,10 +12,10 @@ from ..definitions.schedules.declaration import Schedule, ScheduleOptions, decla
 from ..exceptions import InvalidSchedule
 from ..suggestions import suggest
 
-#: No setting is read while modules are imported; ``migrate`` looks at the size again.
+#: Settings aren't read at import time. ``migrate`` checks the real size limit.
 _ANY_SIZE: Final = 2**31
 
-#: What ``@job`` takes: a schedule of its own goes where the job goes.
+#: The schedule options that ``@job`` accepts. Its schedule uses the job's queue and priority.
 SCHEDULE_OPTIONS: Final = frozenset(
     {"cron", "timezone", "catch_up", "catch_up_limit", "overlap", "jitter", "expires"}
 )
@@ -28,16 +28,10 @@ def declare_schedule(
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> Schedule:
-    """Register a schedule of a job.
-
-    Args:
-        definition: of the job.
-        name: of the schedule; the job's unless given.
-        arguments: of the handler, by name.
-        **options: see :class:`ScheduleOptions`.
+    """Register a schedule for a job. The arguments are those of ``schedule()``.
 
     Raises:
-        InvalidSchedule: it makes no sense, or another one has the name.
+        InvalidSchedule: it is invalid, or another schedule has the same name.
     """
     known = [field.name for field in dataclasses.fields(ScheduleOptions)]
     for option in options:

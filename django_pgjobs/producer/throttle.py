@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from datetime import timedelta
 from functools import partial
-from typing import Any, Final
+from typing import Final
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
@@ -14,23 +16,25 @@ from .enqueued import EnqueuedJob
 from .inserting import insert_jobs
 from .key_order import ContendedKeyError, in_key_order
 
-#: History is searched from so long before an enqueue: a naive datetime may be an hour off.
+#: How far before an enqueue to search the history: a naive datetime may be an hour off.
 _MARGIN: Final = timedelta(days=1)
 
 
-def enqueue_throttled(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write the jobs whose keys are free; return the holders of the others.
+def enqueue_throttled(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> list[EnqueuedJob]:
+    """Insert the jobs whose keys are free, and return the holders of the other keys.
 
-    Args:
-        connection: to the tables, in a transaction.
-        jobs: each with a key of its own.
+    Needs an open transaction. The keys of ``jobs`` must be distinct.
     """
     return in_key_order(connection, jobs, partial(_attempt, released=[]))
 
 
-def _attempt(connection: Any, jobs: Sequence[NewJob], released: list[JobId]) -> list[EnqueuedJob]:
+def _attempt(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], released: list[JobId]
+) -> list[EnqueuedJob]:
     holders = take_keys(connection, jobs, released=released)
-    # A job that has failed for good, or was cancelled, must not keep another one from trying.
+    # A dead or cancelled job must not keep a new one from trying.
     gone = _released(connection, holders)
     released += gone
     if gone or len(holders) < len(jobs):
@@ -48,8 +52,8 @@ def _attempt(connection: Any, jobs: Sequence[NewJob], released: list[JobId]) -> 
     return [found[index] for index in range(len(jobs))]
 
 
-def _released(connection: Any, holders: Sequence[KeyHolder]) -> list[JobId]:
-    """Return the finished jobs that did not succeed, or are in the history no more."""
+def _released(connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]) -> list[JobId]:
+    """Return the finished jobs that did not succeed, or are no longer in the history."""
     finished = {one.job_id: one.taken_at for one in holders if one.job_id and one.is_finished}
     since = min((taken_at for taken_at in finished.values() if taken_at), default=None)
     if since is None:

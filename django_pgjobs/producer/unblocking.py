@@ -1,7 +1,7 @@
-"""Unblocking: make jobs pending that wait at a limit, in a group or for others, and may begin now.
+"""Unblocking: make blocked jobs pending when their limit, group or dependencies let them start.
 
-A hint: a job that is unblocked is claimed like any other, and checked again. So any process may do
-it at any time, and may die in the middle: maintenance looks at the gates that have changed.
+An unblocked job is claimed like any other and its gates are checked again. So any process may do
+this at any time, and may die halfway: the maintenance process rechecks the gates that changed.
 """
 
 from __future__ import annotations
@@ -16,30 +16,20 @@ from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limi
 from ..store.gates.names import BATCH, GROUP, JOB, LIMIT
 from .dependents import unblock_dependents
 
-#: Gates that are looked at together.
+#: The most gates to check in one call.
 GATES_AT_MOST: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Unblocked:
-    """Result of unblocking.
-
-    Attributes:
-        queues: jobs that have become pending in each.
-        limits: those among the gates, as they are now.
-    """
+    """How many jobs became pending in each queue, and the current state of the limits checked."""
 
     queues: Counter[str]
     limits: list[UnblockedLimit]
 
 
 def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
-    """Unblock the jobs that wait at some gates and may begin now.
-
-    Args:
-        connection: to the tables.
-        gates: what they wait for, each with the tenant whose turn was last.
-    """
+    """Unblock the jobs that may start now. ``gates`` maps each gate to its last served tenant."""
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
     groups = [gate for gate in gates if gate.startswith(GROUP)]
     parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]

@@ -1,10 +1,11 @@
-"""Enqueue unique jobs of which the keys do not just end with them: throttle, debounce, replace."""
+"""Enqueue unique jobs that have a key policy: throttle, debounce or replace."""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Sequence
 from dataclasses import replace
-from typing import Any
+
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption
@@ -20,17 +21,17 @@ from .throttle import enqueue_throttled
 
 
 def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
-    """Give a job the key that is made of its arguments, and what follows from the key.
+    """Set a job's key from its arguments, along with its key policy and debounce delay.
 
     Raises:
         InvalidOption: the job cannot replace another one, or cannot have a key.
     """
     if options.dependencies:
-        # Not the same as a job that may run before those have ended.
+        # It must not be merged with a job that could run before its parents have finished.
         if options.idempotency_key and definition.key_policy:
             raise InvalidOption(
-                f"{definition.name} has unique_for or debounce, which say nothing of a job "
-                "that waits for others: give either idempotency_key or after."
+                f"{definition.name} has unique_for or debounce, which don't apply to a job that "
+                "waits for others. Pass either idempotency_key or after, not both."
             )
         if not options.idempotency_key and not definition.key_policy:
             job.key_gate = key_gate(job, definition.unique_key_of(job.payload))
@@ -50,17 +51,17 @@ def _policy_of_replace(
     if job.idempotency_key is None:
         raise InvalidOption(
             f"replace needs a key to find the job by: declare {definition.name} with unique_by, "
-            "or give idempotency_key as well."
+            "or also pass idempotency_key."
         )
     if policy and policy.period:
         raise InvalidOption(
-            f"{definition.name} is unique for a period: the job that counts may have finished, "
-            "and cannot be replaced."
+            f"{definition.name} has unique_for, so it can't be replaced: the job that holds the "
+            "key may have finished."
         )
     if policy and options.if_started:
         raise InvalidOption(
             f"{definition.name} is debounced, so a job that has started is always followed by "
-            "another one: remove if_started."
+            "another one. Remove if_started."
         )
     return replace(
         policy or KeyPolicy(),
@@ -71,7 +72,7 @@ def _policy_of_replace(
 
 
 def as_callback(job: NewJob) -> NewJob:
-    """Return a job that is always written: one that holds its key might run too early.
+    """Return a job that is always inserted, because an existing duplicate might run too early.
 
     ``replace`` still finds it.
     """
@@ -81,8 +82,8 @@ def as_callback(job: NewJob) -> NewJob:
     return replace(job, idempotency_key=None, key_policy=None, key_gate=gate)
 
 
-def enqueue_unique(connection: Any, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Write jobs of which some have a key policy, in the transaction that is open.
+def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Insert jobs, some of which have a key policy, in the open transaction.
 
     Every call takes the kinds of keys in the same order, and each kind in key order.
 

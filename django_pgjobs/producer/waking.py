@@ -1,8 +1,8 @@
-"""Wake-ups: NOTIFY an idle worker of a job that was enqueued, if there is one.
+"""Wakeups: NOTIFY an idle worker of a new job.
 
-Polling is the truth: a worker that is not notified finds the job at its next poll. NOTIFY makes
-the commits of the whole database wait for one another. So a producer notifies idle workers only,
-no more than there is work for, and of single jobs only once in a transaction.
+Notifications only cut latency: a worker that misses one finds the job at its next poll. NOTIFY
+serializes the commits of the whole database, so a producer notifies only idle workers, only as
+many as there is work for, and for single jobs only once per transaction.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from ..store.enqueue import NewJob, wake_workers
 #: idle (worker/claim/idleness.py), so that it finds what was enqueued meanwhile.
 BELIEVED_FOR: Final = 0.25
 
-#: Most cache entries; queues are few, unless their names are made up.
+#: The most cache entries. There are few queues, unless their names are generated.
 _QUEUES_AT_MOST: Final = 10_000
 
 
@@ -71,14 +71,9 @@ def should_wake_for(connection: BaseDatabaseWrapper, job: NewJob) -> bool:
 def note_woken(
     connection: BaseDatabaseWrapper, queue: str, *, notified: int, asked_at: float
 ) -> None:
-    """Remember the outcome of a look for idle workers, to save the next enqueues theirs.
+    """Remember the result of a check for idle workers, so that the next enqueues can skip it.
 
-    Args:
-        connection: on which the queue's workers were looked for.
-        queue: of the job.
-        notified: how many idle workers there were to notify.
-        asked_at: when the statement was sent. One that waited for a lock knows only who was idle
-            before.
+    ``asked_at`` is when the statement was sent: if it waited for a lock, its result is that old.
     """
     if notified:
         _notified_queues(connection).add(queue)
@@ -95,7 +90,7 @@ def wake_for(connection: BaseDatabaseWrapper, jobs: Iterable[NewJob]) -> None:
 
 
 def wake_queues(connection: BaseDatabaseWrapper, wanted: Mapping[str, int]) -> None:
-    """Notify idle workers of so many jobs of each queue, when the transaction commits."""
+    """Notify enough idle workers for each queue's number of jobs, when the transaction commits."""
     settings = get_settings()
     if not settings.listen:
         return
@@ -111,23 +106,22 @@ def wake_queues(connection: BaseDatabaseWrapper, wanted: Mapping[str, int]) -> N
 def is_soon(job: NewJob, poll_interval: timedelta) -> bool:
     """Return whether the job is due before an idle worker would poll.
 
-    One with a short delay wakes a worker too, so that it sleeps no longer than until then.
+    A job with a short delay wakes a worker too, so that it doesn't sleep past the due time.
     """
     if job.scheduled_at is not None:
-        # An instant on the server's clock, which only the worker can compare.
+        # Only the worker can compare this with the server's clock.
         return True
     return job.delay is None or job.delay <= poll_interval
 
 
 def _notified_queues(connection: BaseDatabaseWrapper) -> set[str]:
-    """Return the queues whose workers the open transaction will notify, to be read and added to.
+    """Return the mutable set of queues whose workers the open transaction will notify.
 
-    A rollback to a savepoint takes back the NOTIFY of what came after it. Django begins a new list
-    of commit hooks then, as it does at the end of each transaction: while the list is the same,
-    nothing was taken back.
+    Rolling back to a savepoint discards the NOTIFYs sent after it. Django then starts a new list
+    of commit hooks, as it does after each transaction, so the same list means nothing was undone.
     """
     if not (connection.in_atomic_block and connection.commit_on_exit):
-        # Without a transaction, or one that Django neither begins nor ends.
+        # No transaction, or one that Django doesn't manage.
         return set()
     hooks = connection.run_on_commit
     known = _notified.get(connection)

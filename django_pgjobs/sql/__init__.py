@@ -2,7 +2,7 @@
 
 A file holds a header of comment lines and exactly one statement. The header says
 what the statement promises, comments between its parts say why they are as they are;
-``tests/sql/test_contract.py`` checks the form.
+``tests/lint/test_sql.py`` checks the form.
 """
 
 from __future__ import annotations
@@ -27,8 +27,8 @@ def statement_names() -> list[str]:
 def read_all() -> None:
     """Read every statement, for a process that lives long.
 
-    The first time that one is needed, the files may be those of another release, or gone; or no
-    descriptor may be left to open one.
+    By the time that one is first needed, a deploy may have replaced or removed the files, or the
+    process may be out of file descriptors.
     """
     for name in statement_names():
         statement(name)
@@ -39,7 +39,7 @@ def statement(name: str) -> str:
     """Return the statement ``name``, such as ``claim/claim_jobs``.
 
     Comments are dropped, so that the server never reads them. The name is put in front as
-    one, so that the statement can be recognised in ``pg_stat_activity``.
+    one, so that the statement can be recognized in ``pg_stat_activity``.
 
     Raises:
         FileNotFoundError: there is no such statement.

@@ -12,18 +12,17 @@ from typing import Any, Final
 from ..sql import statement
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .connections.prepared import preparing_cursor
-from .execute import Executor, JobId, fetch_rows, fetch_values
+from .execute import Executor, JobId, cursor_of, fetch_rows, fetch_values, run
 from .gates.dependencies import Dependency
 
-# What is private comes last: an error quotes the first hundred characters of a line.
+# Private columns come last, because an error quotes the first hundred characters of a line.
 _COPY: Final = (
     "/* pgjobs copy_jobs */ COPY jobs_active (id, epoch, tenant_id, created_at, scheduled_at, "
     "expires_at, status, max_attempts, priority, priority_worth, payload_version, job_name, "
     "queue_name, group_key, meta, payload) FROM STDIN"
 )
 
-#: Lines that are sent as one text. The server works on them while the next are made.
+#: Lines per write. The server processes them while the next ones are built.
 _LINES_AT_ONCE: Final = 100
 
 #: Rows of each INSERT that replaces a COPY.
@@ -37,11 +36,11 @@ class KeyPolicy:
     """Deduplication policy for jobs with the same key, beyond returning an unfinished one.
 
     Attributes:
-        period: so long after its enqueue a job holds its key, also when it has finished.
-        replaces: a job that has not begun gets the arguments of the new one.
-        postpones: and its time.
-        at_most: so long after its enqueue it begins, however often it is postponed.
-        is_until_begun: a job gives up its key when it begins.
+        period: how long after its enqueue a job holds its key, even if it has finished.
+        replaces: a job that hasn't started gets the new job's arguments.
+        postpones: it gets the new job's start time too.
+        at_most: the longest that it can be postponed, counted from its enqueue.
+        is_until_begun: a job releases its key when it starts.
         if_started: what ``replaces`` does about a job that has started: enqueue, skip or raise.
     """
 
@@ -53,7 +52,7 @@ class KeyPolicy:
     if_started: str = "enqueue"
 
 
-# Not frozen: that takes twice as long to make, and bulks make thousands.
+# Not frozen: that doubles the construction time, and a bulk insert makes thousands.
 @dataclass(slots=True)
 class NewJob:
     """A job that is about to be written: validated and encoded."""
@@ -76,7 +75,7 @@ class NewJob:
     batch_id: int | None = None
     dependencies: tuple[Dependency, ...] = ()
     key_policy: KeyPolicy | None = None
-    #: Of a key that it may share with other jobs, and so does not hold in the unique index.
+    #: The gate of a key that it may share with other jobs, so it isn't in the unique index.
     key_gate: str | None = None
     #: From ``reserve_ids``; None for the next one.
     id: JobId | None = None
@@ -93,7 +92,7 @@ class NewJob:
 
     @property
     def is_plain(self) -> bool:
-        """True for a job that ``enqueue_plain_job`` can write, as it can most."""
+        """True if ``enqueue_plain_job`` can insert it, which is the common case."""
         return (
             self.priority == 0
             and self.scheduled_at is None
@@ -131,8 +130,8 @@ class ReservedIds:
         epoch: of pending rows.
         microseconds: of the server's clock, since 1970.
         aging_queues: whose priorities age; None for none.
-        priority_worth: what a step of priority is worth in each, in milliseconds of waiting.
-        has_row_security: policies decide what this role may write, so that COPY is refused.
+        priority_worth: milliseconds of waiting that one priority step is worth in each of them.
+        has_row_security: row-level security applies to this role, which rules out COPY.
     """
 
     ids: list[JobId]
@@ -148,19 +147,19 @@ class ReservedIds:
         return _UNIX_EPOCH + timedelta(microseconds=self.microseconds)
 
 
-#: What a step of priority is worth where priorities are strict: two thousand years.
+#: The worth of one priority step in a queue without aging: two thousand years.
 STRICT: Final = 2**46
 
 
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
     """Write one job; None when its key is taken. See sql/enqueue/enqueue_job.sql."""
-    rows = _run_prepared(connection, statement("enqueue/enqueue_job"), params_of(job))
+    rows = run(connection, "enqueue/enqueue_job", params_of(job))
     return InsertedJob(*rows[0]) if rows else None
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
     """Write one job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
-    (row,) = _run_prepared(connection, statement("enqueue/enqueue_plain_job"), params_of(job))
+    (row,) = run(connection, "enqueue/enqueue_plain_job", params_of(job))
     return InsertedJob(*row)
 
 
@@ -168,22 +167,17 @@ def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob
     """Write one job and notify an idle worker, in one statement and so in one round trip.
 
     Returns:
-        The job and how many workers were notified; None, and nobody is, when its key is taken.
+        The job and how many workers were notified; None if its key is taken.
     """
     insert = "enqueue/enqueue_plain_job" if job.is_plain else "enqueue/enqueue_job"
     sql = _returning_also(insert, "enqueue/wake_workers")
-    rows = _run_prepared(connection, sql, {**params_of(job), "count": 1})
+    with cursor_of(connection) as cursor:
+        cursor.execute(sql, {**params_of(job), "count": 1})
+        rows = cursor.fetchall()
     if not rows:
         return None
     ((job_id, created_at, notified),) = rows
     return InsertedJob(job_id, created_at), notified
-
-
-def _run_prepared(connection: Executor, sql: str, params: dict[str, Any]) -> list[tuple[Any, ...]]:
-    with preparing_cursor(connection) as cursor:
-        cursor.execute(sql, params)
-        rows: list[tuple[Any, ...]] = cursor.fetchall()
-        return rows
 
 
 @cache
@@ -240,7 +234,7 @@ def enqueue_jobs(
 
 
 def find_unfinished(connection: Executor, jobs: Sequence[NewJob]) -> list[WrittenJob]:
-    """Return who holds the keys of ``jobs``. See sql/enqueue/find_unfinished.sql."""
+    """Return the holders of the keys of ``jobs``. See sql/enqueue/find_unfinished.sql."""
     params = {
         "tenant_ids": [job.tenant_id for job in jobs],
         "job_names": [job.job_name for job in jobs],
@@ -251,7 +245,7 @@ def find_unfinished(connection: Executor, jobs: Sequence[NewJob]) -> list[Writte
 
 def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:
     """Return ids for rows to be copied. See sql/enqueue/reserve_ids.sql."""
-    (row,) = _run_prepared(connection, statement("enqueue/reserve_ids"), {"count": count})
+    (row,) = run(connection, "enqueue/reserve_ids", {"count": count})
     return ReservedIds(*row)
 
 
@@ -325,7 +319,7 @@ def _middle_of_line(job: NewJob, reserved: ReservedIds, priority_worth: int) -> 
         job.group_key,
         job.meta,
     )
-    # Not str() of a text: of an enum that is its name.
+    # Strings stay as they are: str() of an enum member would be its name.
     texts = (value if isinstance(value, str | None) else str(value) for value in columns)
     return "\t".join(r"\N" if text is None else _escaped(text) for text in texts)
 

@@ -49,13 +49,9 @@ def open_transaction(connection: Executor) -> AbstractContextManager[Any]:
 def run(
     connection: Executor, name: str, params: Mapping[str, Any], *, binary: bool = False
 ) -> list[tuple[Any, ...]]:
-    """Execute the statement ``name`` and return its rows as they are.
+    """Execute the statement ``name`` and return its rows as tuples.
 
-    Args:
-        connection: to the tables.
-        name: of the statement.
-        params: by name.
-        binary: on a direct session, get them in the faster format; not for columns of an enum.
+    ``binary`` uses the faster wire format on a direct session. It doesn't support enum columns.
     """
     if type(connection) is BoundedConnection:
         kept = connection.idle_cursors.pop(name, None) or NumberedCursor(connection)
@@ -99,7 +95,7 @@ def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
 
 
 def cursor_of(connection: Executor) -> Any:
-    """Return a cursor that sends values apart from the text, except through a pooler."""
+    """Return a cursor that binds values on the server, except through a pooler."""
     if type(connection) is BoundedConnection:
         return NumberedCursor(connection)
     if isinstance(connection, BaseDatabaseWrapper):

@@ -1,4 +1,4 @@
-"""Keys of unique jobs that do not end with their jobs: throttle, debounce, replace."""
+"""Statements for unique jobs that have a key policy: throttle, debounce or replace."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from .gates.names import DEBOUNCE, KEY
 
 @dataclass(frozen=True, slots=True)
 class KeyHolder:
-    """Holder of the key at ``position`` (from 1) of a call: the caller, where there is no job.
+    """The holder of the key at ``position`` (from 1). Without a job, the caller now holds it.
 
     Attributes:
         taken_at: when that job was enqueued.
@@ -50,7 +50,7 @@ class Replaced:
 
     Attributes:
         queue_name: where it is pending; None if it is not.
-        gates: at which other jobs may now go ahead.
+        gates: where other jobs may now be unblocked.
     """
 
     queue_name: str | None
@@ -70,7 +70,7 @@ class Outdated:
 
 
 def key_gate(job: NewJob, key: str | None = None) -> str:
-    """Return the name under which the jobs are recorded that share the key of ``job``, or ``key``.
+    """Return the gate name shared by all jobs with the key of ``job``, or with ``key``.
 
     The key is hashed, so that the name is short and holds no argument.
     """
@@ -97,7 +97,7 @@ def find_duplicates(
 
 
 def lock_duplicates(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Lock jobs without waiting; return those that were locked. See sql/keys/lock_duplicates.sql."""
+    """Lock jobs without waiting; return those locked. See sql/keys/lock_duplicates.sql."""
     return fetch_values(connection, "keys/lock_duplicates", {"ids": bigints(ids)})
 
 
@@ -122,7 +122,7 @@ def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
 
 
 def release_keys(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Take their keys from locked jobs. See sql/keys/release_keys.sql."""
+    """Remove the keys of locked jobs. See sql/keys/release_keys.sql."""
     execute(connection, "keys/release_keys", {"ids": bigints(ids)})
 
 
@@ -151,7 +151,7 @@ def take_keys(
     *,
     released: Sequence[JobId],
 ) -> list[KeyHolder]:
-    """Take keys for a period, as far as they are free. See sql/keys/take_keys.sql."""
+    """Take the free keys for their periods. See sql/keys/take_keys.sql."""
     params = {**_keys(jobs), "periods": _periods(jobs), "released": bigints(released)}
     return fetch_rows(connection, "keys/take_keys", params, KeyHolder)
 
@@ -161,7 +161,7 @@ def keep_keys(
     jobs: Sequence[NewJob],
     ids: Sequence[JobId],
 ) -> None:
-    """Write down which jobs hold some keys. See sql/keys/keep_keys.sql."""
+    """Record which jobs hold these keys. See sql/keys/keep_keys.sql."""
     params = {**_keys(jobs), "job_ids": bigints(ids), "periods": _periods(jobs)}
     execute(connection, "keys/keep_keys", params)
 
@@ -173,7 +173,7 @@ def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetim
 
 
 def prune_keys(connection: Executor, *, limit: int) -> int:
-    """Forget keys whose period is over. See sql/keys/prune_keys.sql."""
+    """Delete keys whose period is over. See sql/keys/prune_keys.sql."""
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
 
 

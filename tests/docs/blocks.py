@@ -29,3 +29,10 @@ def blocks_of(page: Path) -> Iterator[Block]:
     """Yield the blocks of a page, in order."""
     for found in _BLOCK.finditer(page.read_text(encoding="utf-8")):
         yield Block(found["language"], found["caption"] or "", found["code"])
+
+
+def rows(text):
+    """Return the cells of all tables of a page, without backquotes, by their first cell."""
+    lines = [line for line in text.splitlines() if line.startswith("| ")]
+    cells = [[cell.strip() for cell in line.strip("|").split(" | ")] for line in lines]
+    return {row[0].strip("` "): [cell.strip("`") for cell in row] for row in cells}

@@ -44,7 +44,7 @@ SELECT (SELECT jobs_epoch.last_value FROM jobs_epoch),
     CASE WHEN due.scheduled_at > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
     %(max_attempts)s::integer,
     %(priority)s::smallint,
-    -- What a step of priority is worth, in milliseconds: in queues without aging, 2^46.
+    -- How many milliseconds of waiting one priority step is worth: 2^46 in queues without aging.
     coalesce(
         (
             SELECT extract(epoch FROM queue_config.priority_aging) * 1000

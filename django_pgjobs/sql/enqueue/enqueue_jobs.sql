@@ -142,8 +142,8 @@ written AS (
         given.payload,
         given.meta
     FROM given
-    -- Lock ordering: two calls with common keys wait for each other instead of deadlocking. Who needs
-    -- several statements has to keep to this order too.
+    -- Lock ordering: two calls with common keys wait for each other instead of deadlocking. Callers
+    -- that need several statements must follow this order too.
     ORDER BY given.tenant_id,
         given.job_name COLLATE "C",
         given.idempotency_key COLLATE "C",

@@ -7,13 +7,13 @@
 -- payload_version  smallint
 -- max_attempts     int       1 to 10000
 --
--- What enqueue_job does for jobs of priority 0 without delay, expiry, key and meta, which are most.
--- A single INSERT is planned for longer than it runs, and this one takes the server a third less.
+-- A cheaper enqueue_job for the common case: priority 0 and no delay, expiry, key or meta. Planning
+-- a single INSERT takes longer than running it, and this one costs a third less.
 --
 -- Returns `id` and `created_at`.
 -- Locks   only the new row.
 
--- Without priority_worth: what a step of priority is worth does not matter at priority 0.
+-- Omits priority_worth, which has no effect at priority 0.
 INSERT INTO jobs_active (
     epoch,
     tenant_id,

@@ -2,9 +2,9 @@
 --
 -- count  int  how many ids to reserve
 --
--- Returns `ids` in ascending order; `epoch`; the server's clock in `microseconds` since 1970, for a
--- timestamptz comes as a naive datetime where USE_TZ is false; `aging_queues`, whose priorities age,
--- with the `priority_worth` of each in milliseconds; and whether `has_row_security`, which refuses COPY.
+-- Returns `ids` in ascending order; `epoch`; the server's clock in `microseconds` since 1970, because a
+-- timestamptz is loaded as a naive datetime if USE_TZ is false; `aging_queues`, whose priorities age,
+-- with the `priority_worth` of each in milliseconds; and `has_row_security`, which rules out COPY.
 -- Locks   jobs_active in the mode of any writer, until commit.
 
 -- Writes nothing, but locks the table before the epoch is read, as every writer does: see

@@ -2,7 +2,7 @@
 --
 -- ids  bigint[]  the caller saw them unfinished earlier in its transaction
 --
--- The lower bound of their ends leaves out earlier partitions. It has a margin, because the time of an end is
+-- A lower bound on the finish time prunes older partitions. It has a margin, because a finish time is
 -- taken before its commit.
 --
 -- Returns `id` of each.

@@ -1,4 +1,4 @@
--- keep_keys: write down which jobs hold some keys, and until when.
+-- keep_keys: record which jobs hold some keys, and until when.
 --
 -- tenant_ids        bigint[]
 -- job_names         text[]      of the same length, as all that follow

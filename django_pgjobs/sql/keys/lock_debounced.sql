@@ -5,8 +5,8 @@
 -- idempotency_keys  text[]    no key of a tenant and name twice
 -- key_gates         text[]    see pgjobs_jobs_with_key
 --
--- Never waits. A caller that gets no job writes one: a run too many perhaps, and never one too few. A job
--- that waits for others is left alone, because the new one does not.
+-- Never waits. A caller that gets no job inserts one, which may cause an extra run but never a missed one.
+-- A job with dependencies is left alone, because the new one has none.
 --
 -- Returns `position` (from 1) and `id`.
 -- Locks   jobs_active rows, and job_places rows of jobs that are gone, SKIP LOCKED, until commit.

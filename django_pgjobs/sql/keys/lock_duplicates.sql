@@ -1,4 +1,4 @@
--- lock_duplicates: lock the jobs that are about to be replaced, as far as no other session has.
+-- lock_duplicates: lock the jobs that are about to be replaced, skipping those that are already locked.
 --
 -- ids  bigint[]
 --

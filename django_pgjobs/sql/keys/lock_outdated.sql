@@ -52,5 +52,5 @@ CROSS JOIN LATERAL (
         AND job.status <> 'cancelled'
     LIMIT 1
 ) AS latest
--- Else a blocked job would leave its line, be claimed, and come here again.
+-- Otherwise a blocked job would be unblocked, claimed, and end up here again.
 WHERE latest.payload <> (SELECT jobs_active.payload FROM jobs_active WHERE jobs_active.id = outdated.id)

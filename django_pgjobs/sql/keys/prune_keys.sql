@@ -1,4 +1,4 @@
--- prune_keys: forget up to `limit` keys whose period is over, and whose job has begun.
+-- prune_keys: delete up to `limit` keys whose period is over and whose job has started.
 --
 -- limit  int  at least 1
 --

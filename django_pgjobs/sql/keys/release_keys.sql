@@ -1,4 +1,4 @@
--- release_keys: take their keys from jobs that have started or expired, for the jobs that replace them.
+-- release_keys: remove the keys of started or expired jobs, so that their replacements can take them.
 --
 -- ids  bigint[]  locked by the caller
 --

@@ -13,14 +13,14 @@
 --                                  null for no bound
 -- debounce_gates    text[]         of the key of a debounced job; null for others
 --
--- A job that waits for others keeps waiting. New arguments may lead to other gates, so any other blocked
--- job leaves its line and is admitted again, and a job with another group goes to the end of that.
+-- A job with dependencies keeps waiting. New arguments may lead to other gates, so any other blocked job
+-- is unblocked and goes through admission again, and a job whose group changes goes to the end of it.
 --
--- A debounced job stands for the latest change, so it must run after what was committed before that. It
--- loses its places, and the caller gives it new ones, as to a new job.
+-- A debounced job represents the latest change, so it must run after everything committed before that.
+-- It loses its positions, and the caller assigns new ones as for a new job.
 --
 -- Returns `queue_name` of each job if it is pending, and the `gates` at which others may now go ahead.
--- Locks   the places of jobs that lose them, until commit.
+-- Locks   the job_places rows of jobs that lose their positions, until commit.
 -- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
     SELECT wanted.id,

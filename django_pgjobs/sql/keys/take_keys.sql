@@ -1,4 +1,4 @@
--- take_keys: take keys that stay taken for a period, as far as they are free.
+-- take_keys: take the keys that are free, for a period each.
 --
 -- tenant_ids        bigint[]
 -- job_names         text[]      of the same length, as all that follow
@@ -6,11 +6,11 @@
 -- periods           interval[]
 -- released          bigint[]    jobs that hold no key any more, whatever its period says
 --
--- Looks before it writes: to find a key taken costs no lock, so nobody waits for others who only found it
--- taken too. Who takes a free one waits for a transaction that has just taken it and is still open.
+-- Reads before it writes, so finding a key taken needs no lock and never waits for another reader. Taking
+-- a free key waits for an open transaction that has just taken it.
 --
 -- Returns `position` (from 1) of each key; `job_id`, `taken_at` and `is_finished` of the job that holds it,
--- or nulls where it was taken. Missing is a key that somebody has taken meanwhile: look again.
+-- or nulls if the caller got it. A key is missing if another session took it meanwhile: try again.
 -- Locks   the rows of job_keys that it takes, in the order of their keys, until commit.
 -- Index   job_keys_pkey, jobs_active_idempotency
 WITH wanted AS MATERIALIZED (

@@ -1,9 +1,8 @@
-"""Response timeout on the client's side: close a connection whose server does not answer.
+"""Client-side response timeout: close a connection whose server doesn't respond.
 
-The server ends a statement at its ``statement_timeout``, and TCP detects a dead peer. Neither
-helps against a peer that lives and does not answer: a stopped process, a frozen disk, a proxy that
-has forgotten the connection. So a connection is closed when a response takes too long, and a new
-one is made.
+``statement_timeout`` ends a slow statement, and TCP keepalives detect a dead peer. Neither helps
+with a peer that is alive but stuck: a stopped process, a frozen disk, or a proxy that has lost
+track of the connection. So the connection is closed when a response takes too long, and reopened.
 """
 
 from __future__ import annotations
@@ -31,7 +30,7 @@ class BoundedConnection(psycopg.Connection[Any]):
 
     @cached_property
     def idle_cursors(self) -> dict[str, NumberedCursor]:
-        """The cursor of each statement: it has the adapters that a new one would look up."""
+        """A reusable cursor per statement, which saves looking up the type adapters again."""
         return {}
 
     @cached_property
@@ -57,7 +56,7 @@ class BoundedConnection(psycopg.Connection[Any]):
                 if not ready and monotonic() > deadline:
                     self.close()
                     raise psycopg.OperationalError(
-                        f"the server has not answered for {self.response_timeout:.0f} seconds"
+                        f"the server has not responded for {self.response_timeout:.0f} seconds"
                     )
                 wanted = gen.send(ready)
         except StopIteration as end:

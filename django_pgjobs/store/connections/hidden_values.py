@@ -1,9 +1,9 @@
-"""Server-side parameter binding, and errors without DETAIL: values are seen in their tables only.
+"""Keep job arguments out of logs: bind parameters on the server, and strip DETAIL from errors.
 
-Django writes values into the text of a statement. There ``pg_stat_activity``, the server's log and
-every tool that reads them would show the arguments of jobs to people who may not read the tables.
-So our statements are sent apart from their values, also on Django's connections. The server's
-errors quote the row or the parameter that they are about: only their first sentence is kept.
+Django interpolates values into the SQL text, where ``pg_stat_activity`` and the server's log would
+show job arguments to people who may not read the tables. So our statements send their values
+separately, even on Django's connections. Server errors quote the offending row or parameter, so
+only their primary message is kept.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from django.db.backends.postgresql.base import ServerBindingCursor
 
 
 class Discreet:
-    """Mixin of cursors: errors of the server are cut down to their first sentence."""
+    """Cursor mixin that reduces server errors to their primary message."""
 
     def execute(self, *args: Any, **options: Any) -> Self:
         """As in psycopg."""
@@ -40,8 +40,8 @@ def bound_on_server(wrapper: BaseDatabaseWrapper) -> AbstractContextManager[None
 
 @contextmanager
 def cursors_of(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[None]:
-    """Let Django make cursors of another class. Whoever observes its cursors sees them too."""
-    # They may replace a broken connection, and a new one would have Django's own factory.
+    """Have Django create cursors of another class. Query logging and wrappers still see them."""
+    # Connect first: a replacement for a broken connection would have Django's own factory.
     wrapper.close_if_health_check_failed()
     wrapper.ensure_connection()
     connection = wrapper.connection
@@ -54,7 +54,7 @@ def cursors_of(wrapper: BaseDatabaseWrapper, factory: type[Any]) -> Iterator[Non
 
 @contextmanager
 def details_hidden() -> Iterator[None]:
-    """Cut errors of the server down to their first sentence, where no cursor of ours does."""
+    """Reduce server errors to their primary message, for code that doesn't use our cursors."""
     try:
         yield
     except psycopg.Error as error:
@@ -63,7 +63,7 @@ def details_hidden() -> Iterator[None]:
 
 
 def hide_details(error: psycopg.Error) -> None:
-    """Cut an error of the server down to its first sentence: the others quote rows."""
+    """Reduce a server error to its primary message, because the details quote rows."""
     sentence = error.diag.message_primary
     if sentence:
         error.args = (sentence,)

@@ -1,8 +1,8 @@
-"""Pipelining: several statements as one transaction, given to the server in one write.
+"""Pipelining: send several statements to the server in one write, as one transaction.
 
-psycopg's own pipeline writes each statement as soon as it has it. The server then takes the locks
-of the first while the rest is still to come. If the client freezes there, they are held for ever:
-no timeout of the server runs between two messages of a pipeline. So this uses libpq's, which
+psycopg's pipeline sends each statement as soon as it is queued, so the server takes the first
+one's locks before the rest arrive. If the client freezes then, the locks are held forever: no
+server timeout runs between two messages of a pipeline. So this module uses libpq's pipeline, which
 buffers up to 8 kB: https://www.postgresql.org/docs/current/libpq-pipeline-mode.html
 """
 

@@ -1,8 +1,7 @@
 """Cached placeholders: convert the named parameters of a long statement only once.
 
-psycopg parses the whole text at each execution, and caches the result only for texts of up to
-4,096
-characters: for a claim that takes 70 microseconds.
+psycopg parses the whole text on each execution, and only caches texts of up to 4,096 characters.
+Parsing a claim takes 70 microseconds.
 """
 
 from __future__ import annotations
@@ -20,7 +19,7 @@ PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
 
 
 class NumberedCursor(Discreet, psycopg.RawCursor[Any]):
-    """Executes statements with named parameters. Caches every text: there must be few."""
+    """Executes statements with named parameters. It caches every text, so there must be few."""
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, with ``query`` a text and ``params`` a mapping."""

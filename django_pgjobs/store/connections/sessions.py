@@ -1,4 +1,4 @@
-"""Database sessions of workers and maintenance: psycopg connections of their own, not Django's."""
+"""Database sessions for workers and maintenance: their own psycopg connections, not Django's."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ _LIVENESS: Final = {
 #: Server settings of every session.
 _SETTINGS: Final = {
     "idle_in_transaction_session_timeout": "60s",
-    # A row that another session locks, for instance an operator's open transaction, may hold up
-    # its own job and no other. Much longer than our own statements hold a lock.
+    # A row locked by another session, such as an operator's open transaction, may delay only its
+    # own job. Our own statements hold their locks for much less than this.
     "lock_timeout": "250ms",
     # A claim that is not durable could be made twice with one fence token after a crash.
     "synchronous_commit": "on",
@@ -42,7 +42,7 @@ _SETTINGS: Final = {
     # A worker that starts while the queue is empty prepares its statements on an empty table,
     # where reading all of it is the best plan, and would keep that plan when the queue fills.
     "enable_seqscan": "off",
-    # It reads the entries of deleted rows again each time; an index scan marks them as dead, once.
+    # A bitmap scan rereads the entries of deleted rows every time; an index scan marks them dead.
     "enable_bitmapscan": "off",
     # Planning a claim takes ten times as long as running it, and does not improve the plan: each
     # of these statements has one good plan, whatever its parameters.
@@ -63,9 +63,8 @@ class SessionOptions:
     """Options of the connections of workers and maintenance.
 
     Attributes:
-        keeps_state: False where a pooler lends the server session to others between two
-            transactions.
-        statement_timeout: of the server, for each statement.
+        keeps_state: False behind a pooler in transaction mode.
+        statement_timeout: the server's timeout for each statement.
         response_timeout: how long to wait for a response before the connection is closed.
     """
 
@@ -77,12 +76,7 @@ class SessionOptions:
     def from_settings(
         cls, settings: PgJobsSettings, *, longest_response: timedelta | None = None
     ) -> Self:
-        """Return the options of the project's settings.
-
-        Args:
-            settings: of the project.
-            longest_response: upper bound of the response timeout; None for no other bound.
-        """
+        """Read the options from the settings. ``longest_response`` caps the response timeout."""
         response_timeout = settings.statement_timeout * RESPONSE_FACTOR
         return cls(
             keeps_state=settings.keeps_state,
@@ -96,15 +90,14 @@ DIRECT: Final = SessionOptions()
 
 
 class Session:
-    """A connection that is made when needed, and again after it broke.
+    """A connection that is opened on demand, and reopened after it breaks.
 
-    For one thread. Autocommit: each statement is a transaction of its own, at READ
-    COMMITTED whatever the role's default is.
+    Not thread-safe. It uses autocommit, at READ COMMITTED whatever the role's default is.
 
     Args:
-        alias: database alias whose settings to connect with.
+        alias: the database alias to connect to.
         purpose: shown in ``pg_stat_activity.application_name``.
-        options: of the connection.
+        options: its timeouts, and whether it goes through a pooler.
     """
 
     def __init__(self, alias: str, purpose: str, options: SessionOptions = DIRECT) -> None:
@@ -115,7 +108,7 @@ class Session:
 
     @property
     def connection(self) -> psycopg.Connection[Any]:
-        """The connection, made anew if there is none or it broke.
+        """The connection, reopened if it is closed or broken.
 
         Raises:
             psycopg.OperationalError: the server cannot be reached.
@@ -125,11 +118,11 @@ class Session:
         return self._connection
 
     def note_error(self, error: psycopg.Error) -> None:
-        """Close the connection if ``error`` may not happen on a new one."""
+        """Close the connection if a new one might not have this error."""
         connection = self._connection
         if connection is None or connection.closed:
             return
-        # After a failover: the address may lead to the new primary.
+        # After a failover, reconnecting may reach the new primary.
         is_read_only = isinstance(error, errors.ReadOnlySqlTransaction)
         if is_read_only or connection.info.transaction_status != TransactionStatus.IDLE:
             self.close()
@@ -142,12 +135,7 @@ class Session:
 
 
 def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> BoundedConnection:
-    """Return a new autocommit connection with the settings of a database alias.
-
-    Args:
-        alias: database alias.
-        purpose: shown in ``pg_stat_activity.application_name``.
-        options: of the connection.
+    """Open an autocommit connection. The arguments are those of ``Session``.
 
     Raises:
         psycopg.OperationalError: the server cannot be reached.
@@ -191,7 +179,7 @@ def _connect_stateful(
 
 def _params(alias: str, purpose: str) -> dict[str, Any]:
     params: dict[str, Any] = {**_LIVENESS, **connections[alias].get_connection_params()}
-    # For Django's own cursors only: these load jsonb as text and bind on the client's side.
+    # These only suit Django's cursors, which load jsonb as text and bind on the client.
     for name in ("cursor_factory", "context"):
         params.pop(name, None)
     params["application_name"] = purpose[:63]

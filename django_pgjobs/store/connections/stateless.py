@@ -1,7 +1,7 @@
 """Stateless connections, for PgBouncer and other poolers in transaction mode.
 
-Such a pooler lends a server session to its client for one transaction, and then to another client.
-So each statement is sent together with the settings that it needs, as
+Such a pooler assigns a server session to a client for one transaction at a time. So each statement
+is sent together with the settings that it needs, as
 
 ::
 
@@ -10,9 +10,9 @@ So each statement is sent together with the settings that it needs, as
 in one message of the simple protocol. Nothing is prepared, nothing is set for longer than the
 transaction. See https://www.pgbouncer.org/features.html#sql-feature-map-for-pooling-modes
 
-psycopg's pipeline would be one round trip too, but ends with a Flush behind its Sync. If that
-reaches PgBouncer after the server session was returned, the client is lent another, and keeps it
-until its next statement: a Flush has no response that would end the loan.
+psycopg's pipeline would also take one round trip, but it sends a Flush after its Sync. If that
+reaches PgBouncer after the server session was released, the client is assigned another one and
+holds it until its next statement, because a Flush has no response that would release it.
 """
 
 from __future__ import annotations
@@ -79,8 +79,8 @@ def execute_together(
 ) -> list[list[tuple[Any, ...]]]:
     """Execute statements in one transaction; return the rows of each.
 
-    Each has its own snapshot, taken when those before it have ended. The server gets them
-    all at once, unless the transaction is one that the caller has opened.
+    Each takes its own snapshot after the previous one has finished. They are sent in one write,
+    unless the caller has opened the transaction.
 
     Args:
         connection: in autocommit mode, or in a transaction.

@@ -22,7 +22,7 @@ from django.dispatch import Signal
 PACKAGE = "django_pgjobs"
 
 #: Modules whose ``__all__`` is public, or else all of their classes and signals.
-PUBLIC_MODULES = ("", ".exceptions", ".models", ".signals", ".states")
+PUBLIC_MODULES = ("", ".exceptions", ".models", ".monitoring", ".operations", ".signals", ".states")
 
 #: Dataclasses that programs receive and do not make. The reference shows only their fields.
 FIELDS_ONLY = {"EnqueueOptions", "ErrorGroup", "JobDefinition", "PreparedJob", "ScheduleOptions"}

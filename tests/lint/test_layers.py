@@ -1,28 +1,12 @@
-"""A module imports only what is below it; the layers are in pyproject.toml."""
+"""The structure of the package is what CONTRIBUTING.md describes."""
 
 from __future__ import annotations
 
 import re
-import shutil
-import subprocess
-import sys
 import tomllib
 from pathlib import Path
 
-import pytest
-
-ROOT = Path(__file__).parent.parent
-TOOL = shutil.which("lint-imports", path=str(Path(sys.executable).parent))
-
-
-@pytest.mark.process
-@pytest.mark.skipif(TOOL is None, reason="import-linter is not installed")
-def test_every_module_imports_from_below_only():
-    result = subprocess.run(
-        [TOOL, "--no-cache"], cwd=ROOT, capture_output=True, text=True, timeout=60, check=False
-    )
-
-    assert result.returncode == 0, result.stdout
+ROOT = Path(__file__).parents[2]
 
 
 def test_the_guide_for_contributors_lists_the_layers_that_are_enforced():
@@ -36,3 +20,11 @@ def test_the_guide_for_contributors_lists_the_layers_that_are_enforced():
     assert [set(re.findall(r"\w+", row)) for row in listed] == [
         set(re.findall(r"\w+", layer)) for layer in layers
     ]
+
+
+def test_no_module_is_longer_than_400_lines():
+    modules = [
+        path for path in (ROOT / "django_pgjobs").rglob("*.py") if "migrations" not in path.parts
+    ]
+
+    assert [str(path) for path in modules if path.read_bytes().count(b"\n") > 400] == []

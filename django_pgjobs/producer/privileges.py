@@ -1,4 +1,4 @@
-"""Rights of a producer's role: one that may only enqueue leaves unblocking to workers."""
+"""Privileges of the producer's database role: one that may only enqueue doesn't unblock jobs."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Any
 from weakref import WeakKeyDictionary
 
 import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.gates.admission import may_unblock
 
@@ -13,12 +14,8 @@ from ..store.gates.admission import may_unblock
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 
 
-def may_unblock_jobs(wrapper: Any) -> bool:
-    """Return whether this process may unblock jobs. If not, maintenance does so within a second.
-
-    Args:
-        wrapper: Django's connection, open.
-    """
+def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether this role may unblock jobs. If not, maintenance does so within a second."""
     wrapper.ensure_connection()
     connection = wrapper.connection
     if connection not in _known:

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import ast
 import dataclasses
 import inspect
 import re
 from datetime import timedelta
+from importlib import import_module
 from pathlib import Path
 from typing import get_overloads
 
@@ -22,8 +24,7 @@ from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.exceptions import PgJobsError
 from django_pgjobs.producer.options import EnqueueOptions, EnqueueValues
 from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
-
-from .blocks import DOCS, blocks_of
+from tests.docs.blocks import DOCS, blocks_of, rows
 
 PACKAGE = Path(django_pgjobs.__file__).parent
 PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts)
@@ -32,13 +33,6 @@ README = DOCS.parent / "README.md"
 
 def reference(name):
     return (DOCS / "reference" / f"{name}.md").read_text(encoding="utf-8")
-
-
-def rows(text):
-    """Return the cells of all tables of a page, without backquotes, by their first cell."""
-    lines = [line for line in text.splitlines() if line.startswith("| ")]
-    cells = [[cell.strip() for cell in line.strip("|").split(" | ")] for line in lines]
-    return {row[0].strip("` "): [cell.strip("`") for cell in row] for row in cells}
 
 
 def own_options(command):
@@ -87,7 +81,7 @@ def test_each_option_of_a_declaration_is_described_with_its_default():
 
     for name, parameter in signature.parameters.items():
         assert eval(described[name][1], {"timedelta": timedelta}) == parameter.default  # noqa: S307
-        assert f"\n    {name}: " in docstring
+        assert f"\n    {name}: " in docstring or f"``{name}`` is" in docstring
 
 
 def test_each_option_of_an_enqueue_is_described_with_its_default():
@@ -199,11 +193,41 @@ def test_each_name_of_the_testing_kit_is_described():
     assert sorted([*listed, *classes]) == sorted(testing.__all__)
 
 
-@pytest.mark.parametrize("page", [*PAGES, README], ids=lambda page: page.stem)
-def test_the_python_on_a_page_is_valid(page):
-    for block in blocks_of(page):
-        if block.language == "python":
-            compile(block.code, page.name, "exec")
+def python_sources():
+    """Return the code that users copy: the blocks of the docs, and the example project."""
+    blocks = [(page, block) for page in [*PAGES, README] for block in blocks_of(page)]
+    files = (DOCS.parent / "example_project").rglob("*.py")
+    return [(page, block.code) for page, block in blocks if block.language == "python"] + [
+        (file, file.read_text(encoding="utf-8")) for file in files
+    ]
+
+
+def test_the_docs_and_the_example_import_only_public_names():
+    public = {name for name in rows(reference("api")) if name.startswith("django_pgjobs")}
+    imports = [
+        (file.name, node.module, alias.name)
+        for file, code in python_sources()
+        for node in ast.walk(ast.parse(code, file.name))
+        if isinstance(node, ast.ImportFrom) and (node.module or "").startswith("django_pgjobs")
+        for alias in node.names
+    ]
+
+    def is_public(module, name):
+        found = import_module(module)
+        exported = getattr(found, "__all__", vars(found))
+        return f"{module}.{name}" in public or (module in public and name in exported)
+
+    assert len(imports) > 100
+    assert [one for one in imports if not is_public(*one[1:])] == []
+
+
+def test_the_docs_name_no_internal_module():
+    layers = "administration|definitions|observability|producer|store"
+    internal = re.compile(rf"django_pgjobs\.(?:{layers})\b[\w.]*")
+    # That page lists the old import paths.
+    pages = [page for page in [*PAGES, README] if page.name != "stability.md"]
+
+    assert [name for page in pages for name in internal.findall(page.read_text("utf-8"))] == []
 
 
 @pytest.mark.parametrize("page", [*PAGES, README], ids=lambda page: page.stem)

@@ -1,0 +1,338 @@
+"""Everything that an operator can do in the admin, as functions.
+
+Each function takes the acting ``user`` as an optional keyword. With a user, it requires the same
+permission as the admin, reaches only that user's tenants, and raises ``PermissionRequired``
+otherwise. Without one, everything is allowed. Invalid input raises ``OperationError``.
+
+Every change is recorded in the audit log, with its ``reason``, and joins the caller's transaction
+if one is open. ``jobs`` is one id or handle, or an iterable of them.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable, Mapping
+from datetime import datetime, timedelta
+from types import EllipsisType
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+
+from .administration import (
+    bulk,
+    cloning,
+    erasure,
+    limits,
+    mutes,
+    operations,
+    priorities,
+    probes,
+    rescheduling,
+    schedules,
+    targets,
+    workers,
+)
+from .administration.actors import Actor
+from .administration.all_shards import is_id
+from .administration.bulk import Pace, Preview
+from .administration.erasure import Erasure, Person
+from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
+from .administration.operations import Cancellation, Purge, Redrive
+from .administration.operations.reasons import check_reason
+from .administration.priorities import Prioritization
+from .administration.rescheduling import Rescheduling
+from .administration.tenant_moves import Moved, TenantMove
+from .exceptions import OperationError
+from .producer.enqueued import EnqueuedJob
+
+if TYPE_CHECKING:
+    from .models import CronSchedule
+    from .producer.jobs import Job
+    from .store.execute import JobId
+
+__all__ = [
+    "Actor",
+    "Cancellation",
+    "Erasure",
+    "Moved",
+    "Pace",
+    "Person",
+    "Preview",
+    "Prioritization",
+    "Purge",
+    "Redrive",
+    "Rescheduling",
+    "TenantMove",
+    "UnfinishedFilter",
+    "UnsuccessfulFilter",
+    "cancel",
+    "cancel_matching",
+    "change_limit",
+    "clone",
+    "close_breaker",
+    "count_matching",
+    "drain_worker",
+    "erase",
+    "mute_error",
+    "open_breaker",
+    "pause",
+    "pause_schedule",
+    "preview_bulk_action",
+    "prioritize",
+    "probe_breaker",
+    "purge",
+    "put_schedule",
+    "recover_jobs",
+    "redrive",
+    "redrive_matching",
+    "reschedule",
+    "resume",
+    "resume_schedule",
+    "resume_worker",
+    "run_schedule",
+    "set_target",
+    "start_bulk_action",
+    "stop_bulk_action",
+    "unmute_error",
+]
+
+OneJob: TypeAlias = int | str | EnqueuedJob
+Jobs: TypeAlias = OneJob | Iterable[OneJob]
+Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
+F = TypeVar("F", bound=Filter)
+
+
+def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
+    """Cancel unfinished jobs. Those that are running are asked to stop."""
+    return operations.cancel(user, _ids(jobs), reason=reason)
+
+
+def redrive(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Redrive:
+    """Retry dead or cancelled jobs manually. They keep their ids and get new attempts."""
+    return operations.redrive(user, _ids(jobs), reason=reason)
+
+
+def reschedule(
+    jobs: Jobs,
+    *,
+    at: datetime | None = None,
+    delay: timedelta | None = None,
+    reason: str = "",
+    user: Actor = None,
+) -> Rescheduling:
+    """Run waiting jobs ``at`` another time or after a ``delay``. With neither, run them now."""
+    return rescheduling.reschedule(user, _ids(jobs), at=at, delay=delay, reason=reason)
+
+
+def prioritize(jobs: Jobs, priority: int, *, user: Actor = None) -> Prioritization:
+    """Change the priority of unfinished jobs."""
+    return priorities.prioritize(user, _ids(jobs), priority)
+
+
+def clone(
+    job: OneJob, arguments: Mapping[str, Any] | None = None, *, user: Actor = None
+) -> EnqueuedJob:
+    """Enqueue a copy of a job, optionally with different ``arguments``."""
+    return cloning.clone(user, _id(job), arguments)
+
+
+def purge(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Purge:
+    """Permanently delete jobs and their attempts. Running jobs are skipped."""
+    return operations.purge(user, _ids(jobs), reason=reason)
+
+
+def erase(person: Person, *, reason: str = "", user: Actor = None) -> Erasure:
+    """Erase a person's data from all jobs, and cancel the unfinished ones. Safe to repeat."""
+    return erasure.erase(user, person, reason=reason)
+
+
+def count_matching(matching: Filter, *, user: Actor = None) -> int:
+    """Count the jobs that match a filter."""
+    return operations.count_matching(user, _filter(matching))
+
+
+def cancel_matching(
+    matching: UnfinishedFilter, *, reason: str = "", user: Actor = None
+) -> Cancellation:
+    """Cancel the jobs that match now. Outside a transaction, each batch commits separately."""
+    return operations.cancel_matching(user, _filter(matching, UnfinishedFilter), reason=reason)
+
+
+def redrive_matching(
+    matching: UnsuccessfulFilter,
+    *,
+    rate: float | None = None,
+    reason: str = "",
+    user: Actor = None,
+) -> Redrive:
+    """Redrive the jobs that match now, at most ``rate`` per second. Blocks until it is done."""
+    return operations.redrive_matching(
+        user, _filter(matching, UnsuccessfulFilter), rate=rate, reason=reason
+    )
+
+
+def preview_bulk_action(matching: Filter, *, user: Actor = None) -> Preview:
+    """Summarize the jobs that a bulk action would affect."""
+    return bulk.preview(user, _filter(matching))
+
+
+def start_bulk_action(
+    action: Literal["cancel", "redrive", "reschedule", "purge"],
+    matching: Filter,
+    *,
+    at: datetime | None = None,
+    pace: Pace = bulk.ALL_AT_ONCE,
+    reason: str = "",
+    user: Actor = None,
+) -> int:
+    """Have the maintenance process apply an action to the jobs that match now; return its id.
+
+    ``at`` is the new time for ``"reschedule"``, and defaults to now.
+    """
+    if action not in bulk.KINDS:
+        raise OperationError(f"The action must be one of {', '.join(bulk.KINDS)}, not {action!r}.")
+    if at is not None and not (
+        action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
+    ):
+        raise OperationError(
+            f"at must be an aware datetime and is only for reschedule, not {at!r}."
+        )
+    options = {"at": at.isoformat()} if at else None
+    total = preview_bulk_action(matching, user=user).count
+    return int(
+        bulk.ask(user, action, matching, reason=reason, options=options, pace=pace, total=total).pk
+    )
+
+
+def stop_bulk_action(action_id: int, *, user: Actor = None) -> bool:
+    """Stop a bulk action after its current batch. Return False if it had already finished."""
+    return bulk.stop(user, _id(action_id))
+
+
+def pause(
+    queue: str, *, until: datetime | None = None, reason: str = "", user: Actor = None
+) -> bool:
+    """Stop starting a queue's jobs; running ones continue. Return False if already paused."""
+    return operations.pause(user, queue, reason=reason, until=until)
+
+
+def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
+    """Resume a queue. Return False if it wasn't paused."""
+    return operations.resume(user, queue, reason=reason)
+
+
+def set_target(queue: str, target: timedelta | None, *, user: Actor = None) -> None:
+    """Set how long a queue's jobs may wait before that is a problem. None means five minutes."""
+    targets.set_target(user, queue, target)
+
+
+def change_limit(
+    name: str,
+    *,
+    concurrency: int | EllipsisType | None = ...,
+    per_period: int | EllipsisType | None = ...,
+    reason: str = "",
+    user: Actor = None,
+) -> None:
+    """Override a limit's concurrency, its rate per declared period, or both.
+
+    0 lets no job start, and None restores the declared number. An override survives deploys.
+    """
+    check_reason(reason)
+    given = {"concurrency": concurrency, "per_period": per_period}
+    numbers = {option: number for option, number in given.items() if number is not ...}
+    if not numbers:
+        raise OperationError("Pass concurrency, per_period or both.")
+    limits.override_limit(user, name, reason, **numbers)
+
+
+def open_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:
+    """Open a circuit breaker. Its jobs stay blocked until you close or probe it."""
+    operations.open_breaker(user, name, reason=reason)
+
+
+def close_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:
+    """Close a circuit breaker, so that its jobs run again."""
+    operations.close_breaker(user, name, reason=reason)
+
+
+def probe_breaker(name: str, *, user: Actor = None) -> None:
+    """Let a few jobs through an open circuit breaker now. It closes if they succeed."""
+    probes.probe_breaker(user, name)
+
+
+def put_schedule(
+    job: Job[..., Any] | str,
+    *,
+    name: str,
+    arguments: Mapping[str, Any] | None = None,
+    user: Actor = None,
+    **options: Any,
+) -> CronSchedule:
+    """Create or update a schedule that isn't declared in code, such as one per tenant.
+
+    ``options`` are the fields of ``ScheduleOptions``. Invalid ones raise ``InvalidSchedule``.
+    """
+    return schedules.put_schedule(user, job, name=name, arguments=arguments, **options)
+
+
+def run_schedule(schedule_id: int, *, user: Actor = None) -> JobId:
+    """Enqueue a schedule's job now, and return the job's id."""
+    return schedules.run_schedule(user, _id(schedule_id))
+
+
+def pause_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> bool:
+    """Pause a schedule. Return False if it was already paused."""
+    return schedules.pause_schedule(user, _id(schedule_id), reason=reason)
+
+
+def resume_schedule(schedule_id: int, *, user: Actor = None) -> bool:
+    """Resume a schedule without catching up. Return False if it wasn't paused."""
+    return schedules.resume_schedule(user, _id(schedule_id))
+
+
+def drain_worker(worker_id: str, *, reason: str = "", user: Actor = None) -> bool:
+    """Have a worker finish its jobs and claim no more. Return False if it was already draining."""
+    return workers.drain_worker(user, worker_id, reason=reason)
+
+
+def resume_worker(worker_id: str, *, user: Actor = None) -> bool:
+    """Let a drained worker claim jobs again. Return False if it wasn't draining."""
+    return workers.resume_worker(user, worker_id)
+
+
+def recover_jobs(worker_id: str, *, reason: str = "", user: Actor = None) -> list[JobId]:
+    """Expire an unresponsive worker's leases now, so its jobs are retried; return their ids."""
+    return workers.run_jobs_of(user, worker_id, reason=reason)
+
+
+def mute_error(fingerprint: str, *, user: Actor = None) -> None:
+    """Stop reporting an error group as a problem, until a new release or a tenfold increase."""
+    mutes.mute(user, fingerprint)
+
+
+def unmute_error(fingerprint: str, *, user: Actor = None) -> None:
+    """Report a muted error group as a problem again."""
+    mutes.unmute(user, fingerprint)
+
+
+def _ids(jobs: Jobs) -> list[int]:
+    if isinstance(jobs, Iterable) and not isinstance(jobs, str | bytes):
+        return [_id(job) for job in jobs]
+    return [_id(jobs)]
+
+
+def _id(value: object) -> int:
+    """Read an id from a number, from its digits as a URL delivers them, or from a handle."""
+    found = value.id if isinstance(value, EnqueuedJob) else value
+    if isinstance(found, str) and re.fullmatch("[0-9]{1,19}", found):
+        found = int(found)
+    if not (isinstance(found, int) and is_id(found)):
+        raise OperationError(f"An id must be a positive whole number, not {value!r}.")
+    return found
+
+
+def _filter(matching: F, kind: type[Filter] | None = None) -> F:
+    kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
+    if not isinstance(matching, kinds):
+        expected = " or ".join(one.__name__ for one in kinds)
+        raise OperationError(f"Expected an {expected}, not {matching!r}.")
+    return matching

@@ -1,0 +1,236 @@
+"""The ``@job`` decorator and ``schedule()``: declare jobs and their cron schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import fields
+from datetime import timedelta
+from typing import (
+    Any,
+    Concatenate,
+    ParamSpec,
+    Protocol,
+    TypeVar,
+    overload,
+)
+
+from ..definitions.attempts.chunks import ChunkedJob
+from ..definitions.attempts.context import JobContext
+from ..definitions.definition import JobDefinition, Upcaster
+from ..definitions.gates.breakers import Breaker, RetryBudget
+from ..definitions.gates.limits import Limit
+from ..definitions.registry import registry
+from ..definitions.retries import BackoffPolicy
+from ..exceptions import InvalidHandler, InvalidSchedule
+from ..suggestions import suggest
+from .jobs import ContextJob, Job
+from .schedules import SCHEDULE_OPTIONS, declare_schedule
+
+P = ParamSpec("P")
+R = TypeVar("R")
+
+
+class _Unannotated:
+    """Matches only a first parameter that accepts anything.
+
+    Type checkers can't tell whether such a parameter is a context, so they don't check that job.
+    """
+
+
+class Decorator(Protocol):
+    """The decorator that ``@job(…)`` returns."""
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[_Unannotated, ...], R], /
+    ) -> Job[..., R]: ...
+
+    @overload
+    def __call__(self, function: Callable[[list[ChunkedJob]], R], /) -> Job[..., R]: ...
+
+    @overload
+    def __call__(
+        self, function: Callable[Concatenate[JobContext, P], R], /
+    ) -> ContextJob[P, R]: ...
+
+    @overload
+    def __call__(self, function: Callable[P, R], /) -> Job[P, R]: ...
+
+
+@overload
+def job(function: Callable[Concatenate[_Unannotated, ...], R], /) -> Job[..., R]: ...
+
+
+@overload
+def job(function: Callable[Concatenate[JobContext, P], R], /) -> ContextJob[P, R]: ...
+
+
+@overload
+def job(function: Callable[P, R], /) -> Job[P, R]: ...
+
+
+@overload
+def job(
+    *,
+    name: str | None = None,
+    queue: str | None = None,
+    priority: int = 0,
+    max_attempts: int | None = None,
+    timeout: timedelta | None = None,
+    progress_timeout: timedelta | None = None,
+    retry_on: type[Exception] | Iterable[type[Exception]] = (),
+    discard_on: type[Exception] | Iterable[type[Exception]] = (),
+    backoff: BackoffPolicy | None = None,
+    breaker: Breaker | str | None = None,
+    retry_budget: RetryBudget | float | None = None,
+    limits: Limit | Iterable[Limit] = (),
+    concurrency: int | None = None,
+    at_a_time: int | None = None,
+    group_by: str | Iterable[str] = (),
+    unique_by: str | Iterable[str] | None = None,
+    unique_for: timedelta | None = None,
+    debounce: timedelta | None = None,
+    debounce_at_most: timedelta | None = None,
+    on_failure: Job[..., Any] | None = None,
+    payload_version: int = 1,
+    upcast: Upcaster | None = None,
+    atomic: bool = False,
+    schema: type[Any] | None = None,
+    chunk: int | None = None,
+    keep_logs: str | None = None,
+    pool: str | None = None,
+    encrypt: bool | str | Iterable[str] | None = None,
+    cron: str = ...,
+    timezone: str | None = None,
+    catch_up: str = "skip",
+    catch_up_limit: int = 100,
+    overlap: str = "allow",
+    jitter: timedelta = timedelta(0),
+    expires: timedelta | None = None,
+) -> Decorator: ...
+
+
+def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
+    """Declare a function in a ``jobs.py`` as a job: ``@job`` or ``@job(queue="email")``.
+
+    Args:
+        function: the handler, sync or async. Its first parameter may be a JobContext.
+        name: unique in the project. Defaults to the function's import path, so set it before you
+            move or rename a function that has unfinished jobs.
+        queue: defaults to ``PGJOBS["DEFAULT_QUEUE"]``.
+        priority: among the jobs of one tenant, higher values are claimed first.
+        max_attempts: attempts before the job is dead. Defaults to
+            ``PGJOBS["DEFAULT_MAX_ATTEMPTS"]``.
+        timeout: the longest that one attempt may run.
+        progress_timeout: the attempt counts as lost if the value reported by
+            ``context.progress()`` doesn't change for this long.
+        retry_on: exceptions to retry that are not retried by default.
+        discard_on: exceptions that make the job dead at once, because a retry can't succeed.
+        backoff: the delay before a retry: an exponential Backoff, a fixed timedelta, or a function
+            of the attempt number and the exception.
+        breaker: a circuit breaker or its name. While it is open, the job is blocked.
+        retry_budget: a RetryBudget, or the allowed ratio of retries to successes. Retries beyond
+            it are delayed.
+        limits: rate limits and concurrency limits that it shares with other jobs.
+        concurrency: how many of these jobs may run at once, across all workers. ``at_a_time`` is
+            an alias.
+        group_by: one or more argument names. Jobs with equal values run one at a time, in the
+            order in which they were committed.
+        unique_by: one or more argument names. While a job with equal values is unfinished, an
+            enqueue returns that job. An empty list allows one job, whatever its arguments.
+        unique_for: a job stays unique for this long after its enqueue, even if it has finished.
+        debounce: run this long after the latest enqueue, with that enqueue's arguments. Until the
+            job starts, each enqueue with equal values updates and postpones it.
+        debounce_at_most: the longest that it can be postponed, counted from the first enqueue.
+        on_failure: a job to enqueue when one of these jobs ends up dead or cancelled.
+        payload_version: the version of the arguments, stored with each job. Increase it when they
+            change, so that workers with older code leave the job to newer ones.
+        upcast: a function that takes an older job's arguments and version, and returns arguments
+            of the current version.
+        atomic: run the handler in the transaction that also records its success, so that its
+            writes to that database happen exactly once.
+        schema: a pydantic model or a dataclass that validates the arguments.
+        chunk: the handler takes a list of up to this many jobs in one call.
+        keep_logs: which attempts keep the handler's log lines: ``"failed"``, ``"all"`` or
+            ``"none"``. Defaults to ``PGJOBS["KEEP_LOGS"]``.
+        pool: where a worker runs it: ``"threads"``, ``"async"`` or ``"processes"``.
+        encrypt: True, or the names of the arguments to encrypt at rest. Defaults to
+            ``PGJOBS["ENCRYPT"]``.
+        cron: run it on a schedule, such as ``"0 6 * * *"``. The options below require this one.
+        timezone: the schedule's time zone, such as ``"Europe/Berlin"``. Defaults to the project's.
+        catch_up: what to do about missed runs: ``"skip"``, ``"catch_up"`` or ``"collapse"``.
+        catch_up_limit: the most missed runs to catch up on.
+        overlap: what to do when the previous run is unfinished: ``"allow"``, ``"skip"`` or
+            ``"queue_one"``.
+        jitter: delay each run by up to this long, to spread the load.
+        expires: cancel a run that hasn't started this long after its scheduled time.
+
+    Raises:
+        InvalidHandler: the function can't be a handler, or an option is invalid.
+        InvalidSchedule: a schedule option is invalid.
+        DuplicateJobName: another function has the same name.
+    """
+    if function is not None:
+        return _declare(function, options)
+    return lambda handler: _declare(handler, options)
+
+
+def schedule(
+    job: Job[..., Any],
+    *,
+    cron: str,
+    name: str | None = None,
+    arguments: Mapping[str, Any] | None = None,
+    **options: Any,
+) -> None:
+    """Declare a cron schedule for a job, in an app's ``jobs.py``. A job may have several.
+
+    ``manage.py migrate`` writes it to the database.
+
+    Args:
+        job: a function decorated with ``@job``.
+        cron: five fields, or six with the seconds last, or a shortcut such as ``@daily``.
+        name: unique among a tenant's schedules. Defaults to the job's name.
+        arguments: the handler's arguments, by name.
+        **options: the other fields of :class:`ScheduleOptions`: timezone, tenant, queue, priority,
+            max_attempts, catch_up, catch_up_limit, overlap, jitter, expires.
+
+    Raises:
+        InvalidSchedule: an option is invalid, the arguments don't match the handler, or another
+            schedule has the same name.
+    """
+    if not isinstance(job, Job):
+        raise InvalidSchedule(f"schedule() takes a function decorated with @job, not {job!r}.")
+    declare_schedule(job.definition, name=name, arguments=arguments, cron=cron, **options)
+
+
+def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:
+    known = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
+    for option in options:
+        if option not in known:
+            raise InvalidHandler(f"@job has no option {option!r}. {suggest(option, known)}")
+    of_schedule = {name: options[name] for name in options if name in SCHEDULE_OPTIONS}
+    options = {name: options[name] for name in options if name not in SCHEDULE_OPTIONS}
+    if (concurrency := options.pop("concurrency", None)) is not None:
+        if options.get("at_a_time") not in (None, concurrency):
+            raise InvalidHandler("at_a_time is an alias of concurrency. Pass only one of them.")
+        options["at_a_time"] = concurrency
+    if options.get("name") is None:
+        options["name"] = _default_name(function)
+    if isinstance(options.get("on_failure"), Job):
+        options["on_failure"] = options["on_failure"].definition
+    definition = JobDefinition(function=function, **options)
+    registry.add(definition)
+    if of_schedule:
+        declare_schedule(definition, **of_schedule)
+    return ContextJob(definition) if definition.takes_context else Job(definition)
+
+
+def _default_name(function: Callable[..., Any]) -> str:
+    module = getattr(function, "__module__", "?")
+    return f"{module}.{getattr(function, '__qualname__', repr(function))}"
+
+
+_OPTIONS = tuple(
+    field.name for field in fields(JobDefinition) if field.init and field.name != "function"
+)

@@ -1,0 +1,1 @@
+"""Checks of text, not of behavior. ``make lint`` runs them; they need no database."""

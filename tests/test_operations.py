@@ -1,0 +1,284 @@
+"""``django_pgjobs.operations``, and the shortcuts on job handles."""
+
+from __future__ import annotations
+
+import inspect
+from datetime import datetime, timedelta
+
+import pytest
+from asgiref.sync import async_to_sync
+from django.contrib.auth.models import Permission, User
+
+from django_pgjobs import Limit, get_job, models, operations
+from django_pgjobs.administration.bulk import work_on
+from django_pgjobs.exceptions import InvalidHandler, OperationError, PermissionRequired
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.operations import Person, UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.testing import run_jobs
+from tests import factories
+
+pytestmark = pytest.mark.django_db
+
+HOUR = timedelta(hours=1)
+
+
+def pay(*, employee: int = 0) -> None: ...
+
+
+def pending():
+    return factories.pending_job().id
+
+
+def dead():
+    return factories.dead_job().id
+
+
+def paused_queue():
+    return factories.PausedQueueFactory().queue_name
+
+
+def opened_breaker():
+    name = factories.BreakerFactory().name
+    operations.open_breaker(name)
+    return name
+
+
+def unresponsive_worker():
+    worker = factories.JobWorkerFactory(heartbeat_at=factories.server_now() - HOUR)
+    factories.running_job(locked_by=worker.pk)
+    return worker.pk
+
+
+def bulk_action():
+    pending()
+    return operations.start_bulk_action("cancel", UnfinishedFilter())
+
+
+def muted_error():
+    operations.mute_error("3f9c0b7d1e2a4c58")
+    return "3f9c0b7d1e2a4c58"
+
+
+def matching(make, filter_):
+    make()
+    return filter_
+
+
+#: Each operation that changes something, with a function that sets up and returns its arguments.
+CHANGES = {
+    "cancel": lambda: ((pending(),), {}),
+    "redrive": lambda: ((dead(),), {}),
+    "reschedule": lambda: ((pending(),), {"delay": HOUR}),
+    "prioritize": lambda: ((pending(), 5), {}),
+    "clone": lambda: ((factories.dead_job(job_name="pay", payload={}).id,), {}),
+    "purge": lambda: ((dead(),), {}),
+    "erase": lambda: ((Person(tag="customer:42"),), {}),
+    "cancel_matching": lambda: ((matching(pending, UnfinishedFilter()),), {}),
+    "redrive_matching": lambda: ((matching(dead, UnsuccessfulFilter()),), {}),
+    "start_bulk_action": lambda: (("cancel", matching(pending, UnfinishedFilter())), {}),
+    "stop_bulk_action": lambda: ((bulk_action(),), {}),
+    "pause": lambda: (("email",), {}),
+    "resume": lambda: ((paused_queue(),), {}),
+    "set_target": lambda: (("email", HOUR), {}),
+    "change_limit": lambda: ((factories.LimitFactory().name,), {"concurrency": 3}),
+    "open_breaker": lambda: ((factories.BreakerFactory().name,), {}),
+    "close_breaker": lambda: ((opened_breaker(),), {}),
+    "probe_breaker": lambda: ((opened_breaker(),), {}),
+    "put_schedule": lambda: (("pay",), {"name": "monthly", "cron": "0 6 1 * *"}),
+    "run_schedule": lambda: ((factories.CronScheduleFactory(job_name="pay").pk,), {}),
+    "pause_schedule": lambda: ((factories.CronScheduleFactory().pk,), {}),
+    "resume_schedule": lambda: ((factories.CronScheduleFactory(enabled=False).pk,), {}),
+    "drain_worker": lambda: ((factories.JobWorkerFactory().pk,), {}),
+    "resume_worker": lambda: ((factories.JobWorkerFactory(is_draining=True).pk,), {}),
+    "recover_jobs": lambda: ((unresponsive_worker(),), {}),
+    "mute_error": lambda: (("3f9c0b7d1e2a4c58",), {}),
+    "unmute_error": lambda: ((muted_error(),), {}),
+}
+
+
+@pytest.fixture
+def paying(declare):
+    return declare(name="pay", limits=Limit("bank", concurrency=2, per_minute=60))(pay)
+
+
+def new_entries(name, **user):
+    """Run an operation, and return the audit log entries that it adds."""
+    args, kwargs = CHANGES[name]()
+    if "reason" in inspect.signature(getattr(operations, name)).parameters:
+        kwargs["reason"] = "Ticket 7"
+    AuditEntry.objects.all().delete()
+    getattr(operations, name)(*args, **kwargs, **user)
+    return [
+        (one.actor, one.reason == kwargs.get("reason", "")) for one in AuditEntry.objects.all()
+    ]
+
+
+def test_every_function_is_exported_and_covered():
+    functions = {
+        name
+        for name, value in vars(operations).items()
+        if inspect.isfunction(value) and value.__module__ == operations.__name__ and name[0] != "_"
+    }
+
+    assert functions == {*CHANGES, "count_matching", "preview_bulk_action"}
+    assert functions <= set(operations.__all__)
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_an_operation_works_without_a_user_and_records_its_reason(paying, name):
+    assert new_entries(name) == [("the system", True)]
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_an_operation_is_recorded_under_its_user(paying, name):
+    assert new_entries(name, user=User.objects.create_superuser("ada")) == [("ada", True)]
+
+
+@pytest.mark.parametrize("name", CHANGES)
+def test_a_user_needs_the_permission(paying, name):
+    with pytest.raises(PermissionRequired):
+        new_entries(name, user=User.objects.create_user("bob"))
+
+    assert not AuditEntry.objects.exists()
+
+
+@pytest.mark.parametrize(
+    "spell",
+    [
+        int,
+        str,
+        get_job,
+        lambda one: [one],
+        lambda one: {str(one)},
+        lambda one: iter([get_job(one)]),
+    ],
+)
+def test_jobs_are_ids_or_handles_and_one_or_many(spell):
+    job_id = factories.pending_job(id=4711).id
+    factories.pending_job(id=4)
+
+    assert operations.cancel(spell(job_id)).cancelled == [4711]
+
+
+@pytest.mark.parametrize("jobs", [None, "", "abc", b"12", True, 1.5, -1, 2**63, [[1]], ["9" * 30]])
+def test_an_invalid_id_is_rejected_and_the_transaction_stays_usable(jobs):
+    pending()
+
+    with pytest.raises(OperationError, match=r"\bid\b"):
+        operations.cancel(jobs)
+
+    assert ActiveJob.objects.count() == 1
+
+
+def test_the_wrong_kind_of_filter_is_rejected():
+    with pytest.raises(OperationError, match="UnfinishedFilter"):
+        operations.cancel_matching(UnsuccessfulFilter())
+    with pytest.raises(OperationError, match="UnsuccessfulFilter"):
+        operations.count_matching({"queue": "email"})
+
+
+def test_jobs_are_counted_and_previewed():
+    factories.pending_jobs(2, queue_name="email")
+    pending()
+    emails = UnfinishedFilter(queue="email")
+
+    assert operations.count_matching(emails) == operations.preview_bulk_action(emails).count == 2
+
+
+def test_a_bulk_action_reschedules_to_the_given_time():
+    job, at = factories.pending_job(), factories.server_now() + HOUR
+
+    work_on(operations.start_bulk_action("reschedule", UnfinishedFilter(), at=at))
+
+    assert ActiveJob.objects.get(pk=job.pk).scheduled_at == at
+
+
+@pytest.mark.parametrize(
+    ("action", "at", "named"),
+    [
+        ("delete", None, "purge"),
+        ("cancel", datetime.fromisoformat("2030-01-01T00:00Z"), "reschedule"),
+        ("reschedule", datetime.fromisoformat("2030-01-01T00:00"), "aware"),
+    ],
+)
+def test_an_invalid_bulk_action_is_rejected(action, at, named):
+    with pytest.raises(OperationError, match=named):
+        operations.start_bulk_action(action, UnfinishedFilter(), at=at)
+
+
+def test_a_limit_can_be_closed_before_any_worker_has_started_and_then_restored(paying):
+    job = paying.enqueue()
+
+    operations.change_limit("bank", concurrency=0)
+    while_closed = run_jobs()
+    operations.change_limit("bank", concurrency=None)
+
+    assert while_closed == []
+    assert [run.job.pk for run in run_jobs()] == [job.id]
+
+
+def test_changing_one_number_of_a_limit_keeps_the_other(paying):
+    operations.change_limit("bank", concurrency=5)
+    operations.change_limit("bank", per_period=7)
+
+    limit = models.Limit.objects.get()
+    assert (limit.at_a_time_override, limit.per_period_override) == (5, 7)
+
+
+@pytest.mark.parametrize(
+    ("name", "numbers", "named"),
+    [
+        ("bnak", {"concurrency": 1}, "'bank'"),
+        ("\0", {"concurrency": 1}, "x00"),
+        ("bank", {}, "per_period"),
+        ("bank", {"concurrency": -1}, "-1"),
+        ("bank", {"per_period": "3"}, "per_period"),
+        ("bank", {"concurrency": 2**31}, "2147483648"),
+    ],
+)
+def test_an_invalid_change_of_a_limit_is_rejected(paying, name, numbers, named):
+    with pytest.raises(OperationError, match=named):
+        operations.change_limit(name, **numbers)
+
+    assert not AuditEntry.objects.exists()
+
+
+def test_a_handle_cancels_and_redrives_and_shows_the_new_status(paying):
+    job = paying.enqueue()
+    seen = [job.status, job.redrive()]
+
+    seen += [job.cancel(reason="Left."), job.status, job.cancel()]
+    seen += [job.redrive(), job.status]
+
+    assert seen == ["pending", False, True, "cancelled", False, True, "pending"]
+
+
+def test_a_handle_asks_a_running_job_to_stop():
+    job = get_job(factories.running_job().id)
+
+    assert job.cancel() is True
+    assert ActiveJob.objects.get().cancel_requested
+
+
+def test_a_handle_works_from_async_code_and_checks_the_user(paying):
+    job, user = paying.enqueue(), User.objects.create_user("bob")
+    user.user_permissions.add(Permission.objects.get(codename="cancel_job"))
+
+    assert async_to_sync(job.acancel)(user=user)
+    with pytest.raises(PermissionRequired):
+        async_to_sync(job.aredrive)(user=user)
+
+    assert (CompletedJob.objects.get().status, AuditEntry.objects.get().actor) == (
+        "cancelled",
+        "bob",
+    )
+
+
+@pytest.mark.parametrize("options", [{"concurrency": 3}, {"at_a_time": 3}])
+def test_a_job_declares_its_own_limit_under_either_name(declare, options):
+    assert declare(name="pay", **options)(pay).definition.limits == (Limit("pay", concurrency=3),)
+
+
+def test_two_different_values_for_concurrency_are_rejected(declare):
+    with pytest.raises(InvalidHandler, match="at_a_time"):
+        declare(concurrency=3, at_a_time=4)(pay)
