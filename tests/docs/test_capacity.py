@@ -10,7 +10,7 @@ from django.core.management import CommandError, call_command
 
 from .blocks import DOCS
 
-PAGE = (DOCS / "explanation" / "capacity.md").read_text(encoding="utf-8")
+PAGE = (DOCS / "internals" / "benchmarks.md").read_text(encoding="utf-8")
 
 
 @pytest.mark.parametrize(

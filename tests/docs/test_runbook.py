@@ -23,7 +23,7 @@ from tests.acceptance.jobs import quick
 
 from .blocks import DOCS
 
-PAGE = (DOCS / "how-to" / "mend-at-night.md").read_text(encoding="utf-8")
+PAGE = (DOCS / "operate" / "troubleshooting.md").read_text(encoding="utf-8")
 
 #: The text of each entry, by its heading.
 ENTRIES = dict(entry.split("\n", 1) for entry in PAGE.split("\n## ")[1:])

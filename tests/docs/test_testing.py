@@ -14,7 +14,7 @@ from .blocks import DOCS, blocks_of
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-PAGES = ("tutorial/your-first-job.md", "how-to/test-your-jobs.md")
+PAGES = ("start/tutorial.md", "guide/testing.md")
 
 
 @pytest.fixture

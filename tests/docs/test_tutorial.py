@@ -10,7 +10,7 @@ import pytest
 from .blocks import DOCS, blocks_of
 from .reader import Reader, wait_for
 
-TUTORIAL = DOCS / "tutorial" / "your-first-job.md"
+TUTORIAL = DOCS / "start" / "tutorial.md"
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 

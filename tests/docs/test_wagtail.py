@@ -42,7 +42,7 @@ def test_the_tasks_of_wagtail_run_in_a_worker(wheel, tmp_path):
     editor = Stranger(tmp_path, "wagtail", find_python(("3.13", "3.12", "3.11", "3.14")))
     (settings,) = [
         block
-        for block in blocks_of(DOCS / "how-to" / "use-django-tasks.md")
+        for block in blocks_of(DOCS / "guide" / "django-tasks.md")
         if block.caption.startswith("mysite/settings/base.py")
     ]
 

@@ -14,12 +14,12 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code
-    for block in blocks_of(DOCS / "how-to/use-another-database.md")
+    for block in blocks_of(DOCS / "operate/databases.md")
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
 )
 (RENAME,) = (
     block.code
-    for block in blocks_of(DOCS / "how-to/use-another-database.md")
+    for block in blocks_of(DOCS / "operate/databases.md")
     if "ALTER INDEX" in block.code
 )
 THEIRS = "CREATE TABLE limits (amount integer); CREATE TABLE job_status (name text)"
