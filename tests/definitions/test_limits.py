@@ -1,7 +1,9 @@
-"""Limits and groups as they are declared, and which line a job's arguments lead to."""
+"""Declaring limits and groups, and how a job's arguments select a gate."""
 
 from __future__ import annotations
 
+import pickle
+from dataclasses import replace
 from datetime import datetime, timedelta
 from decimal import Decimal
 from uuid import UUID
@@ -24,70 +26,108 @@ def declare(name: str = "tests.noop", **options) -> JobDefinition:
 
 
 @pytest.mark.parametrize(
-    ("options", "problem"),
+    ("options", "values"),
     [
-        ({}, "give at_a_time, one of per_second, per_minute, per_hour, per_day, or both."),
-        ({"per_minute": 1, "per_hour": 1}, "give at_a_time, one of"),
-        ({"at_a_time": -1}, "at_a_time must be a whole number from 0, not -1."),
-        ({"at_a_time": True}, "at_a_time must be a whole number from 0, not True."),
-        ({"per_day": 2**31}, "per_day must be a whole number from 0, not 2147483648."),
-        ({"at_a_time": 1, "by": 7}, "by must be the name of an argument, or several, not 7."),
-        ({"at_a_time": 1, "by": [7]}, "by must be the name of an argument, or several"),
-        ({"at_a_time": 1, "cost": -1}, "cost must be a whole number or the name of an argument"),
+        ({}, ["concurrency", "per_second", "per_minute", "per_hour", "per_day"]),
+        ({"per_minute": 1, "per_hour": 1}, ["per_minute", "per_hour"]),
+        ({"concurrency": -1}, ["concurrency", "-1"]),
+        ({"concurrency": [1]}, ["concurrency", "[1]"]),
+        ({"at_a_time": -1}, ["at_a_time", "-1"]),
+        ({"concurrency": True}, ["concurrency", "True"]),
+        ({"concurrency": 2, "at_a_time": 3}, ["concurrency=2", "at_a_time=3"]),
+        ({"concurrency": 0, "at_a_time": 3}, ["concurrency=0", "at_a_time=3"]),
+        ({"per_day": 2**31}, ["per_day", "2147483648"]),
+        ({"concurrency": 1, "by": 7}, ["by ", "7"]),
+        ({"concurrency": 1, "by": [7]}, ["by ", "7"]),
+        ({"concurrency": 1, "cost": -1}, ["cost", "-1"]),
     ],
     ids=str,
 )
-def test_a_limit_that_makes_no_sense_is_refused(options, problem):
-    with pytest.raises(InvalidHandler) as refused:
+def test_an_invalid_limit_is_rejected(options, values):
+    with pytest.raises(InvalidHandler, match="'bank'") as raised:
         Limit("bank", **options)
 
-    assert str(refused.value).startswith(f"Limit: {problem}")
+    assert [value for value in values if value not in str(raised.value)] == []
 
 
 @pytest.mark.parametrize("name", ["", "a/b", "a\n", "x" * 256, 7])
-def test_a_name_that_makes_no_sense_is_refused(name):
-    with pytest.raises(InvalidHandler, match="a name must be text of 1 to 255 characters"):
-        Limit(name, at_a_time=1)
+def test_an_invalid_name_is_rejected(name):
+    with pytest.raises(InvalidHandler, match=r"name.*255"):
+        Limit(name, concurrency=1)
+
+
+@pytest.mark.parametrize("number", [0, 3])
+@pytest.mark.parametrize("keywords", [["at_a_time"], ["at_a_time", "concurrency"]], ids=str)
+def test_at_a_time_is_an_alias_of_concurrency(keywords, number):
+    limit, alias = Limit("a", concurrency=number), Limit("a", **dict.fromkeys(keywords, number))
+
+    assert (alias, hash(alias), repr(alias)) == (limit, hash(limit), repr(limit))
+    assert alias.concurrency == limit.at_a_time == limit.declared.at_a_time == number
+    assert alias != Limit("a", concurrency=number + 1)
+
+
+@pytest.mark.parametrize("keyword", ["concurrency", "at_a_time"])
+@pytest.mark.parametrize("before", [None, 0, 3])
+@pytest.mark.parametrize("after", [None, 0, 3])
+def test_replace_accepts_either_spelling(keyword, before, after):
+    limit = replace(Limit("a", concurrency=before, per_day=1), **{keyword: after})
+
+    assert replace(limit, per_day=2) == Limit("a", concurrency=after, per_day=2)
+
+
+def test_replace_validates_the_new_limit():
+    limit = Limit("a", concurrency=1)
+
+    with pytest.raises(InvalidHandler, match=r"concurrency=2.*at_a_time=3"):
+        replace(limit, concurrency=2, at_a_time=3)
+    with pytest.raises(InvalidHandler, match="per_second"):
+        replace(limit, at_a_time=None)
+
+
+def test_a_limit_can_be_pickled():
+    limit = pickle.loads(pickle.dumps(Limit("a", at_a_time=3, by="customer")))  # noqa: S301
+
+    assert limit == Limit("a", concurrency=3, by="customer")
+    assert replace(limit, concurrency=4).at_a_time == 4
+
+
+def test_a_pickle_without_the_alias_can_be_loaded():
+    limit = Limit.__new__(Limit)
+    limit.__setstate__(["a", 3, None, None, None, None, (), False, 1])
+
+    assert limit == Limit("a", concurrency=3)
 
 
 @pytest.mark.parametrize(
-    ("options", "problem"),
+    ("options", "pattern"),
     [
-        ({"limits": [7]}, "limits must be a list of Limit, not (7,)."),
-        ({"limits": 7}, "limits must be a list of Limit, not 7."),
-        ({"limits": [Limit("a", at_a_time=1)] * 2}, "it has the limit 'a' twice."),
-        ({"group_by": 7}, "group_by must be the name of an argument, not 7."),
-        (
-            {"group_by": "account"},
-            "the handler has no argument 'account', by which its jobs are to be told apart.",
-        ),
-        (
-            {"limits": [Limit("a", at_a_time=1, cost="weight")]},
-            "the handler has no argument 'weight'",
-        ),
-        ({"at_a_time": "3"}, "at_a_time must be a whole number from 0, not '3'."),
+        ({"limits": [7]}, r"limits .*\(7,\)"),
+        ({"limits": 7}, "limits .*7"),
+        ({"limits": [Limit("a", concurrency=1)] * 2}, "'a' .*twice"),
+        ({"group_by": 7}, "group_by .*7"),
+        ({"group_by": "account"}, "'account'"),
+        ({"limits": [Limit("a", concurrency=1, cost="weight")]}, "'weight'"),
+        ({"at_a_time": "3"}, "at_a_time .*'3'"),
     ],
     ids=str,
 )
-def test_options_that_make_no_sense_are_refused(options, problem):
-    with pytest.raises(InvalidHandler) as refused:
+def test_invalid_options_are_rejected(options, pattern):
+    with pytest.raises(InvalidHandler, match=pattern):
         declare(**options)
-
-    assert problem in str(refused.value)
 
 
 def test_two_jobs_cannot_declare_one_limit_with_different_numbers():
     registry = Registry()
-    registry.add(declare("a", limits=Limit("bank", at_a_time=1)))
-    registry.add(declare("b", limits=Limit("bank", at_a_time=1, by="customer")))
+    registry.add(declare("a", limits=Limit("bank", concurrency=1)))
+    registry.add(declare("b", limits=Limit("bank", concurrency=1, by="customer")))
 
-    with pytest.raises(InvalidHandler, match="'c' and 'b' declare the limit 'bank' with"):
-        registry.add(declare("c", limits=Limit("bank", at_a_time=2)))
+    with pytest.raises(InvalidHandler, match=r"'c' and 'b' .*'bank'"):
+        registry.add(declare("c", limits=Limit("bank", concurrency=2)))
 
 
 def test_a_registry_knows_each_limit_once():
     registry = Registry()
-    bank = Limit("bank", at_a_time=1, per_hour=9)
+    bank = Limit("bank", concurrency=1, per_hour=9)
     for name in ("a", "b"):
         registry.add(declare(name, limits=[bank]))
     registry.add(declare("c", at_a_time=3))
@@ -113,15 +153,15 @@ def test_a_registry_knows_each_limit_once():
         ({"per_tenant": True, "by": "customer"}, "{}", "limit x/tenant 5,0"),
     ],
 )
-def test_arguments_lead_to_a_line(options, payload, gate):
-    limit = Limit("x", at_a_time=1, **options)
+def test_arguments_select_a_gate(options, payload, gate):
+    limit = Limit("x", concurrency=1, **options)
     arguments = declare(limits=[limit]).encoded_arguments(payload)
 
     assert limit.gate_of(5, arguments) == gate
 
 
-def test_a_long_key_is_told_from_others_by_a_hash():
-    limit = Limit("x", at_a_time=1, by="customer")
+def test_a_long_key_is_hashed():
+    limit = Limit("x", concurrency=1, by="customer")
     one, other = (limit.gate_of(0, {"customer": "x" * 999 + end}) for end in "ab")
 
     assert one != other
@@ -150,8 +190,8 @@ def test_a_long_key_is_told_from_others_by_a_hash():
     ],
     ids=lambda value: str(value)[:20],
 )
-def test_an_argument_may_say_what_a_job_takes(cost, payload, found):
-    limit = Limit("x", at_a_time=1, cost=cost)
+def test_an_argument_can_set_the_cost(cost, payload, found):
+    limit = Limit("x", concurrency=1, cost=cost)
 
     assert limit.cost_of(declare(limits=[limit]).encoded_arguments(payload)) == found
 

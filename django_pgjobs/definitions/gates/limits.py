@@ -1,9 +1,9 @@
-"""Limits: how many jobs of some kind run at a time or begin in a period, and who shares them."""
+"""Concurrency limits and rate limits, and the keys that decide which jobs share one."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import KW_ONLY, dataclass
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import KW_ONLY, dataclass, field, fields
 from datetime import timedelta
 from decimal import Decimal, InvalidOperation
 from math import ceil
@@ -14,8 +14,8 @@ from ...store.gates.admission import DeclaredLimit
 from ...store.gates.names import LIMIT
 from .keys import decoded, names_of, plain, shared_key
 
-_MOST: Final = 2**31 - 1
-_LONGEST_NAME: Final = 255
+_MAX_INTEGER: Final = 2**31 - 1
+_MAX_NAME_LENGTH: Final = 255
 
 _PERIODS: Final = {
     "per_second": timedelta(seconds=1),
@@ -27,31 +27,32 @@ _PERIODS: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Limit:
-    """So many jobs at a time, or so many in a period: ``Limit("stripe", at_a_time=10)``.
+    """A concurrency limit, a rate limit, or both: ``Limit("stripe", concurrency=10)``.
 
-    Shared by all workers and by all jobs that name it, and never exceeded: in no minute does
-    ``per_minute=600`` let more than 600 through, whenever that minute begins. Operators change the
-    numbers in the admin, for all workers at once.
+    All workers and all jobs that use the name share the limit. Rates use a sliding window, so
+    ``per_minute=600`` starts at most 600 jobs in any 60 seconds. Operators can override the
+    numbers in the admin.
 
     Attributes:
-        name: of what is limited: 1 to 255 characters without ``/``.
-        at_a_time: how many run at a time.
-        per_second: how many begin in any second. Give one of the four periods at most.
-        per_minute: likewise.
-        per_hour: likewise.
-        per_day: likewise.
-        by: name of an argument, or several: each value of theirs has the limit for itself.
-        per_tenant: each tenant has the limit for itself.
-        cost: how much of the limit a job takes: a number, or the name of the argument that holds
-            it. A job that needs more than there is takes all of it.
+        name: the resource being limited: 1 to 255 characters, without ``/``.
+        concurrency: maximum number of jobs running at once.
+        per_second: maximum number of jobs started per second. Set at most one of the four rates.
+        per_minute: the same, per minute.
+        per_hour: the same, per hour.
+        per_day: the same, per day.
+        by: one or more argument names. Each distinct value gets its own limit.
+        per_tenant: whether each tenant gets its own limit.
+        cost: how many permits a job takes: a number, or the name of the argument that holds it.
+            A job that costs more than the whole limit takes all of it.
+        at_a_time: alias of ``concurrency``.
 
     Raises:
-        InvalidHandler: a value makes no sense.
+        InvalidHandler: an option is invalid.
     """
 
     name: str
     _: KW_ONLY
-    at_a_time: int | None = None
+    concurrency: int | None = None
     per_second: int | None = None
     per_minute: int | None = None
     per_hour: int | None = None
@@ -59,48 +60,54 @@ class Limit:
     by: str | Sequence[str] = ()
     per_tenant: bool = False
     cost: int | str = 1
+    at_a_time: int | None = field(default=None, repr=False)
+    # dataclasses.replace() passes both spellings. The original value shows which one was changed.
+    _original: int | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "by", names_of(self.by))
         for problem in _problems(self):
-            raise InvalidHandler(f"Limit: {problem}")
+            raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")
+        value = self.at_a_time if self.concurrency == self._original else self.concurrency
+        for name in ("concurrency", "at_a_time", "_original"):
+            object.__setattr__(self, name, value)
+
+    def __setstate__(self, state: list[Any]) -> None:
+        # A pickle may lack the last two fields, which both repeat concurrency.
+        for one, value in zip(fields(self), [*state, state[1], state[1]], strict=False):
+            object.__setattr__(self, one.name, value)
 
     @property
     def arguments(self) -> tuple[str, ...]:
-        """Names of the arguments that it needs to know."""
+        """The names of the job arguments that this limit reads."""
         return (*self.by, self.cost) if isinstance(self.cost, str) else tuple(self.by)
 
     @property
     def declared(self) -> DeclaredLimit:
-        """What is written to the table."""
+        """The values that are stored in the limits table."""
         periods = [(getattr(self, name), period) for name, period in _PERIODS.items()]
         per_period, period = next((one for one in periods if one[0] is not None), (None, None))
-        return DeclaredLimit(self.name, self.at_a_time, per_period, period)
+        return DeclaredLimit(self.name, self.concurrency, per_period, period)
 
     def gate_of(self, tenant_id: int, arguments: Mapping[str, Any]) -> str:
-        """Return the name of the line in which a job waits.
-
-        Args:
-            tenant_id: of the job.
-            arguments: of the job, encoded.
-        """
+        """Return the name of the gate for a job with this tenant and these encoded arguments."""
         key = shared_key(arguments, self.by, tenant_id=tenant_id if self.per_tenant else None)
         return f"{LIMIT}{self.name}/{key}" if key else f"{LIMIT}{self.name}"
 
     def cost_of(self, arguments: Mapping[str, Any]) -> int:
-        """Return how much of the limit a job takes, rounded up. What is no number counts as 1."""
+        """Return how many permits a job takes, rounded up. A non-numeric value counts as 1."""
         if not isinstance(self.cost, str):
             return self.cost
         try:
             cost = Decimal(str(decoded(arguments[self.cost])))
-            return ceil(min(max(cost, Decimal(0)), Decimal(_MOST)))
+            return ceil(min(max(cost, Decimal(0)), Decimal(_MAX_INTEGER)))
         except InvalidOperation:
             return 1
 
 
 def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
-    """Return the limits of a job; ``at_a_time`` stands for one of its own."""
+    """Return a job's limits as a tuple. ``at_a_time`` adds a limit named after the job."""
     if isinstance(limits, Iterable):
         limits = tuple(limits)
     elif isinstance(limits, Limit):
@@ -110,33 +117,43 @@ def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
     return (*limits, Limit(job_name, at_a_time=at_a_time))
 
 
-def limit_problems(limits: Any) -> list[str]:
-    """Return what is wrong with a job's limits."""
+def limit_problems(limits: object) -> list[str]:
+    """Validate a job's ``limits`` option."""
     if not isinstance(limits, tuple) or not all(isinstance(limit, Limit) for limit in limits):
-        return [f"limits must be a list of Limit, not {limits!r}."]
+        return [f"limits must be a list of Limit objects, not {limits!r}."]
     names = [limit.name for limit in limits]
-    return [f"it has the limit {name!r} twice." for name in names if names.count(name) > 1][:1]
+    return [f"the limit {name!r} is listed twice." for name in names if names.count(name) > 1][:1]
 
 
-def _problems(limit: Limit) -> list[str]:
-    name, problems = limit.name, []
-    is_name = isinstance(name, str) and 1 <= len(name) <= _LONGEST_NAME and name.isprintable()
+def _problems(limit: Limit) -> Iterator[str]:
+    name = limit.name
+    is_name = isinstance(name, str) and 1 <= len(name) <= _MAX_NAME_LENGTH and name.isprintable()
     if not is_name or "/" in name:
-        problems.append(
-            f"a name must be text of 1 to {_LONGEST_NAME} characters without '/', not {name!r}."
-        )
-    numbers = {option: getattr(limit, option) for option in ("at_a_time", *_PERIODS)}
-    given = {option: number for option, number in numbers.items() if number is not None}
-    problems += [
-        f"{option} must be a whole number from 0, not {number!r}."
-        for option, number in given.items()
-        if type(number) is not int or not 0 <= number <= _MOST
-    ]
-    if not given or len(given.keys() & _PERIODS.keys()) > 1:
-        problems.append(f"give at_a_time, one of {', '.join(_PERIODS)}, or both.")
+        yield f"the name must be a string of 1 to {_MAX_NAME_LENGTH} characters without '/'."
+    yield from _capacity_problems(limit)
     if not isinstance(limit.by, tuple) or not all(isinstance(part, str) for part in limit.by):
-        problems.append(f"by must be the name of an argument, or several, not {limit.by!r}.")
-    cost = limit.cost
-    if not isinstance(cost, str) and (type(cost) is not int or not 0 <= cost <= _MOST):
-        problems.append(f"cost must be a whole number or the name of an argument, not {cost!r}.")
-    return problems
+        yield f"by must be an argument name or a list of them, not {limit.by!r}."
+    if not isinstance(limit.cost, str) and not _is_count(limit.cost):
+        yield f"cost must be a non-negative integer or an argument name, not {limit.cost!r}."
+
+
+def _capacity_problems(limit: Limit) -> Iterator[str]:
+    for option in ("concurrency", "at_a_time", *_PERIODS):
+        number = getattr(limit, option)
+        if number is not None and not _is_count(number):
+            yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {number!r}."
+    changed = {limit.concurrency, limit.at_a_time} - {limit._original}
+    if len(changed) > 1:
+        yield (
+            f"concurrency={limit.concurrency} conflicts with its alias "
+            f"at_a_time={limit.at_a_time}. Pass only concurrency."
+        )
+    rates = [option for option in _PERIODS if getattr(limit, option) is not None]
+    if len(rates) > 1:
+        yield f"set only one rate, not {' and '.join(rates)}. Use a separate Limit for each."
+    if not rates and next(iter(changed), limit._original) is None:
+        yield f"set concurrency, a rate ({', '.join(_PERIODS)}), or both."
+
+
+def _is_count(number: object) -> bool:
+    return type(number) is int and 0 <= number <= _MAX_INTEGER
