@@ -1,4 +1,4 @@
-"""State machine of jobs: their statuses, the legal transitions, and the outcomes of attempts."""
+"""The job state machine: statuses, legal transitions, and the outcomes of attempts."""
 
 from __future__ import annotations
 
@@ -7,30 +7,30 @@ from django.utils.translation import gettext_lazy as _
 
 
 class JobStatus(models.TextChoices):
-    """The status of a job. The values are those of the enum ``job_status``."""
+    """The status of a job. The values match the PostgreSQL enum ``job_status``."""
 
-    #: Waiting: its time has not come.
+    #: Waiting for its scheduled time.
     SCHEDULED = "scheduled", _("scheduled")
-    #: Waiting: the last attempt failed, backing off.
-    FAILED = "failed", _("failed")
-    #: Waiting: given back, no attempt spent.
-    RETRYABLE = "retryable", _("retryable")
-    #: Waiting for a limit, its turn, other jobs or a breaker; ``held_by`` says for what.
+    #: The last attempt failed, and the job is waiting to be retried.
+    FAILED = "failed", _("retrying")
+    #: Snoozed or requeued without counting the attempt, and waiting to run again.
+    RETRYABLE = "retryable", _("snoozed")
+    #: Waiting for a limit, its group, other jobs or a breaker. ``held_by`` says which.
     BLOCKED = "blocked", _("blocked")
-    #: May be claimed now.
+    #: Ready to be claimed.
     PENDING = "pending", _("pending")
     #: Owned by a worker under a lease.
     RUNNING = "running", _("running")
     #: Final: succeeded.
     COMPLETED = "completed", _("completed")
-    #: Final: will not run again by itself.
+    #: Final: failed permanently. It runs again only after a redrive (a manual retry).
     DEAD = "dead", _("dead")
-    #: Final: ended on request, or expired.
+    #: Final: cancelled on request, or expired.
     CANCELLED = "cancelled", _("cancelled")
 
 
 class Outcome(models.TextChoices):
-    """How an attempt ended. All but COMPLETED are recorded in ``job_attempts``."""
+    """The result of an attempt. All except COMPLETED are recorded in ``job_attempts``."""
 
     COMPLETED = "completed", _("completed")
     FAILED = "failed", _("failed")
@@ -44,11 +44,11 @@ class Outcome(models.TextChoices):
 #: Waiting until ``scheduled_at``; the stager makes these pending.
 WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE})
 
-#: Rows of ``jobs_completed``. Every other status lives in ``jobs_active``.
+#: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 
-#: The one table of legal transitions. An enqueue starts in SCHEDULED, BLOCKED or PENDING; a
-#: redrive takes a DEAD or CANCELLED job back to PENDING, or to BLOCKED where it waits for others.
+#: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive moves a
+#: DEAD or CANCELLED job back to PENDING, or to BLOCKED if it has to wait for other jobs.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
     JobStatus.SCHEDULED: frozenset({JobStatus.PENDING, JobStatus.CANCELLED}),
     JobStatus.FAILED: frozenset({JobStatus.PENDING, JobStatus.CANCELLED}),

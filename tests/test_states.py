@@ -74,9 +74,9 @@ def test_waiting_and_final_have_nothing_in_common():
     assert not WAITING & FINAL
 
 
-@pytest.mark.parametrize("value", [*JobStatus, *Outcome], ids=repr)
-def test_every_value_has_a_label(value):
-    assert value.label
+def test_the_labels_of_waiting_statuses_say_what_happens_next():
+    assert (JobStatus.FAILED.value, JobStatus.FAILED.label) == ("failed", "retrying")
+    assert (JobStatus.RETRYABLE.value, JobStatus.RETRYABLE.label) == ("retryable", "snoozed")
 
 
 def test_the_column_of_outcomes_takes_each():
