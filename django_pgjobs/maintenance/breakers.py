@@ -1,4 +1,4 @@
-"""Circuit breakers: change their state when that is due, and release the jobs they hold."""
+"""Circuit breakers: apply due state changes, and unblock the jobs that may run again."""
 
 from __future__ import annotations
 
@@ -25,17 +25,15 @@ from ..store.breakers import (
 from ..store.enqueue import wake_workers
 from .service import Report
 
-#: Outcomes, and keys that fail no more, are kept for so long: the longest period of a breaker.
+#: How long to keep outcomes, and keys that have stopped failing: the maximum period of a breaker.
 _KEPT: Final = timedelta(hours=1)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BreakerKeeper:
-    """Opens, half-opens and closes breakers by the outcomes of their jobs.
+    """Opens, half-opens and closes circuit breakers based on the outcomes of their jobs.
 
-    Args:
-        listen: wake sleeping workers for released jobs.
-        interval: between two runs.
+    With ``listen``, it also wakes idle workers for the jobs that it unblocks.
     """
 
     listen: bool = True
@@ -43,7 +41,7 @@ class BreakerKeeper:
     name: str = "breakers"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Change the states that are due, then release one batch of jobs of each breaker."""
+        """Apply the due state changes, then unblock one batch of jobs per breaker."""
         states = {}
         changed = {}
         for breaker in read_breakers(connection):
@@ -60,10 +58,10 @@ class BreakerKeeper:
     def _release(
         self, connection: psycopg.Connection[Any], states: dict[str, str], batch_size: int
     ) -> list[int]:
-        """Release jobs of breakers that are not open; return the number for each."""
+        """Unblock jobs of the breakers that are not open; return the count for each."""
         released = []
         for name in list_holders(connection):
-            # An unknown breaker is no longer declared: no job may wait for it.
+            # An unknown breaker is no longer declared, so no job should wait for it.
             match states.get(name, "closed"):
                 case "closed":
                     queues = release_held_jobs(connection, breaker=name, limit=batch_size)
@@ -88,5 +86,5 @@ def _apply(connection: psycopg.Connection[Any], change: BreakerChange) -> bool:
     try:
         return change_breaker(connection, change)
     except errors.LockNotAvailable:
-        # Another session is changing it. Go on with the others.
+        # Another session is changing this breaker. Continue with the others.
         return False

@@ -1,4 +1,4 @@
-"""Work through the bulk acts of operators, in batches and at their pace."""
+"""Run operators' bulk actions in the background, in batches and at the requested rate."""
 
 from __future__ import annotations
 
@@ -20,37 +20,36 @@ logger = logging.getLogger("django_pgjobs.maintenance")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class BulkActor:
-    """Does the next batch of every bulk act.
+    """Processes the next batch of every unfinished bulk action.
 
-    The acts are those of ``administration``, which use Django's connection. It is opened only
-    while there are any.
+    The actions are implemented in ``administration`` and use Django's connection, which is only
+    opened when there is an action to process.
     """
 
     interval: timedelta = timedelta(seconds=1)
     name: str = "bulk acts"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Do one batch of each."""
-        acts = list_bulk_actions(connection)
-        if not acts:
+        """Process one batch of each action."""
+        action_ids = list_bulk_actions(connection)
+        if not action_ids:
             return Report()
         try:
-            dealt_with = {act_id: _work_on(act_id) for act_id in acts}
+            touched = [action_id for action_id in action_ids if _work_on(action_id)]
         except DatabaseError as error:
-            # As the errors of the other services.
+            # Raise the underlying psycopg error, as the other services do.
             raise error.__cause__ or error from None
         finally:
             connections[get_settings().database].close_if_unusable_or_obsolete()
-        touched = [act_id for act_id, jobs in dealt_with.items() if jobs]
         return Report(touched=touched, is_full=bool(touched))
 
 
-def _work_on(act_id: int) -> int:
-    """Do a batch. An act that fails by itself, and not by the server, holds up no other."""
+def _work_on(action_id: int) -> int:
+    """Process a batch. Only server errors propagate, so a broken action cannot block others."""
     try:
-        return work_on(act_id)
+        return work_on(action_id)
     except (OperationalError, InternalError):
         raise
     except Exception:
-        logger.exception("The bulk act %s failed, will retry until it is stopped", act_id)
+        logger.exception("Bulk action %s failed, will retry until it is stopped", action_id)
         return 0

@@ -1,4 +1,4 @@
-"""Catch-up and overlap: decide which due slots of a schedule fire, as a pure function."""
+"""Catch-up and overlap: pure functions that decide which ticks (scheduled times) fire."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ from ..definitions.schedules.timetables import Timetable, read_timetable
 from ..schedule_policies import ON_TIME, CatchUp, Overlap
 from ..store.schedules import DueSchedule
 
-#: Slots that can be on time at once, one a second.
-_MOST_ON_TIME: Final = 60
+#: How many ticks can be on time at once, at one tick per second.
+_MAX_ON_TIME: Final = 60
 
 
 @dataclass(frozen=True, slots=True)
 class Missed:
-    """Missed slots without a job of their own, listed in the meta of the job that replaces theirs.
+    """Missed ticks that were collapsed into one job, which lists them in its meta.
 
     Attributes:
-        slots: in order; of many, the latest.
+        slots: the ticks in order; only the latest if there are too many.
         is_all: whether ``slots`` is complete.
     """
 
@@ -30,16 +30,16 @@ class Missed:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Decision:
-    """Plan for the due slots of a schedule.
+    """What to do with the due ticks of a schedule.
 
     Attributes:
-        fire: slots to enqueue a job for, in order.
-        skip: slots that are not fired because a job is unfinished.
-        queue: the slot that waits for the last job to finish.
-        missed: the slots that the first job replaces, where the schedule collapses them.
-        is_cut: more slots were missed than the schedule catches up with.
-        handled_until: the last slot that was handled; None when none was due.
-        next_run_at: the next slot.
+        fire: the ticks to enqueue a job for, in order.
+        skip: the ticks that are skipped because a job is still unfinished.
+        queue: the tick that waits for the previous job to finish.
+        missed: the ticks that are collapsed into the first job.
+        is_cut: whether more ticks were missed than the catch-up limit allows.
+        handled_until: the last tick that was handled; None if none was due.
+        next_run_at: the next tick.
     """
 
     fire: tuple[datetime, ...] = ()
@@ -52,24 +52,20 @@ class Decision:
 
 
 def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
-    """Return what to do with the due slots of a schedule.
+    """Decide what to do with a schedule's due ticks, given whether its last job is unfinished.
 
-    Slots are computed from the last one that was handled. So it does not matter when the schedule
-    was last checked, or which slot was then expected to be the next.
-
-    Args:
-        schedule: with its state.
-        is_unfinished: whether its last job is unfinished.
+    Ticks are computed from the last one that was handled, so it does not matter when the schedule
+    was last checked, or which tick was expected next at that time.
 
     Raises:
-        InvalidSchedule: the expression or the zone is invalid.
+        InvalidSchedule: the cron expression or the time zone is invalid.
     """
     timetable = read_timetable(schedule.cron_expression, schedule.timezone)
     next_run_at = timetable.next(max(schedule.handled_until, schedule.now)).at
     on_time, _ = timetable.latest(
         after=max(schedule.handled_until, schedule.now - ON_TIME),
         until=schedule.now,
-        limit=_MOST_ON_TIME,
+        limit=_MAX_ON_TIME,
     )
     wanted, missed, is_cut = _catch_up(schedule, on_time, timetable)
     fire, skip, queue = _without_overlap(schedule, wanted, is_unfinished)
@@ -79,17 +75,17 @@ def decide(schedule: DueSchedule, *, is_unfinished: bool) -> Decision:
         queue=queue,
         missed=missed,
         is_cut=is_cut,
-        # The last of the wanted is the last that was due, whatever the policy.
+        # Under every policy, the last wanted tick is the last one that was due.
         handled_until=wanted[-1] if wanted else None,
         next_run_at=next_run_at,
     )
 
 
 def jitter_of(schedule: DueSchedule, slot: datetime) -> timedelta:
-    """Return the delay of a slot's job.
+    """Return the delay of the job for a tick.
 
-    Below the schedule's jitter, evenly spread over schedules and slots, and always the same for
-    one slot.
+    It is less than the schedule's jitter, spread evenly over schedules and ticks, and always the
+    same for the same tick.
     """
     if not schedule.jitter:
         return timedelta(0)
@@ -101,13 +97,13 @@ def jitter_of(schedule: DueSchedule, slot: datetime) -> timedelta:
 def _catch_up(
     schedule: DueSchedule, on_time: list[datetime], timetable: Timetable
 ) -> tuple[list[datetime], Missed | None, bool]:
-    """Return the slots to fire, those that the first one replaces, and whether some were cut."""
+    """Return the ticks to fire, those collapsed into the first, and whether any were dropped."""
     limit = schedule.catch_up_limit
     if schedule.catch_up == CatchUp.CATCH_UP:
         late, is_all = _late(schedule, timetable, limit)
         return late + on_time, None, not is_all
     if schedule.catch_up == CatchUp.COLLAPSE:
-        # One more where the latest late slot is fired itself.
+        # If no tick is on time, the latest missed one fires itself, so fetch one more.
         late, is_all = _late(schedule, timetable, limit + (not on_time))
         missed = late if on_time else late[:-1]
         return on_time or late[-1:], Missed(tuple(missed), is_all) if missed else None, False
@@ -115,7 +111,7 @@ def _catch_up(
 
 
 def _late(schedule: DueSchedule, timetable: Timetable, limit: int) -> tuple[list[datetime], bool]:
-    """Return the latest missed slots, and whether these are all of them."""
+    """Return the latest missed ticks, and whether that is all of them."""
     until = schedule.now - ON_TIME
     return timetable.latest(after=schedule.handled_until, until=until, limit=limit)
 
@@ -123,7 +119,7 @@ def _late(schedule: DueSchedule, timetable: Timetable, limit: int) -> tuple[list
 def _without_overlap(
     schedule: DueSchedule, wanted: list[datetime], is_unfinished: bool
 ) -> tuple[list[datetime], list[datetime], datetime | None]:
-    """Return the slots to fire, the slots to skip, and the slot that waits."""
+    """Return the ticks to fire, the ticks to skip, and the tick that has to wait."""
     if schedule.overlap == Overlap.ALLOW:
         return wanted, [], None
     if schedule.queued_slot_at is not None and schedule.overlap == Overlap.QUEUE_ONE:

@@ -1,7 +1,7 @@
 """Index bloat: new epochs let claims skip dead index entries while something holds back vacuum.
 
-A forgotten transaction keeps dead rows from being removed, and with them their entries at the
-front of every index of jobs_active. A new epoch lets claims start behind them.
+A long-running transaction prevents vacuum from removing dead rows, so their entries pile up at the
+front of every index of jobs_active. A new epoch lets claims start after them.
 """
 
 from __future__ import annotations
@@ -18,21 +18,18 @@ from .running_epochs import RunningEpochs
 from .service import Report
 from .waiting_floor import WaitingFloor
 
-#: Claims after which a pinned horizon is worth a new epoch.
+#: Start a new epoch after this many claims whose dead rows vacuum cannot remove.
 CLAIMS_PER_EPOCH: Final = 8_000
 
 
 @dataclass(slots=True, kw_only=True)
 class EpochKeeper:
-    """Keeps the indexes of running, pending and waiting rows short.
+    """Keeps scans of the indexes of running, pending and waiting rows short.
 
-    A process remembers which transactions may still write into old epochs. That is valid only as
-    long as no other process moves an epoch. When one has, the keeper resets itself, as if it had
-    just been started.
+    The keeper remembers which transactions may still write into old epochs. That knowledge is only
+    valid until another process moves an epoch, so it then starts over as if just created.
 
-    Args:
-        interval: between two runs.
-        claims_per_epoch: dead entries to tolerate.
+    ``claims_per_epoch``, here and in its parts, is the number of dead index entries to tolerate.
     """
 
     interval: timedelta = timedelta(milliseconds=250)
@@ -50,7 +47,7 @@ class EpochKeeper:
         self._waiting = WaitingFloor(claims_per_epoch=self.claims_per_epoch)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Begin new epochs when they are due, then move one batch of rows out of old ones."""
+        """Start new epochs if they are due, then move one batch of rows out of old ones."""
         epochs = read_epochs(connection)
         if self._positions is not None and self._positions != _positions_of(epochs):
             self.__post_init__()

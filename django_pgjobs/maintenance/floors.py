@@ -1,4 +1,4 @@
-"""Claim floors: where the live rows of each kept epoch begin, so that claims skip dead entries."""
+"""Claim floors: where the live rows of each kept epoch start, so that claims skip dead entries."""
 
 from __future__ import annotations
 
@@ -12,11 +12,7 @@ from ..store.maintenance.epochs import Epochs, forget_floors, use_floors, write_
 
 @dataclass(slots=True, kw_only=True)
 class FloorWriter:
-    """Rewrites the floors of kept epochs, often enough that claims meet few dead entries.
-
-    Args:
-        claims_per_epoch: dead entries to tolerate.
-    """
+    """Rewrites the floors of kept epochs, often enough that claims scan few dead entries."""
 
     claims_per_epoch: int
     _generation: int | None = field(default=None, init=False)
@@ -26,7 +22,7 @@ class FloorWriter:
     _seen: int = field(default=0, init=False)
 
     def is_known(self, epochs: Epochs) -> bool:
-        """False when another process wrote the floors that claims read."""
+        """Return False if another process wrote the floors that claims are using."""
         return self._generation == epochs.floors
 
     def adopt(self, epochs: Epochs) -> None:
@@ -50,8 +46,8 @@ class FloorWriter:
 
     def _is_due(self, epochs: Epochs) -> bool:
         claims = epochs.claims - self._written_at
-        # With many tenants there are many floors to write and few dead entries for each.
+        # Many tenants mean many floors to write and few dead entries behind each, so wait longer.
         if claims >= max(self.claims_per_epoch, 2 * self._count):
             return True
-        # Once claims have ceased: drops the epochs that have become empty.
+        # Write once more when claims have stopped, to drop the epochs that have become empty.
         return claims > 0 and epochs.claims == self._seen

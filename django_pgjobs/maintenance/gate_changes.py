@@ -1,4 +1,4 @@
-"""Unblock jobs at the gates that have changed, at a cost that does not depend on how many wait."""
+"""Unblock jobs at gates that have changed. The cost is independent of how many jobs wait."""
 
 from __future__ import annotations
 
@@ -20,23 +20,20 @@ from .service import Report
 
 @dataclass(slots=True, kw_only=True)
 class GateWatcher:
-    """Looks at the gates that were recorded as changed, and at limits that have new room.
+    """Checks the gates that were recorded as changed, and the limits that have new capacity.
 
-    The process that opens a gate usually unblocks its jobs itself. This service covers those that
-    died first, met a locked row, or lack the privilege.
-
-    Args:
-        listen: wake sleeping workers for the jobs that are unblocked.
-        interval: between two runs.
+    The process that opens a gate usually unblocks its jobs itself. This service steps in when that
+    process died first, found a row locked, or lacks the privilege. With ``listen``, it wakes idle
+    workers for the jobs that it unblocks.
     """
 
     listen: bool = True
     interval: timedelta = timedelta(milliseconds=250)
     name: str = "gate changes"
-    #: Taken from the table and not settled yet, oldest first.
+    #: Gates that were removed from the table but need another check, oldest first.
     _gates: dict[str, None] = field(default_factory=dict, init=False)
     _limit_values: dict[str, str] | None = field(default=None, init=False)
-    #: For each limit with a new value, the last of its keys that was looked at.
+    #: For each limit whose value has changed, the last of its keys that was checked.
     _cursors: dict[str, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:

@@ -1,4 +1,4 @@
-"""Gate upkeep: unblock jobs where a worker died before it could, prune what gates leave behind."""
+"""Gate upkeep: unblock jobs that a dead worker left blocked, and prune stale gate records."""
 
 from __future__ import annotations
 
@@ -29,31 +29,28 @@ from .service import Report
 
 @dataclass(slots=True, kw_only=True)
 class GateKeeper:
-    """Looks at every line of blocked jobs in turn, and prunes uses of limits that are over.
+    """Sweeps over all gates with blocked jobs in turn, and prunes expired uses of rate limits.
 
-    A safety net for what GateWatcher cannot know: records that a crash of the server has lost,
-    changes by processes with older code, and rate limits whose workers have died.
-
-    Args:
-        listen: wake sleeping workers for those that are unblocked.
-        interval: between two runs.
+    This is the safety net for what GateWatcher cannot see: records lost in a server crash, changes
+    made by processes that run older code, and rate limits whose workers have died. With
+    ``listen``, it wakes idle workers for the jobs that it unblocks.
     """
 
     listen: bool = True
     interval: timedelta = timedelta(seconds=1)
     name: str = "gates"
-    # Limits have a cursor of their own, so that no number of waiting dependents delays them.
+    # Limits have their own cursor, so that a large number of blocked dependents cannot delay them.
     _after: str = field(default="", init=False)
     _after_limit: str = field(default=LIMIT, init=False)
-    _called: dict[JobId, str] = field(default_factory=dict, init=False)
+    _last_unblocked: dict[JobId, str] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Unblock jobs that may begin, in the next lines."""
+        """Unblock the jobs that may start at the next gates of the sweep."""
         refilled = prune_uses(connection, limit=batch_size)
         lines = [*self._next_lines(connection), *refilled]
         unblocked = Counter(self._recall_stalled(connection, batch_size))
         called = unblock_waiting(connection, dict.fromkeys(lines, 0))
-        self._called = {one.job_id: one.gate for one in called.limits if one.job_id}
+        self._last_unblocked = {one.job_id: one.gate for one in called.limits if one.job_id}
         return report_unblocked(
             connection,
             unblocked + called.queues,
@@ -71,20 +68,22 @@ class GateKeeper:
         return others + limits
 
     def _recall_stalled(self, connection: psycopg.Connection[Any], batch_size: int) -> list[str]:
-        """Unblock many jobs where nobody has claimed the one that the last run unblocked.
+        """Unblock a whole batch at each limit where the job unblocked last time is still pending.
 
-        Its queue is paused or has no worker, or its tenant is at its cap. Thousands like it may be
-        in line, and would keep the others from a limit that has room.
+        That job's queue is paused or has no worker, or its tenant is at its cap. Thousands like it
+        may be next in line, and would keep other jobs from using the limit's free capacity.
         """
-        unclaimed = find_unclaimed(connection, self._called) if self._called else []
-        stalled = {self._called[job.id]: job.tenant_id for job in unclaimed}
+        unclaimed = (
+            find_unclaimed(connection, self._last_unblocked) if self._last_unblocked else []
+        )
+        stalled = {self._last_unblocked[job.id]: job.tenant_id for job in unclaimed}
         return recall_lines(connection, stalled, limit=batch_size) if stalled else []
 
 
 def report_unblocked(
     connection: psycopg.Connection[Any], queues: Counter[str], *, listen: bool, is_full: bool
 ) -> Report:
-    """Wake workers for the jobs that a step has unblocked in some queues; return its report."""
+    """Wake workers for the jobs that a step has unblocked, counted by queue; return its report."""
     if listen:
         for queue, count in queues.items():
             wake_workers(connection, queue=queue, count=count)
@@ -93,16 +92,16 @@ def report_unblocked(
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class GatePruner:
-    """Deletes what ended jobs have left at gates, their cursors, and keys whose period is over."""
+    """Deletes the gate records and cursors of finished jobs, and expired keys."""
 
     interval: timedelta = timedelta(minutes=10)
     name: str = "gate pruner"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Forget one batch of each."""
-        seats = prune_permits(connection, limit=batch_size)
-        places = prune_positions(connection, limit=batch_size)
+        """Delete one batch of each."""
+        permits = prune_permits(connection, limit=batch_size)
+        positions = prune_positions(connection, limit=batch_size)
         keys = prune_keys(connection, limit=batch_size)
         cursors = prune_cursors(connection, limit=batch_size)
         reservations = prune_reservations(connection, limit=batch_size)
-        return Report(is_full=max(seats, places, keys, cursors, reservations) >= batch_size)
+        return Report(is_full=max(permits, positions, keys, cursors, reservations) >= batch_size)

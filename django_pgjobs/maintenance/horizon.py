@@ -11,29 +11,24 @@ from ..store.maintenance.epochs import Epochs
 class Age:
     """Counts the claims whose dead rows vacuum cannot remove."""
 
-    _begun: Epochs | None = field(default=None, init=False)
+    _start: Epochs | None = field(default=None, init=False)
 
     def claims(self, now: Epochs) -> int:
-        """Return the number of claims; restart the count where vacuum can remove their rows."""
-        if self._begun is None or not is_pinned(self._begun, now):
+        """Return the count, after restarting it if vacuum is able to remove the rows."""
+        if self._start is None or not is_pinned(self._start, now):
             self.restart(now)
             return 0
-        return now.claims - self._begun.claims
+        return now.claims - self._start.claims
 
     def is_pinned(self, now: Epochs) -> bool:
-        """Return whether vacuum is still held back since the count began."""
-        return self._begun is not None and is_pinned(self._begun, now)
+        """Return whether vacuum has been held back ever since the count started."""
+        return self._start is not None and is_pinned(self._start, now)
 
     def restart(self, now: Epochs) -> None:
-        """Count from ``now`` on."""
-        self._begun = now
+        """Restart the count at ``now``."""
+        self._start = now
 
 
-def is_pinned(begun: Epochs, now: Epochs) -> bool:
-    """Return whether something older than ``begun`` still holds back vacuum.
-
-    Args:
-        begun: as read when the count began.
-        now: as read now.
-    """
-    return now.oldest_xid <= begun.next_xid and now.claims >= begun.claims
+def is_pinned(start: Epochs, now: Epochs) -> bool:
+    """Return whether something older than the reading ``start`` still holds back vacuum."""
+    return now.oldest_xid <= start.next_xid and now.claims >= start.claims

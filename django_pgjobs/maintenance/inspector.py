@@ -14,20 +14,20 @@ from ..store.maintenance.upkeep import read_clock
 from .partitions import missing_days
 from .service import Report
 
-#: Further partitions than these are not looked for.
-_DAYS_AT_MOST: Final = 7
+#: How many days ahead to look for partitions.
+_MAX_DAYS: Final = 7
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Inspector:
-    """Writes down the state of the database. The admin and the health check judge it."""
+    """Records the state of the database, for the admin and the health check to evaluate."""
 
     interval: timedelta = timedelta(minutes=1)
     name: str = "inspector"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Look once."""
-        # First and by itself: it names the session whose lock makes the rest fail.
+        """Inspect the server, then the tables."""
+        # Written first and separately: it identifies the session whose lock may fail the rest.
         write_database_state(connection, inspect_server(connection))
         tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))
         write_database_state(connection, tables)
@@ -35,12 +35,12 @@ class Inspector:
 
 
 def count_days_ahead(connection: psycopg.Connection[Any]) -> int:
-    """Return for how many days from tomorrow on every history table has a partition."""
+    """Return the number of days, starting tomorrow, that have partitions in all history tables."""
     now = read_clock(connection).now
     today = now.astimezone(UTC).date()
     missing = [
         day
         for table in PARTITIONED
-        for day in missing_days(list_partitions(connection, table=table), now, _DAYS_AT_MOST)
+        for day in missing_days(list_partitions(connection, table=table), now, _MAX_DAYS)
     ]
-    return min(((day - today).days - 1 for day in missing), default=_DAYS_AT_MOST)
+    return min(((day - today).days - 1 for day in missing), default=_MAX_DAYS)

@@ -1,4 +1,4 @@
-"""Late writers: open transactions that may still write rows into an epoch that is over."""
+"""Late writers: open transactions that may still write rows into a closed epoch."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from ..store.maintenance.epochs import list_writers
 
 @dataclass(slots=True)
 class _Closing:
-    """An epoch that is over, and the transactions that may still write into it or older ones."""
+    """A closed epoch, and the transactions that may still write into it or into older ones."""
 
     epoch: int
     writers: frozenset[str]
@@ -20,26 +20,26 @@ class _Closing:
 
 @dataclass(slots=True)
 class LateWriters:
-    """Finds the old epochs that may have got new rows.
+    """Finds the old epochs that may have received new rows.
 
-    An old epoch is full of dead entries and expensive to scan, so that is done only when a
-    transaction has ended that may have written into it.
+    An old epoch is full of dead entries and expensive to scan, so it is only scanned after the end
+    of a transaction that may have written into it.
     """
 
     _closings: list[_Closing] = field(default_factory=list, init=False)
 
     def close(self, connection: psycopg.Connection[Any], epoch: int) -> None:
-        """Record the transactions that may still write into ``epoch``, which is over."""
+        """Record the transactions that may still write into ``epoch``, which has just closed."""
         writers = list_writers(connection)
         if writers:
             self._closings.append(_Closing(epoch=epoch, writers=writers))
 
     def recheck(self, epoch: int) -> None:
-        """Return ``epoch`` from the next call of ``written`` in any case."""
+        """Make the next call of ``written`` return ``epoch`` unconditionally."""
         self._closings.append(_Closing(epoch=epoch, writers=_ENDED))
 
     def written(self, connection: psycopg.Connection[Any]) -> list[int]:
-        """Return the epochs into which a transaction that has ended may have written."""
+        """Return the epochs that may have been written by transactions that have now ended."""
         if not self._closings:
             return []
         writers = list_writers(connection)
@@ -53,5 +53,5 @@ class LateWriters:
         return written
 
 
-#: The id of no transaction: it counts as one that has just ended.
+#: An id that matches no transaction, and so looks like one that has just ended.
 _ENDED: Final = frozenset({"ended"})

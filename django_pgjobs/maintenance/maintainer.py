@@ -1,4 +1,38 @@
-"""Maintainer: the loop of the maintenance services, with leader election and error handling."""
+"""The maintenance loop: elect a leader, and run each service at its interval in that process.
+
+Leader election
+---------------
+
+Any number of processes may run maintenance on a database. One is the leader and runs the
+services; the others stand by. Leadership is a lease: a row of ``maintenance_leader`` with the
+leader's id and an expiry time. Unlike a session-level advisory lock, a row also works behind
+PgBouncer in transaction mode. Only the server's clock decides whether it has expired.
+
+One upsert, ``take_leadership``, both elects and renews. It succeeds if the row is missing, has
+expired or already belongs to the caller, and sets the expiry one ``TERM`` (15 seconds) ahead. The
+leader repeats it every 3 seconds, between two passes over the services, and a standby every 1 to
+2 seconds.
+
+- Graceful shutdown: the leader deletes the row, and a standby takes over within 2 seconds.
+- Crash: the row remains until it expires, so a takeover takes up to 17 seconds. Workers keep
+  running jobs meanwhile. Cron schedules and the recovery of expired leases are delayed.
+- Pause (a suspended VM, or a pass that outlasts the term): a standby takes over. The old leader
+  notices only at its next renewal, and first completes its pass alongside the new leader.
+- Network partition: the services work through the database, so a leader that cannot reach it can
+  do nothing. It steps down at the first connection error and retries as a candidate, with
+  backoff. It leads again only if no standby holds the lease by then.
+- Database crash or failover: the table is unlogged and comes back empty. The first candidate wins.
+- Another session locks the row: each process that times out on the lock acts as a leader, so that
+  one forgotten transaction cannot stop maintenance.
+
+So there can be two leaders at once, and their writes are not fenced. That does no harm, because
+the election only avoids duplicate work and no service relies on it. Services pick their rows with
+``SKIP LOCKED`` and check their conditions under the row lock, so an attempt is reaped once. A
+unique key in ``cron_runs`` lets each scheduled time fire once. Unblocking a job is only a hint
+that admission checks again. The lowest epoch is never lowered, and ``EpochKeeper`` discards its
+state when another process has moved an epoch. The cost is extra queries, and perhaps a duplicate
+log line or ``schedule_late`` signal.
+"""
 
 from __future__ import annotations
 
@@ -42,33 +76,32 @@ from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: Leadership passes to another process when the leader has not renewed it for this long.
+#: Leadership expires if the leader has not renewed it for this long.
 TERM: Final = timedelta(seconds=15)
 
-#: Rows of one step.
+#: Maximum number of rows in one step.
 BATCH: Final = 1_000
 
-#: Steps of one service before the others get their turn.
-_STEPS_AT_MOST: Final = 100
+#: Maximum number of consecutive steps of one service, so that it cannot starve the others.
+_MAX_STEPS: Final = 100
 
-#: Seconds between two tries to become the leader, and after an error.
+#: Seconds between attempts to become the leader (before jitter), and the first delay on an error.
 _RETRY: Final = 1.0
 
-#: Longest wait after many errors in a row.
+#: Maximum delay after consecutive errors, in seconds.
 _LONGEST_RETRY: Final = 5.0
 
 
 class Maintainer:
-    """Runs every service at its interval, in whichever process leads.
+    """Runs every service at its interval while this process is the leader.
 
-    The services are safe in several processes at once; leadership only saves work. An
-    error ends the step and not the loop.
+    An error aborts the current step, never the loop.
 
     Args:
-        session: a connection of its own.
-        services: to run.
-        random: source of jitter; a seeded one in tests.
-        batch_size: rows of one step.
+        session: a dedicated connection.
+        services: the services, in the order in which they run.
+        random: the source of jitter; tests pass a seeded one.
+        batch_size: the maximum number of rows in one step.
     """
 
     def __init__(
@@ -88,15 +121,15 @@ class Maintainer:
         self._is_leader = False
         self._renew_at = 0.0
         self._due: dict[str, float] = {}
-        #: Changes with each turn of the loop and each step of a service, for a watchdog.
+        #: Grows with each pass of the loop and each step, so that a watchdog can detect a stall.
         self.progress = 0
 
     @classmethod
     def from_settings(cls, settings: PgJobsSettings, registry: Registry) -> Self:
-        """Return a maintainer of every service, with the project's settings."""
+        """Return a maintainer with every service, configured from the project's settings."""
         read_statements()
         services: list[MaintenanceService] = [
-            # First: other services enqueue jobs.
+            # First, because other services enqueue jobs and need unused ids.
             SequenceKeeper(),
             Partitioner(
                 days_ahead=settings.partitions_ahead,
@@ -110,10 +143,10 @@ class Maintainer:
                 backoff_cap=settings.backoff_cap,
                 has_shards=bool(settings.shards),
             ),
-            # Before the stager, which wakes workers for what is pending there.
+            # Before the stager, which wakes workers for the jobs of the resumed queues.
             PauseKeeper(),
             Stager(listen=settings.listen),
-            # Before the scheduler: to tell of what came while no maintenance ran.
+            # Before the scheduler, to report what became overdue while maintenance was down.
             ScheduleWatch(),
             BreakerKeeper(listen=settings.listen),
             GateWatcher(listen=settings.listen),
@@ -141,7 +174,7 @@ class Maintainer:
         ]
         if settings.quotas:
             services += [QuotaKeeper(), BacklogCounter()]
-        # A pooler would lend its session, and the time that it may take, to others.
+        # Not behind a pooler, which would pass the session and its long timeout to other clients.
         if settings.keeps_state and settings.maintenance_ddl is not False:
             services.append(_new_reindexer(settings))
         session = Session(
@@ -150,15 +183,15 @@ class Maintainer:
         return cls(session, services)
 
     def stop(self) -> None:
-        """End ``run`` after the current step.
+        """Make ``run`` return after the current step.
 
-        A signal handler may call it if ``run`` is in another thread than the handler.
+        Safe to call from a signal handler, provided that ``run`` is in a different thread.
         """
         self._stopping.set()
 
     @property
     def is_stopping(self) -> bool:
-        """True after ``stop``."""
+        """Whether ``stop`` has been called."""
         return self._stopping.is_set()
 
     def run(self) -> None:
@@ -171,7 +204,7 @@ class Maintainer:
                 pause = self._turn()
                 failures = 0
             except psycopg.Error as error:
-                # Only the first line: the others may hold a row.
+                # Log only the first line: the others may contain row data.
                 reason = str(error).partition("\n")[0]
                 logger.warning(
                     "Maintenance failed, will retry: %s database=%s", reason, self._session.alias
@@ -185,10 +218,10 @@ class Maintainer:
         logger.info("maintenance stopped: process=%s", self._leader_id)
 
     def run_once(self) -> dict[str, psycopg.Error]:
-        """Run every service once, whoever leads, each until it has nothing more to do.
+        """Run every service once, until it has no more work, whether or not this is the leader.
 
         Returns:
-            The errors of those that failed, by name. The others have run.
+            The errors by service name. A service that fails does not stop the others.
         """
         failed = {}
         for service in self._services:
@@ -201,7 +234,7 @@ class Maintainer:
         return failed
 
     def _turn(self) -> float:
-        """Run the due services; return the seconds until the next is due."""
+        """Run the services that are due; return the number of seconds to sleep."""
         leads = self._lead()
         if leads != self._is_leader:
             self._is_leader = leads
@@ -216,7 +249,7 @@ class Maintainer:
         return max(0.0, min([*self._due.values(), monotonic() + _RETRY]) - monotonic())
 
     def _lead(self) -> bool:
-        """Take or renew the leadership; return whether this process leads."""
+        """Acquire or renew leadership; return whether this process is the leader."""
         if self._is_leader and monotonic() < self._renew_at:
             return True
         self._renew_at = monotonic() + TERM.total_seconds() / 5
@@ -225,18 +258,20 @@ class Maintainer:
                 self._session.connection, name="maintenance", leader_id=self._leader_id, term=TERM
             )
         except errors.LockNotAvailable:
-            # Better several leaders than none while another session locks the row.
+            # Another session has locked the row. Several leaders are better than none.
             return True
 
     def _run_in_turn(self, service: MaintenanceService) -> None:
-        # Due again first, so that no error can lose the service.
+        # Schedule the next run first, so that an error cannot prevent it.
         jitter = 0.9 + 0.2 * self._random.random()
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter
         try:
             self._run_service(service)
         except errors.LockNotAvailable:
-            # On one row or table: the other services go on.
-            logger.warning("The maintenance service %r met a lock, will retry", service.name)
+            # Only one row or table is affected, so the other services can continue.
+            logger.warning(
+                "The maintenance service %r hit a lock timeout, will retry", service.name
+            )
         except (psycopg.OperationalError, errors.ReadOnlySqlTransaction):
             # The server has failed, not the service.
             raise
@@ -244,9 +279,9 @@ class Maintainer:
             logger.exception("The maintenance service %r failed", service.name)
 
     def _run_service(self, service: MaintenanceService) -> None:
-        for _ in range(_STEPS_AT_MOST):
+        for _ in range(_MAX_STEPS):
             self.progress += 1
-            # For the services that use Django's connection too.
+            # Some services also use Django's connection, which must be to the same shard.
             with on_shard(self._session.alias):
                 report = service.run_once(self._session.connection, batch_size=self._batch_size)
             if report.touched or report.notes:
@@ -263,7 +298,7 @@ class Maintainer:
                     self._session.connection, name="maintenance", leader_id=self._leader_id
                 )
         except psycopg.Error as error:
-            logger.info("Leadership was not resigned and will expire: %s", error)
+            logger.info("Could not resign leadership, it will expire instead: %s", error)
         self._session.close()
 
 

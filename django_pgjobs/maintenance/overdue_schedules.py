@@ -16,15 +16,11 @@ from .service import Report
 
 @dataclass(slots=True, kw_only=True)
 class ScheduleWatch:
-    """Sends ``schedule_late`` once for each slot that is a minute overdue.
+    """Sends ``schedule_late`` once for each scheduled time that is a minute overdue.
 
-    It runs apart from the scheduler, so that it also reports slots that the scheduler cannot fire,
-    because it fails or because another session locks a schedule's row. After an interruption of
-    maintenance, the watch reports the slots that were due meanwhile before they are fired. While
-    none runs, ``manage.py pgjobs_health`` reports them.
-
-    Args:
-        interval: between two runs.
+    It is separate from the scheduler, so that it still reports when the scheduler fails or another
+    session has locked a schedule's row. When maintenance resumes after an outage, it reports the
+    overdue schedules before they fire. During the outage, ``manage.py pgjobs_health`` does.
     """
 
     interval: timedelta = timedelta(seconds=30)

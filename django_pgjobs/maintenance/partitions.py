@@ -1,4 +1,4 @@
-"""Partition maintenance: create daily partitions of history ahead, drop them after retention."""
+"""Create the daily history partitions in advance, and drop them after the retention period."""
 
 from __future__ import annotations
 
@@ -40,20 +40,19 @@ from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: How long completions may have to wait for a change of partitions.
+#: The longest that a change of partitions may make job completions wait.
 LOCK_TIMEOUT: Final = timedelta(milliseconds=300)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Partitioner:
-    """Keeps the daily partitions of the history tables.
+    """Creates and drops the daily partitions of the history tables.
 
     Args:
-        days_ahead: partitions to have beyond today's.
-        retention: how long to keep history; None for ever.
-        ddl: whether to create and drop partitions; None for unless that would stop a logical
-            replication. Without, new rows go to the DEFAULT partition, and old ones are deleted.
-        interval: between two runs.
+        days_ahead: the number of partitions to keep ready beyond today's.
+        retention: how long to keep history; None keeps it forever.
+        ddl: whether to create and drop partitions; None does so unless it would break logical
+            replication. Otherwise new rows go to the DEFAULT partition and old rows are deleted.
     """
 
     days_ahead: int
@@ -84,7 +83,7 @@ class Partitioner:
                 if table == "jobs_completed":
                     _keep_dependencies(connection, partition)
                 changed += _drop(connection, partition)
-        # Last: with many rows to move it may meet the statement timeout.
+        # Last, because it may hit the statement timeout if there are many rows to move.
         for table in PARTITIONED:
             changed += _create_past(connection, table, today)
         return Report(touched=changed)
@@ -94,8 +93,8 @@ class Partitioner:
             return self.ddl
         if publications := list_publications(connection):
             logger.warning(
-                "No partitions are created, because that would stop the subscribers of the "
-                "publication %s. manage.py pgjobs_doctor shows what to do.",
+                "Not creating partitions, because that would break replication to the subscribers "
+                "of publication %s. Run manage.py pgjobs_doctor to see how to fix this.",
                 ", ".join(publications),
             )
         return not publications
@@ -111,12 +110,11 @@ class Partitioner:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class HistoryPruner:
-    """Deletes, row by row, finished jobs whose retention ends before that of their partition.
+    """Deletes, row by row, finished jobs with a shorter retention period than their partition.
 
     Args:
-        of_queues: retentions by the name of the queue.
-        of_jobs: retentions by the name of the job.
-        interval: between two runs.
+        of_queues: retention periods by queue name.
+        of_jobs: retention periods by job name.
     """
 
     of_queues: Mapping[str, timedelta]
@@ -125,7 +123,7 @@ class HistoryPruner:
     name: str = "history pruner"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Delete a batch for each retention, with the attempts."""
+        """Delete one batch of jobs, with their attempts, for each retention period."""
         deleted: list[int] = []
         for lock, retentions in (
             (lock_old_history_of_queue, self.of_queues),
@@ -139,13 +137,7 @@ class HistoryPruner:
 
 
 def missing_days(partitions: Sequence[Partition], now: datetime, days_ahead: int) -> list[date]:
-    """Return the UTC days from today on that no partition covers.
-
-    Args:
-        partitions: the existing ones.
-        now: an aware datetime.
-        days_ahead: days beyond today.
-    """
+    """Return the UTC days, from today through ``days_ahead`` days later, without a partition."""
     today = now.astimezone(UTC).date()
     return _uncovered(partitions, [today + timedelta(number) for number in range(days_ahead + 1)])
 
@@ -170,16 +162,16 @@ def _uncovered(partitions: Sequence[Partition], days: Iterable[date]) -> list[da
 def _covers(partition: Partition, day: date) -> bool:
     start = datetime(day.year, day.month, day.day, tzinfo=UTC)
     end = start + timedelta(days=1)
-    begins_before_end = partition.starts_at is None or partition.starts_at < end
+    starts_before_end = partition.starts_at is None or partition.starts_at < end
     ends_after_start = partition.ends_at is None or partition.ends_at > start
-    return begins_before_end and ends_after_start
+    return starts_before_end and ends_after_start
 
 
 def _create_default(connection: psycopg.Connection[Any], table: str) -> list[str]:
     try:
         return [create_default(connection, table=table, lock_timeout=LOCK_TIMEOUT)]
     except errors.LockNotAvailable:
-        logger.info("The DEFAULT partition of %s has to wait for a reader", table)
+        logger.info("Lock timeout creating the DEFAULT partition of %s, will retry", table)
     except (errors.IntegrityError, errors.ProgrammingError) as error:
         logger.error(
             "%s has no DEFAULT partition, and none can be created: %s Move the rows of %s_default "
@@ -201,11 +193,11 @@ def _create(
         )
         return [name]
     except errors.LockNotAvailable:
-        logger.info("Creating the partition of %s for %s has to wait for a reader", table, day)
+        logger.info("Lock timeout creating the partition of %s for %s, will retry", table, day)
     except errors.DuplicateTable as error:
         logger.error(
-            "The partition of %s for %s cannot be created: %s Attach or drop that table; until "
-            "then its rows go to %s_default.",
+            "The partition of %s for %s cannot be created: %s Attach or drop that table. Until "
+            "then, the rows of that day go to %s_default.",
             table,
             day,
             str(error).strip(),
@@ -215,14 +207,14 @@ def _create(
 
 
 def _create_past(connection: psycopg.Connection[Any], table: str, today: date) -> list[str]:
-    """Create partitions for days without maintenance, or their rows would never be dropped."""
+    """Create partitions for days that maintenance missed, whose rows would never be dropped."""
     days = [day for day in list_default_days(connection, table=table) if day < today]
     missing = _uncovered(list_partitions(connection, table=table), days) if days else []
     return [name for day in missing for name in _create(connection, table, day)]
 
 
 def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition) -> None:
-    """Delete what belongs to the jobs of a partition; keep what others need to know of them."""
+    """Delete the records of a partition's jobs, and save the outcomes that other jobs need."""
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
     forget_dependencies(connection, **bounds)
     keep_parents(connection, **bounds)
@@ -234,6 +226,6 @@ def _drop(connection: psycopg.Connection[Any], partition: Partition) -> list[str
     try:
         drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
     except errors.LockNotAvailable:
-        logger.info("Dropping %s has to wait for a reader", partition.name)
+        logger.info("Lock timeout dropping the partition %s, will retry", partition.name)
         return []
     return [partition.name]

@@ -1,4 +1,4 @@
-"""Resume queues whose pause is over."""
+"""Resume queues whose pause has expired."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .service import Report
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PauseKeeper:
-    """Resumes each queue at the time until which it was paused."""
+    """Resumes each paused queue at its ``paused_until`` time."""
 
     interval: timedelta = timedelta(seconds=1)
     name: str = "pauses"

@@ -14,25 +14,22 @@ from .floors import FloorWriter
 from .horizon import Age
 from .late_writers import LateWriters
 
-#: Each costs a claim one more index probe for each tenant.
-MOST_KEPT: Final = 8
+#: Maximum number of kept epochs. Each costs a claim one extra index probe per tenant.
+MAX_KEPT: Final = 8
 
-#: Each further epoch is kept only after so many times as many claims as the one before, so that
-#: there are few, however long the backlog grows.
+#: Each additional kept epoch requires this many times as many claims as the previous one, so that
+#: there are only a few, however long the backlog grows.
 _GROWTH: Final = 4
 
 
 @dataclass(slots=True, kw_only=True)
 class PendingEpochs:
-    """Begins new epochs of pending rows, and moves or keeps the rows of old ones.
+    """Starts new epochs of pending rows, and moves or keeps the rows of old ones.
 
-    Where fewer rows are left than have been claimed, they are moved, which costs less than the
-    claims did. Otherwise they stay, and the old epoch is kept: claims start at its floors.
+    If fewer rows remain than have been claimed, they are moved, which costs less than the claims
+    did. Otherwise they stay and the old epoch is kept: claims start at its floors.
 
-    A process that has just started has no record of earlier moves and scans all epochs.
-
-    Args:
-        claims_per_epoch: dead entries to tolerate.
+    A process that has just started has no record of earlier moves, and scans all epochs.
     """
 
     claims_per_epoch: int
@@ -50,9 +47,9 @@ class PendingEpochs:
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
     ) -> list[JobId]:
-        """Begin an epoch if it is due; move a batch of old rows or keep all. Return moved ids."""
+        """Start an epoch if due; move a batch of old rows or keep them all. Return moved ids."""
         if not self._floors.is_known(epochs):
-            # Another process has moved epochs. Any open transaction may be older than its moves.
+            # Another process has moved epochs, and any open transaction may predate those moves.
             self._floors.adopt(epochs)
             self._late.close(connection, 0)
             self._late.recheck(0)
@@ -66,13 +63,13 @@ class PendingEpochs:
         return self._restamp(connection, epochs, newest, batch_size)
 
     def _move(self, connection: psycopg.Connection[Any], epochs: Epochs) -> int:
-        """Begin an epoch when it is due; return the newest."""
+        """Start an epoch if one is due; return the newest."""
         claims = self._age.claims(epochs)
         if epochs.epoch_low < epochs.epoch or claims < self._count_at:
             return epochs.epoch
         is_long = count_pending(connection, limit=claims) >= claims
         if is_long and not self._may_keep(epochs, claims):
-            # Counting is not free either: count again when the epoch is half as old again.
+            # Counting has a cost too, so wait for 50% more claims before counting again.
             self._count_at = claims * 3 // 2
             return epochs.epoch
         newest = move_epoch(connection)
@@ -82,14 +79,14 @@ class PendingEpochs:
         return newest
 
     def _may_keep(self, epochs: Epochs, claims: int) -> bool:
-        return epochs.kept < MOST_KEPT and claims >= self.claims_per_epoch * _GROWTH**epochs.kept
+        return epochs.kept < MAX_KEPT and claims >= self.claims_per_epoch * _GROWTH**epochs.kept
 
     def _must_keep(self, connection: psycopg.Connection[Any], epochs: Epochs) -> bool:
         if self._is_long is None:
-            # Another process has begun the epoch.
+            # Another process started this epoch.
             limit = self.claims_per_epoch
             self._is_long = (
-                epochs.kept < MOST_KEPT and count_pending(connection, limit=limit) >= limit
+                epochs.kept < MAX_KEPT and count_pending(connection, limit=limit) >= limit
             )
         return self._is_long
 

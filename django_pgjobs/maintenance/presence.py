@@ -14,13 +14,9 @@ from .service import Report
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PresenceKeeper:
-    """Deletes the rows of workers without a heartbeat for two leases.
+    """Deletes the rows of workers that have sent no heartbeat for twice the lease duration.
 
-    By then the reaper has returned their jobs.
-
-    Args:
-        lease: how long a lease lasts.
-        interval: between two runs.
+    By then, the reaper has requeued their jobs.
     """
 
     lease: timedelta
@@ -28,5 +24,5 @@ class PresenceKeeper:
     name: str = "presence"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Delete every worker that is lost."""
+        """Delete the rows of all lost workers."""
         return Report(touched=forget_lost_workers(connection, lost_after=2 * self.lease))

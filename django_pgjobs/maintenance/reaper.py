@@ -1,4 +1,4 @@
-"""Reaper: end attempts whose lease has expired, and return the jobs of dead workers."""
+"""Reaper: end attempts whose lease has expired, and requeue the jobs of dead workers."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ from ..store.monitoring.minutes import MinuteCount, count_minute
 from ..store.monitoring.statistics import DEAD, LOST, Statistic, add_statistics
 from .service import Report
 
-#: The reaper was suspended, or a clock has stepped, when its own time and the server's differ by
-#: more than this part of a lease.
+#: The fraction of a lease by which a run may be late, or the two clocks may disagree. Beyond that,
+#: the reaper assumes that it was suspended or that a clock has jumped.
 _TOLERANCE: Final = 0.5
 
 
@@ -27,17 +27,12 @@ _TOLERANCE: Final = 0.5
 class Reaper:
     """Ends attempts whose lease has expired.
 
-    An expired lease proves that a worker is dead only if the worker could have renewed it. After a
-    time in which it perhaps could not (the server was just started, the reaper itself was
-    suspended or met an error, a clock stepped) every running lease first gets one lease of grace;
-    otherwise a restart of the server would run every job in flight twice.
+    An expired lease only proves that a worker is dead if the worker was able to renew it. That is
+    in doubt after a server restart, a clock jump, or a suspension or error of the reaper itself.
+    Every running attempt then gets a grace period of one lease before anything is reaped.
+    Otherwise, a server restart would run every job in flight twice.
 
-    Args:
-        lease: how long a lease lasts.
-        interval: between two runs.
-        backoff_base: see sql/maintain/reap_leases.sql.
-        backoff_cap: see there.
-        has_shards: see there.
+    See sql/maintain/reap_leases.sql for ``backoff_base``, ``backoff_cap`` and ``has_shards``.
     """
 
     lease: timedelta
@@ -49,17 +44,17 @@ class Reaper:
     _last: tuple[datetime, float] | None = field(default=None, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Reap one batch; or grant grace instead, and reap nothing."""
+        """Reap one batch, or grant a grace period instead."""
         last, self._last = self._last, None
         clock = read_clock(connection)
-        began = monotonic()
+        started = monotonic()
         if last is None:
             is_trusted = clock.uptime > self.lease
         else:
-            is_trusted = not _has_gap(last, (clock.now, began), self.lease, self.interval)
+            is_trusted = not _has_gap(last, (clock.now, started), self.lease, self.interval)
         if not is_trusted:
             extended = grant_grace(connection, grace=self.lease)
-            self._last = (clock.now, began)
+            self._last = (clock.now, started)
             return Report(notes={"grace": len(extended)})
         reaped = reap_leases(
             connection,
@@ -70,8 +65,8 @@ class Reaper:
         )
         for attempt in reaped:
             signals.attempt_lost.send_robust(type(self), attempt=attempt)
-        # Only a run that has succeeded shows that there was no outage.
-        self._last = (clock.now, began)
+        # Set only now: a run has to succeed to show that there was no outage.
+        self._last = (clock.now, started)
         _count(connection, reaped)
         return Report(
             touched=[attempt.id for attempt in reaped], is_full=len(reaped) >= batch_size
@@ -79,7 +74,7 @@ class Reaper:
 
 
 def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt]) -> None:
-    """Add lost attempts, and jobs that died of it, to the statistics and the charts."""
+    """Add the lost attempts, and the jobs that are now dead, to the statistics and charts."""
     counts = Counter((LOST, attempt.queue_name, attempt.job_name) for attempt in reaped)
     counts.update(
         (DEAD, attempt.queue_name, attempt.job_name)
@@ -103,13 +98,9 @@ def _has_gap(
     lease: timedelta,
     interval: timedelta,
 ) -> bool:
-    """Return whether leases may have expired although their workers live.
+    """Return whether leases may have expired even though their workers are alive.
 
-    Args:
-        last: the server's clock and this process's monotonic one, at the last run.
-        this: both now.
-        lease: how long a lease lasts.
-        interval: between two runs.
+    ``last`` and ``this`` are the server's clock and the local monotonic clock at the two runs.
     """
     by_server = (this[0] - last[0]).total_seconds()
     by_process = this[1] - last[1]

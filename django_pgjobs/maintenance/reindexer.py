@@ -16,29 +16,28 @@ from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: How long it waits for others. Nobody waits for it but vacuum.
+#: How long a rebuild waits for other transactions. It blocks nothing but vacuum meanwhile.
 LOCK_TIMEOUT: Final = timedelta(seconds=30)
 
-#: Of a statement: a table of a million jobs takes seconds, and a slow disk longer.
+#: Generous: a table with a million jobs takes seconds, but longer on a slow disk.
 STATEMENT_TIMEOUT: Final = timedelta(hours=1)
 
-#: An index is not built again until it has so many times the size that it had afterwards.
+#: An index is only rebuilt again once it has grown by this factor since its last rebuild.
 _GROWTH: Final = 2
 
 
 @dataclass(slots=True, kw_only=True)
 class Reindexer:
-    """Builds one index at a time again, in a thread of its own: the other services go on.
+    """Rebuilds one index at a time, in a separate thread so that other services keep running.
 
-    The server finishes an index also when this process ends meanwhile. What it could not finish is
-    invalid, and removed in the next run.
+    The server completes a rebuild even if this process exits meanwhile. A failed rebuild leaves an
+    invalid index behind, which the next run removes.
 
     Args:
-        session: a connection of its own, used only while there is something to do.
-        least_bytes: smaller indexes are left alone.
-        entry_bytes: more than this for each entry is bloat; ours need 40 to 80 when they are new.
-        longest: nothing is begun while a transaction has been open for longer.
-        interval: between two runs.
+        session: a dedicated connection, open only during a rebuild.
+        least_bytes: smaller indexes are ignored.
+        entry_bytes: more bytes per entry count as bloat. Our indexes need 40 to 80 when new.
+        longest: no rebuild starts while a transaction has been open for longer than this.
     """
 
     session: Session
@@ -51,7 +50,7 @@ class Reindexer:
     _sizes: dict[str, int] = field(default_factory=dict, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Begin to mend the index that needs it most, unless one is being mended."""
+        """Start rebuilding the index that needs it most, unless a rebuild is in progress."""
         if self._thread is not None and self._thread.is_alive():
             return Report()
         unfit = list_unfit_indexes(
@@ -64,30 +63,30 @@ class Reindexer:
         if index is None:
             return Report()
         self._thread = threading.Thread(
-            target=self._mend, args=(index,), name="pgjobs-reindexer", daemon=True
+            target=self._rebuild, args=(index,), name="pgjobs-reindexer", daemon=True
         )
         self._thread.start()
         return Report(touched=[index.name])
 
     def wait(self) -> None:
-        """Return when no index is being mended."""
+        """Wait for the current rebuild, if there is one."""
         if self._thread is not None:
             self._thread.join()
 
     def _is_due(self, index: UnfitIndex) -> bool:
-        # Long keys need more than entry_bytes: building would not help.
+        # An index with long keys exceeds entry_bytes even when new, so a rebuild would not help.
         return not index.is_valid or index.bytes >= _GROWTH * self._sizes.get(index.name, 0)
 
-    def _mend(self, index: UnfitIndex) -> None:
+    def _rebuild(self, index: UnfitIndex) -> None:
         try:
             size = repair_index(self.session.connection, index, lock_timeout=LOCK_TIMEOUT)
         except psycopg.Error as error:
             reason = str(error).partition("\n")[0]
-            logger.warning("index not mended, will retry: index=%s %s", index.name, reason)
+            logger.warning("index rebuild failed, will retry: index=%s %s", index.name, reason)
         else:
             self._sizes[index.name] = size
             logger.info(
-                "index mended: index=%s bytes_before=%s bytes=%s", index.name, index.bytes, size
+                "index rebuilt: index=%s bytes_before=%s bytes=%s", index.name, index.bytes, size
             )
         finally:
             self.session.close()

@@ -20,13 +20,10 @@ from .horizon import Age
 
 @dataclass(slots=True, kw_only=True)
 class RunningEpochs:
-    """Begins new epochs of running rows, and moves the rows of old ones.
+    """Starts new epochs of running rows, and moves the rows of old ones.
 
-    Caps are counted from the lowest epoch on, and a running row below it would not be counted.
-    So the lowest is raised only after every claim has ended that may have read an older one.
-
-    Args:
-        claims_per_epoch: dead entries to tolerate.
+    Tenant caps count running rows from the lowest epoch up, and would miss a row below it. So the
+    lowest epoch is only raised after every claim that may have read an older one has ended.
     """
 
     claims_per_epoch: int
@@ -36,7 +33,7 @@ class RunningEpochs:
     def step(
         self, connection: psycopg.Connection[Any], epochs: Epochs, *, batch_size: int
     ) -> list[JobId]:
-        """Begin an epoch when it is due; then move one batch of rows. Return their ids."""
+        """Start an epoch if one is due, then move one batch of rows. Return their ids."""
         newest, lowest = epochs.running_epoch, epochs.running_epoch_low
         if self._claims is None:
             # Another process may have left rows in any epoch.

@@ -1,4 +1,4 @@
-"""Cron scheduler: enqueue a job for each due slot of each schedule."""
+"""Cron scheduler: enqueue a job for each due tick (scheduled time; "slot" in the schema)."""
 
 from __future__ import annotations
 
@@ -30,27 +30,26 @@ from ..store.schedules import (
 )
 from .due import Decision, decide, jitter_of
 from .service import Report
-from .unique_slots import fire_unique, part_unique
+from .unique_slots import fire_unique, split_unique
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: Bound the length of one transaction: each schedule may have a thousand slots to catch up with.
-SCHEDULES_AT_MOST: Final = 200
-SLOTS_AT_MOST: Final = 2_000
+#: These keep a transaction short: each schedule may have a thousand ticks to catch up on.
+MAX_SCHEDULES: Final = 200
+MAX_TICKS: Final = 2_000
 
-#: Until a schedule that cannot be fired is tried again.
+#: The delay before an invalid schedule is tried again.
 _TRY_AGAIN: Final = timedelta(minutes=10)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Scheduler:
-    """Enqueues one job for each slot of each enabled schedule.
+    """Enqueues one job for each tick of each enabled schedule.
 
     Args:
-        registry: has queue, priority and attempts of jobs whose code is installed.
-        defaults: for the other jobs.
-        listen: wake sleeping workers.
-        interval: between two runs.
+        registry: provides the queue, priority and attempts of jobs whose code is installed.
+        defaults: provides them for all other jobs.
+        listen: whether to wake idle workers.
     """
 
     registry: Registry
@@ -66,14 +65,11 @@ class Scheduler:
         batch_size: int,
         now: datetime | None = None,
     ) -> Report:
-        """Fire the due slots, in one transaction under the schedules' row locks.
+        """Fire the due ticks of up to ``batch_size`` schedules, in one locking transaction.
 
-        Args:
-            connection: to the tables, at READ COMMITTED.
-            batch_size: most schedules.
-            now: None for the server's clock; only tests pass a value.
+        The connection must use READ COMMITTED. Only tests pass ``now``.
         """
-        limit = min(batch_size, SCHEDULES_AT_MOST)
+        limit = min(batch_size, MAX_SCHEDULES)
         with connection.transaction():
             schedules = lock_due_schedules(connection, limit=limit, now=now)
             decisions = _decide_all(schedules, _unfinished(connection, schedules))
@@ -93,7 +89,7 @@ class Scheduler:
             if isinstance(decision, Decision)
             for firing in self._firings(schedule, decision)
         ]
-        firings, held = part_unique(connection, firings)
+        firings, held = split_unique(connection, firings)
         fired = fire_unique(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)
@@ -123,7 +119,7 @@ class Scheduler:
                 definition,
                 self.defaults,
                 payload=schedule.payload,
-                # A slot that has waited for a job has waited enough.
+                # A tick that has already waited for the previous job gets no further delay.
                 jitter=timedelta(0)
                 if slot == schedule.queued_slot_at
                 else jitter_of(schedule, slot),
@@ -135,12 +131,7 @@ class Scheduler:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SlotPruner:
-    """Deletes the records of slots when the history of their jobs is gone too.
-
-    Args:
-        retention: how long history is kept; None for ever.
-        interval: between two runs.
-    """
+    """Deletes the records of past ticks after the history retention period, if there is one."""
 
     retention: timedelta | None
     interval: timedelta = timedelta(minutes=10)
@@ -168,11 +159,11 @@ def _unfinished(
 def _decide_all(
     schedules: Sequence[DueSchedule], unfinished: set[JobId]
 ) -> list[tuple[DueSchedule, Decision | InvalidSchedule]]:
-    """Return a decision for each schedule, or for the first ones if those have enough slots."""
+    """Return a decision for each schedule in order, stopping once enough ticks are to fire."""
     decisions: list[tuple[DueSchedule, Decision | InvalidSchedule]] = []
     slots = 0
     for schedule in schedules:
-        if slots >= SLOTS_AT_MOST:
+        if slots >= MAX_TICKS:
             break
         decision = _decide(schedule, unfinished)
         decisions.append((schedule, decision))
@@ -184,14 +175,14 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
     try:
         decision = decide(schedule, is_unfinished=schedule.last_job_id in unfinished)
     except InvalidSchedule as error:
-        # One bad row must not stop the others. It is tried again later: perhaps only this process
-        # lacks the data of its time zone.
+        # One bad row must not stop the others. It is retried later, because the cause may just be
+        # time zone data that this process lacks.
         logger.error("The schedule %r cannot be fired: %s", schedule.name, error)
         return error
     if decision.is_cut:
         logger.warning(
-            "The schedule %r missed more slots than it catches up with; the earliest are not "
-            "fired.",
+            "The schedule %r missed more runs than its catch_up_limit allows. The earliest ones "
+            "are skipped.",
             schedule.name,
         )
     return decision

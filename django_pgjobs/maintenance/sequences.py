@@ -1,4 +1,4 @@
-"""Advance sequences that are behind their rows, so that no job gets the id of another."""
+"""Advance sequences that lag behind their tables, so that no job id is issued twice."""
 
 from __future__ import annotations
 
@@ -25,5 +25,5 @@ class SequenceKeeper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Advance the sequences that lag."""
         if advanced := advance_sequences(connection):
-            logger.warning("sequences were behind the rows, and were advanced: %s", advanced)
+            logger.warning("Advanced sequences that lagged behind their tables: %s", advanced)
         return Report(touched=advanced)

@@ -15,9 +15,9 @@ class Report:
     """The result of a step.
 
     Attributes:
-        touched: ids or names of the changed rows.
-        is_full: the step has reached its batch size; there may be more to do.
-        notes: further values for the log, by name.
+        touched: the ids or names of the changed rows.
+        is_full: whether the step reached its batch size, so that there may be more to do.
+        notes: additional values to log, by name.
     """
 
     touched: Sequence[Any] = ()
@@ -26,22 +26,22 @@ class Report:
 
 
 class MaintenanceService(Protocol):
-    """One task of maintenance. Safe to run in several processes at once."""
+    """One maintenance task. It must be safe to run in several processes at once."""
 
     @property
     def name(self) -> str:
-        """For logs and leadership."""
+        """A unique name, used in logs and signals."""
         ...
 
     @property
     def interval(self) -> timedelta:
-        """Between two runs."""
+        """The time between runs."""
         ...
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Process one batch; return a report of the changes.
 
         Raises:
-            psycopg.Error: the step failed; nothing is half done.
+            psycopg.Error: the step failed, without leaving partial changes.
         """
         ...

@@ -1,4 +1,4 @@
-"""Make due jobs pending and wake workers for pending ones, and expire those that came too late."""
+"""Make due jobs pending, wake workers for pending jobs, and cancel jobs that have expired."""
 
 from __future__ import annotations
 
@@ -15,23 +15,19 @@ from ..store.execute import JobId
 from ..store.maintenance.upkeep import expire_jobs
 from .service import Report
 
-#: Idle workers to wake for each queue with pending jobs. More than one, because a worker that has
-#: just died still counts as idle; no more, because a worker that takes all it can wakes the next.
-_WOKEN: Final = 3
+#: How many idle workers to wake per queue with pending jobs. One is too few, because a worker that
+#: has just died still looks idle. A few suffice, because a worker that fills up wakes the next.
+_WORKERS_TO_WAKE: Final = 3
 
-_QUEUES_AT_MOST: Final = 1_000
+_MAX_QUEUES: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stager:
-    """Stages due jobs, and wakes idle workers wherever jobs are pending.
+    """Makes due jobs pending and, with ``listen``, wakes idle workers for queues with such jobs.
 
-    So an idle worker sees every job that can be claimed within about a second, whatever made it
-    so, and whether or not anybody was notified then. See docs/explanation/wake-ups.md.
-
-    Args:
-        listen: wake idle workers.
-        interval: between two runs.
+    An idle worker therefore sees every claimable job within about a second, however it became
+    claimable and whether or not a notification was sent. See docs/internals/claiming.md.
     """
 
     listen: bool = True
@@ -39,10 +35,10 @@ class Stager:
     name: str = "stager"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Stage one batch, and wake workers for what is pending now."""
+        """Stage one batch, then wake workers for all queues with pending jobs."""
         staged = stage_jobs(connection, limit=batch_size)
-        if self.listen and (queues := list_queues(connection, limit=_QUEUES_AT_MOST)):
-            wake_idle_workers(connection, queues, count=_WOKEN)
+        if self.listen and (queues := list_queues(connection, limit=_MAX_QUEUES)):
+            wake_idle_workers(connection, queues, count=_WORKERS_TO_WAKE)
         return Report(
             notes={"staged": staged.staged} if staged.staged else None,
             is_full=staged.staged >= batch_size,
@@ -64,6 +60,6 @@ class Expirer:
 
     @classmethod
     def report(cls, expired: Sequence[JobId]) -> None:
-        """Send the signal about jobs that have expired."""
+        """Send ``jobs_cancelled`` for the jobs that have expired."""
         if expired:
             signals.jobs_cancelled.send_robust(cls, job_ids=expired, reason="expired")

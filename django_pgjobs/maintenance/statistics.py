@@ -1,4 +1,4 @@
-"""Statistics: note what is pending, merge histograms, and remove old minutes."""
+"""Statistics: sample pending counts, merge histograms, and delete old per-minute counts."""
 
 from __future__ import annotations
 
@@ -13,24 +13,22 @@ from ..store.monitoring.queues import read_queues
 from ..store.monitoring.statistics import merge_statistics
 from .service import Report
 
-#: The same hour of the day before can still be compared.
+#: Long enough to compare with the same hour of the previous day.
 KEPT: Final = timedelta(hours=25)
 
-#: Pending jobs of a queue are counted no further. Where there are more, their growth is not known.
-_PENDING_AT_MOST: Final = 10_000
+#: Counting a queue's pending jobs stops here. The growth of a longer queue is unknown.
+_MAX_PENDING: Final = 10_000
 
-#: Far more than the buckets of all jobs of a site: else merging would not make rows fewer.
-_MERGED_AT_MOST: Final = 100_000
+#: Must far exceed the number of buckets of all jobs, or merging would not reduce the row count.
+_MAX_MERGED: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PendingSampler:
-    """Notes how many jobs of each queue are pending, so that charts show what comes in.
+    """Records the number of pending jobs in each queue, so that charts can show the inflow.
 
-    Twice a minute, so that no minute is left out.
-
-    Args:
-        silent_after: a worker without a heartbeat for so long does not count.
+    It runs twice a minute so that no minute is missed. A worker counts as unresponsive after
+    ``silent_after`` without a heartbeat.
     """
 
     silent_after: timedelta
@@ -38,10 +36,10 @@ class PendingSampler:
     name: str = "pending"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Look at every queue once."""
-        queues = read_queues(connection, limit=_PENDING_AT_MOST, silent_after=self.silent_after)
+        """Sample every queue."""
+        queues = read_queues(connection, limit=_MAX_PENDING, silent_after=self.silent_after)
         pending = {
-            queue.queue_name: queue.pending if queue.pending < _PENDING_AT_MOST else None
+            queue.queue_name: queue.pending if queue.pending < _MAX_PENDING else None
             for queue in queues
         }
         note_pending(connection, pending)
@@ -50,20 +48,20 @@ class PendingSampler:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class StatisticsKeeper:
-    """Merges what workers append, so that the statistics stay as small as what they say."""
+    """Merges the rows that workers append into one per bucket, to keep the table small."""
 
     interval: timedelta = timedelta(minutes=5)
     name: str = "statistics"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Merge everything that can be merged."""
-        merge_statistics(connection, limit=_MERGED_AT_MOST)
+        merge_statistics(connection, limit=_MAX_MERGED)
         return Report()
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MinutePruner:
-    """Removes the counts of minutes that no chart shows."""
+    """Deletes the per-minute counts that are too old for any chart."""
 
     interval: timedelta = timedelta(minutes=10)
     name: str = "minutes"

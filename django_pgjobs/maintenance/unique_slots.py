@@ -1,4 +1,4 @@
-"""Slots of unique jobs: fire those whose key no unfinished job holds."""
+"""Schedules of unique jobs: fire a tick only if no unfinished job holds its idempotency key."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from psycopg.errors import LockNotAvailable, UniqueViolation
 from ..store.schedules import FiredSlot, Firing, find_held_slots, fire_slots
 
 
-def part_unique(
+def split_unique(
     connection: psycopg.Connection[Any], firings: Sequence[Firing]
 ) -> tuple[list[Firing], list[Firing]]:
-    """Return the slots to fire, and those that an unfinished job stands for."""
+    """Return the ticks to fire, and those that would duplicate an unfinished job."""
     if not any(firing.idempotency_key for firing in firings):
         return list(firings), []
     held = {slot.position for slot in find_held_slots(connection, firings)}
@@ -33,10 +33,10 @@ def part_unique(
 def fire_unique(
     connection: psycopg.Connection[Any], firings: Sequence[Firing], *, now: datetime | None
 ) -> list[FiredSlot]:
-    """Enqueue the jobs of some slots, in the transaction that is open.
+    """Enqueue the jobs of the given ticks, in the current transaction.
 
-    Maintenance waits for nobody: where somebody enqueues a job with the same key at this very
-    moment, the slot's job goes without one.
+    Maintenance must not wait for other sessions. If one is enqueueing a job with the same key at
+    this moment, the scheduled jobs are enqueued without their keys.
     """
     try:
         with connection.transaction():

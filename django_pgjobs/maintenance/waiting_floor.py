@@ -11,23 +11,20 @@ from ..store.maintenance.epochs import Epochs, find_waiting_floor, list_writers,
 from .horizon import Age
 
 #: The floor at which the stager scans the whole index.
-_GROUND: Final = 1
+_NO_FLOOR: Final = 1
 
-#: Most steps to wait for the transactions that may still write below a new floor.
-_STEPS_AT_MOST: Final = 8
+#: Maximum number of steps to wait for transactions that may still write below a new floor.
+_MAX_STEPS: Final = 8
 
 
 @dataclass(slots=True, kw_only=True)
 class WaitingFloor:
-    """Raises the floor of waiting rows above the dead entries of staged ones.
+    """Raises the floor of waiting rows above the dead index entries that staged jobs leave.
 
-    Waiting rows are written with a time in the future. So no new rows appear below a time that has
-    passed, but those of transactions that are already writing: the floor is raised once they have
-    ended, or without those that take long, and lowered again when one of those ends. It is also
-    lowered when the clock has gone back, and when vacuum can do its work.
-
-    Args:
-        claims_per_epoch: dead entries to tolerate.
+    Waiting rows are written with a time in the future, so only transactions that are already
+    writing can add a row below a time that has passed. The floor is raised once they have ended.
+    If some take too long, it is raised anyway, and lowered again when one of them ends. It is also
+    lowered when the clock has been set back, and when vacuum is no longer held back.
     """
 
     claims_per_epoch: int
@@ -43,23 +40,23 @@ class WaitingFloor:
         self._check_at = self.claims_per_epoch
 
     def step(self, connection: psycopg.Connection[Any], epochs: Epochs) -> None:
-        """Raise or lower the floor when that is due."""
+        """Raise or lower the floor if needed."""
         is_pinned = self._age.is_pinned(epochs)
         claims = self._age.claims(epochs)
-        if epochs.waiting_floor > _GROUND and (
+        if epochs.waiting_floor > _NO_FLOOR and (
             not is_pinned or epochs.has_future_floor or self._is_written(connection)
         ):
-            set_waiting_floor(connection, floor=_GROUND)
+            set_waiting_floor(connection, floor=_NO_FLOOR)
             self._wanted, self._late, self._check_at = None, frozenset(), 1
         elif self._wanted is not None:
             self._raise(connection, epochs, self._wanted)
         elif claims >= self._check_at:
             self._wanted = find_waiting_floor(connection)
-            # Listed after the scan: a transaction that neither has seen writes a later time.
+            # List them after the scan: a transaction that both have missed writes a later time.
             self._writers, self._waited = list_writers(connection), 0
 
     def _is_written(self, connection: psycopg.Connection[Any]) -> bool:
-        """Return whether a transaction has ended that was too slow to wait for."""
+        """Return whether one of the transactions that were too slow to wait for has ended."""
         if not self._late:
             return False
         before = self._late
@@ -69,7 +66,7 @@ class WaitingFloor:
     def _raise(self, connection: psycopg.Connection[Any], epochs: Epochs, floor: int) -> None:
         self._writers &= list_writers(connection)
         self._waited += 1
-        if self._writers and self._waited < _STEPS_AT_MOST:
+        if self._writers and self._waited < _MAX_STEPS:
             return
         # The transactions that have ended meanwhile may have written earlier times.
         set_waiting_floor(connection, floor=min(floor, find_waiting_floor(connection)))

@@ -1,4 +1,4 @@
-"""Statements of operators: cancel, redrive and find jobs, and end leases."""
+"""Statements behind operator actions: cancel, redrive and find jobs, and expire leases."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from .execute import Executor, JobId, fetch_rows, fetch_values, run
 
 @dataclass(frozen=True, slots=True)
 class UsedFiles:
-    """The files that jobs up to ``last_id`` refer to; that is None when no job was left."""
+    """The files that jobs up to ``last_id`` refer to. ``last_id`` is None if no jobs remained."""
 
     names: list[str]
     last_id: JobId | None
@@ -41,11 +41,11 @@ class RedrivenJob:
 
 @dataclass(frozen=True, slots=True)
 class RescheduledJob:
-    """A job that got another time, or would have expired by then.
+    """A job that was rescheduled, or was not because it would have expired by then.
 
     Attributes:
-        queue_name: where it is pending now.
-        gate: what it waits for, or else its group.
+        queue_name: its queue, if it is now pending.
+        gate: the gate that blocks it, or else its group.
     """
 
     id: JobId
@@ -57,7 +57,7 @@ class RescheduledJob:
 
 @dataclass(frozen=True, slots=True)
 class PrioritizedJob:
-    """A job that got another priority."""
+    """A job whose priority was changed."""
 
     id: JobId
     tenant_id: int
@@ -73,13 +73,11 @@ class PurgedJob:
 
 @dataclass(frozen=True, slots=True)
 class Ends:
-    """How redriven jobs have fared since.
+    """The number of redriven jobs with each outcome.
 
     Attributes:
-        completed: succeeded.
-        failed: an attempt has failed again, whether or not another one follows.
-        dead: those of them that have ended without success, or are gone.
-        unfinished: wait or run.
+        failed: jobs that failed another attempt, whether or not they will be retried.
+        dead: jobs that finished without success or were deleted.
     """
 
     completed: int = 0
@@ -93,12 +91,12 @@ class FoundJobs:
     """One batch of a search: the jobs that match, and where to continue.
 
     Attributes:
-        ids: of the jobs that match, ascending.
-        tenants: theirs.
-        exceptions: how many of them an operation treats apart: unfinished ones that run, and
-            finished ones whose idempotency key an unfinished job holds.
-        last_id: the last id that was examined; None when there was none.
-        examined: number of rows.
+        ids: the matching jobs, in ascending order.
+        tenants: the tenants of those jobs.
+        exceptions: how many of them an operation treats specially: running jobs, and finished
+            jobs whose idempotency key is held by an unfinished job.
+        last_id: the last id that was examined; None if there was none.
+        examined: the number of rows examined.
     """
 
     ids: list[JobId]
@@ -110,7 +108,7 @@ class FoundJobs:
 
 @dataclass(frozen=True, slots=True)
 class CountedJobs:
-    """How many jobs match, of how many tenants; how many of them run; and some of their ids."""
+    """The number of matching jobs, of their tenants and of running ones, with sample ids."""
 
     jobs: int
     tenants: int
@@ -119,7 +117,7 @@ class CountedJobs:
 
 
 class Wanted(TypedDict):
-    """The values of a filter as parameters; None for any."""
+    """A filter as statement parameters. None matches any value."""
 
     status: str | None
     job_name: str | None
@@ -137,7 +135,7 @@ def cancel_jobs(
     reason: str | list[str],
     error_class: str | None = None,
 ) -> list[CancelledJob]:
-    """Cancel jobs, for one reason or each for its own. See sql/administer/cancel_jobs.sql."""
+    """Cancel jobs, with one reason for all or one for each. See sql/administer/cancel_jobs.sql."""
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
     params = {"ids": list(ids), "reasons": reasons, "error_class": error_class}
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
@@ -151,7 +149,7 @@ def redrive_jobs(connection: Executor, ids: Sequence[JobId]) -> list[RedrivenJob
 def reschedule_jobs(
     connection: Executor, ids: Sequence[JobId], *, at: datetime | None, delay: timedelta | None
 ) -> list[RescheduledJob]:
-    """Give waiting jobs another time. See sql/administer/reschedule_jobs.sql."""
+    """Change when waiting jobs run. See sql/administer/reschedule_jobs.sql."""
     params = {"ids": list(ids), "scheduled_at": at, "delay": delay}
     return fetch_rows(connection, "administer/reschedule_jobs", params, RescheduledJob)
 
@@ -159,7 +157,7 @@ def reschedule_jobs(
 def prioritize_jobs(
     connection: Executor, ids: Sequence[JobId], *, priority: int
 ) -> list[PrioritizedJob]:
-    """Give unfinished jobs another priority. See sql/administer/prioritize_jobs.sql."""
+    """Change the priority of unfinished jobs. See sql/administer/prioritize_jobs.sql."""
     params = {"ids": list(ids), "priority": priority}
     return fetch_rows(connection, "administer/prioritize_jobs", params, PrioritizedJob)
 
@@ -172,7 +170,7 @@ def expire_leases(
     interval: timedelta,
     lease: timedelta,
 ) -> list[JobId]:
-    """Let the leases of a silent worker end now. See sql/administer/expire_leases.sql."""
+    """Expire an unresponsive worker's leases now. See sql/administer/expire_leases.sql."""
     params = {
         "worker_id": worker_id,
         "silent_after": silent_after,
@@ -183,19 +181,19 @@ def expire_leases(
 
 
 def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[PurgedJob]:
-    """Delete jobs that do not run. See sql/administer/purge_jobs.sql."""
+    """Delete jobs that are not running. See sql/administer/purge_jobs.sql."""
     return fetch_rows(connection, "administer/purge_jobs", {"ids": list(ids)}, PurgedJob)
 
 
 def count_ends(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
-    """Count how redriven jobs have fared since. See sql/administer/count_ends.sql."""
+    """Count the outcomes of redriven jobs. See sql/administer/count_ends.sql."""
     params = {"ids": list(ids), "since": since}
     (ends,) = fetch_rows(connection, "administer/count_ends", params, Ends)
     return ends
 
 
 def list_bulk_actions(connection: Executor) -> list[int]:
-    """Return the ids of bulk acts that have not ended. See sql/administer/list_bulk_actions.sql."""
+    """Return the ids of unfinished bulk actions. See sql/administer/list_bulk_actions.sql."""
     return fetch_values(connection, "administer/list_bulk_actions", {})
 
 
@@ -242,27 +240,27 @@ def find_unsuccessful_jobs(
 def find_chosen_jobs(
     connection: Executor, ids: Sequence[int], *, tenants: Collection[int] | None
 ) -> FoundJobs:
-    """Find jobs by their ids, of some tenants. See sql/administer/find_chosen_jobs.sql."""
+    """Find jobs by id, within the given tenants. See sql/administer/find_chosen_jobs.sql."""
     params = {"ids": list(ids), "tenants": None if tenants is None else list(tenants)}
     (found,) = fetch_rows(connection, "administer/find_chosen_jobs", params, FoundJobs)
     return found
 
 
 def read_last_id(connection: Executor) -> JobId:
-    """Return the highest id of a job so far. See sql/administer/read_last_id.sql."""
+    """Return the highest job id issued so far. See sql/administer/read_last_id.sql."""
     (last_id,) = fetch_values(connection, "administer/read_last_id", {})
     return JobId(last_id)
 
 
 def list_payload_files(connection: Executor, *, after_id: int, limit: int) -> UsedFiles:
-    """Find the files of the next jobs' arguments. See sql/administer/list_payload_files.sql."""
+    """Find the argument files of a batch of jobs. See sql/administer/list_payload_files.sql."""
     params = {"after_id": after_id, "limit": limit}
     (found,) = fetch_rows(connection, "administer/list_payload_files", params, UsedFiles)
     return found
 
 
 def erase_jobs(connection: Executor, ids: Sequence[JobId]) -> int:
-    """Remove what may be personal from finished jobs. See sql/administer/erase_jobs.sql."""
+    """Remove potentially personal data from finished jobs. See sql/administer/erase_jobs.sql."""
     (jobs,) = fetch_values(connection, "administer/erase_jobs", {"ids": bigints(ids)})
     return int(jobs)
 
@@ -274,6 +272,6 @@ def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
 
 
 def erase_text(connection: Executor, text: str) -> int:
-    """Remove a text from what belongs to no job. See sql/administer/erase_text.sql."""
+    """Remove a string from records outside of jobs. See sql/administer/erase_text.sql."""
     (entries,) = fetch_values(connection, "administer/erase_text", {"text": text})
     return int(entries)

@@ -1,4 +1,4 @@
-"""Statements of circuit breakers: their states, the jobs they hold, and outcome counts."""
+"""Statements for circuit breakers: their states, the jobs they block, and outcome counts."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .execute import Executor, JobId, WorkerId, fetch_rows, fetch_values
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeclaredBreaker:
-    """A breaker as code declares it; see ``definitions.breakers.Breaker``."""
+    """A circuit breaker as declared in code; see ``django_pgjobs.Breaker``."""
 
     name: str
     job_names: Sequence[str]
@@ -29,11 +29,11 @@ class BreakerState:
 
     Attributes:
         keyed_by: the declared breaker, if this is one of its keys.
-        is_due: the time for probes has come.
-        successes: since its state changed; of a closed one, no longer ago than its period.
-        failures: likewise.
-        changed_for: since it was opened or closed; probes do not count.
-        retry_in: until it lets probes through; None for never, or not again by itself.
+        is_due: whether it is time to send probes.
+        successes: the count since the last state change; if closed, only within its period.
+        failures: counted in the same way.
+        changed_for: the time since it opened or closed. Probing does not reset it.
+        retry_in: the time until it lets probes through; None if it will not do so by itself.
     """
 
     name: str
@@ -58,12 +58,11 @@ class BreakerChange:
     """A change of a breaker's state.
 
     Attributes:
-        name: of the breaker.
-        from_states: it must be in one of these.
-        state: the new one.
-        reason: for people.
-        changed_by: empty for one that follows from outcomes.
-        pause: until probes are let through; None for never.
+        from_states: the change only applies if the breaker is in one of these states.
+        state: the new state.
+        reason: a human-readable explanation.
+        changed_by: who made the change; empty if job outcomes caused it.
+        pause: the time until probes are let through; None for never.
     """
 
     name: str
@@ -76,12 +75,12 @@ class BreakerChange:
 
 @dataclass(frozen=True, slots=True)
 class WatchedJob:
-    """A claimed job with a keyed breaker that is not simply closed.
+    """A claimed job whose keyed breaker needs attention.
 
     Attributes:
-        is_watched: its key has failed recently.
-        is_held: it may not begin.
-        is_probing_all: it is a probe of the declared breaker, which holds all keys.
+        is_watched: whether its key has failed recently.
+        is_held: whether it must be blocked.
+        is_probing_all: whether it is a probe of the declared breaker, which blocks all keys.
     """
 
     id: JobId
@@ -102,14 +101,10 @@ class Outcomes:
 def declare_breakers(
     connection: Executor, breakers: Sequence[DeclaredBreaker], *, known: Iterable[str]
 ) -> list[str]:
-    """Write the declared breakers; return the names of those that could not be written.
+    """Store the declared breakers; return the names of those that could not be written.
 
+    ``known`` names every declared job, with or without a breaker.
     See sql/breakers/declare_breakers.sql.
-
-    Args:
-        connection: to the tables.
-        breakers: that the code declares.
-        known: names of all jobs that it declares, with and without a breaker.
     """
     rows = sorted(breakers, key=lambda breaker: breaker.name)
     params = {
@@ -147,7 +142,7 @@ def change_breaker(
 
 
 def list_holders(connection: Executor) -> list[str]:
-    """Return the breakers that hold jobs. See sql/breakers/list_holders.sql."""
+    """Return the breakers that have blocked jobs. See sql/breakers/list_holders.sql."""
     return fetch_values(connection, "breakers/list_holders", {})
 
 
@@ -163,7 +158,7 @@ def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[st
 
 
 def release_held_jobs(connection: Executor, *, breaker: str, limit: int) -> list[str]:
-    """Make held jobs pending; return their queues. See sql/breakers/release_held_jobs.sql."""
+    """Make blocked jobs pending; return their queues. See sql/breakers/release_held_jobs.sql."""
     params = {"breaker": breaker, "limit": limit}
     return fetch_values(connection, "breakers/release_held_jobs", params)
 
@@ -187,12 +182,9 @@ def check_breakers(
 
 
 def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: int) -> list[str]:
-    """Begin to count outcomes of keys; return the new ones. See sql/finish/watch_breakers.sql.
+    """Start counting outcomes for keys; return the new keys. See sql/finish/watch_breakers.sql.
 
-    Args:
-        connection: to the tables.
-        declared: the declared breaker of each key.
-        most: keys of one breaker.
+    ``declared`` maps each key to its declared breaker, which may have up to ``most`` keys.
     """
     names = sorted(declared)
     params = {"names": names, "declared": [declared[name] for name in names], "most": most}
@@ -200,7 +192,7 @@ def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: i
 
 
 def forget_breakers(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete keys that are not needed any more. See sql/breakers/forget_breakers.sql."""
+    """Delete breaker keys that are no longer needed. See sql/breakers/forget_breakers.sql."""
     params = {"kept": kept, "limit": limit}
     return len(fetch_values(connection, "breakers/forget_breakers", params))
 

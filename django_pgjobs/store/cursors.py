@@ -1,4 +1,4 @@
-"""Cursors: how far long jobs have come, moved in the transactions of their handlers."""
+"""Cursors: the checkpoints of long-running jobs, saved in their handlers' transactions."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from .execute import Executor, fetch_values
 
 
 def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str | None]:
-    """Return the cursor; nothing where the lease is lost. See sql/finish/take_cursor.sql."""
+    """Return ``[cursor]``, or ``[]`` if the lease is lost. See sql/finish/take_cursor.sql."""
     params = {"job_id": job_id, "fence_token": fence_token}
     return fetch_values(connection, "finish/take_cursor", params)
 
 
 def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str) -> bool:
-    """Move the cursor; return False where that is refused. See sql/finish/save_cursor.sql."""
+    """Save the cursor; return False if the write is rejected. See sql/finish/save_cursor.sql."""
     params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
     return bool(fetch_values(connection, "finish/save_cursor", params))
 

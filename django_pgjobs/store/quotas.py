@@ -1,4 +1,4 @@
-"""Quotas of producers: how many jobs they may enqueue in a minute, and have pending."""
+"""Enqueue quotas: how many jobs producers may enqueue per minute, and may have pending."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ from .execute import Executor, fetch_rows, fetch_values
 
 @dataclass(frozen=True, slots=True)
 class UsedQuota:
-    """A quota that refuses some jobs.
+    """A quota that new jobs would exceed.
 
     Attributes:
-        tenant_id: whose jobs it bounds; None for those of all tenants.
-        queue_name: of the queue; empty for all queues.
-        most: its number.
-        exceeded: which of its numbers: rate, pending or backlog.
-        retry_after: when there may be room; None if there never is for so many jobs at once.
+        tenant_id: the tenant that it applies to; None for all tenants.
+        queue_name: the queue that it applies to; empty for all queues.
+        most: the maximum that would be exceeded.
+        exceeded: which maximum that is: rate, pending or backlog.
+        retry_after: when to try again; None if this many jobs at once can never fit.
     """
 
     quota_id: int
@@ -33,7 +33,7 @@ class UsedQuota:
 
 
 def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
-    """Count new jobs, or return the quotas that refuse them. See sql/quotas/admit_jobs.sql."""
+    """Count new jobs, or return the quotas that reject them. See sql/quotas/admit_jobs.sql."""
     kinds = Counter((job.tenant_id, job.queue, job.priority) for job in jobs)
     params = {
         "tenant_ids": bigints(tenant_id for tenant_id, _, _ in kinds),
@@ -45,15 +45,15 @@ def admit_jobs(connection: Executor, jobs: Iterable[NewJob]) -> list[UsedQuota]:
 
 
 def count_pending_jobs(connection: Executor, *, limit: int) -> list[int]:
-    """Count the jobs of quotas that bound them. See sql/quotas/count_pending_jobs.sql."""
+    """Refresh the pending counts of quotas. See sql/quotas/count_pending_jobs.sql."""
     return fetch_values(connection, "quotas/count_pending_jobs", {"limit": limit})
 
 
 def count_backlogs(connection: Executor) -> list[int]:
-    """Count the backlogs of quotas that bound them. See sql/quotas/count_backlogs.sql."""
+    """Refresh the backlog counts of quotas. See sql/quotas/count_backlogs.sql."""
     return fetch_values(connection, "quotas/count_backlogs", {})
 
 
 def prune_counts(connection: Executor, *, limit: int) -> int:
-    """Forget counts of enqueues that are over. See sql/quotas/prune_counts.sql."""
+    """Delete expired enqueue counts. See sql/quotas/prune_counts.sql."""
     return len(fetch_values(connection, "quotas/prune_counts", {"limit": limit}))

@@ -1,4 +1,4 @@
-"""Statements of the scheduler: lock due schedules, fire and record their slots."""
+"""Statements of the cron scheduler. Their names call a tick (a scheduled time) a "slot"."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from .gates.admission import assign_positions
 
 @dataclass(frozen=True, slots=True)
 class DueSchedule:
-    """A locked schedule with a due slot, or one that waited for a job.
+    """A locked schedule with a due tick, or with a queued tick whose previous job has finished.
 
     Attributes:
-        handled_until: slots at or before this instant never fire.
-        queued_slot_at: a slot that waits for the last job to finish.
+        handled_until: ticks at or before this time never fire.
+        queued_slot_at: the tick that is waiting for the previous job to finish.
         now: the server's clock.
     """
 
@@ -39,17 +39,14 @@ class DueSchedule:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Firing:
-    """A job to enqueue for a slot.
+    """A job to enqueue for a tick.
+
+    ``queue``, ``priority`` and ``max_attempts`` apply only if the schedule does not set its own.
 
     Attributes:
-        schedule_id: whose slot it is.
-        slot_at: the due time; None for a run by hand.
-        jitter: delay of the job's start.
-        queue: where the schedule names none.
-        priority: likewise.
-        max_attempts: likewise.
-        group_key: of the job's group, or None.
-        idempotency_key: of the job, or None; the caller has looked whether it is free.
+        slot_at: the scheduled time; None for a manual run.
+        jitter: how long to delay the job's start.
+        idempotency_key: the job's key, if any. The caller has checked that it is free.
         meta: JSON text.
     """
 
@@ -66,7 +63,7 @@ class Firing:
 
 @dataclass(frozen=True, slots=True)
 class HeldSlot:
-    """The unfinished job that has the key of the slot at ``position`` (from 1) of a call."""
+    """The unfinished job that holds the key of the firing at the 1-based ``position``."""
 
     position: int
     job_id: JobId
@@ -74,7 +71,7 @@ class HeldSlot:
 
 @dataclass(frozen=True, slots=True)
 class FiredSlot:
-    """A job that was enqueued for a slot."""
+    """A job that was enqueued for a tick."""
 
     schedule_id: int
     job_id: JobId
@@ -99,12 +96,12 @@ class LateSchedule:
     """A schedule that has not fired in time, or cannot be fired.
 
     Attributes:
-        id: of the schedule.
-        name: of the schedule.
-        tenant_id: 0 for none.
-        due_at: when it should have been handled.
-        late_by: since then; zero where there is only a problem.
-        problem: why it cannot be fired, or empty.
+        id: the schedule's id.
+        name: the schedule's name.
+        tenant_id: its tenant; 0 for none.
+        due_at: when it should have fired.
+        late_by: how overdue it is; zero if it only has a problem.
+        problem: why it cannot be fired; empty if it can.
     """
 
     id: int
@@ -117,7 +114,7 @@ class LateSchedule:
 
 @dataclass(frozen=True, slots=True)
 class SlotRecord:
-    """The record of a past slot: ``status`` is the job's, None when that is deleted."""
+    """The record of a past tick. ``status`` is that of its job; None if the job was deleted."""
 
     slot_at: datetime
     kind: str
@@ -139,7 +136,7 @@ def list_unfinished_jobs(connection: Executor, ids: Sequence[JobId]) -> list[Job
 
 
 def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[HeldSlot]:
-    """Return the slots of unique jobs that do not fire. See sql/schedules/find_held_slots.sql."""
+    """Return the ticks whose unique key is taken. See sql/schedules/find_held_slots.sql."""
     params = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "idempotency_keys": [firing.idempotency_key for firing in firings],
@@ -150,7 +147,7 @@ def find_held_slots(connection: Executor, firings: Sequence[Firing]) -> list[Hel
 def fire_slots(
     connection: Executor, firings: Sequence[Firing], *, now: datetime | None = None
 ) -> list[FiredSlot]:
-    """Enqueue a job for each slot that has not fired. See sql/schedules/fire_slots.sql."""
+    """Enqueue a job for each tick that has not fired. See sql/schedules/fire_slots.sql."""
     params: dict[str, Any] = {
         "schedule_ids": [firing.schedule_id for firing in firings],
         "slots": [firing.slot_at for firing in firings],
@@ -172,7 +169,7 @@ def fire_slots(
 def skip_slots(
     connection: Executor, slots: Sequence[tuple[int, datetime]], *, now: datetime | None = None
 ) -> None:
-    """Record slots, by schedule, that do not fire. See sql/schedules/skip_slots.sql."""
+    """Record (schedule id, time) pairs as skipped. See sql/schedules/skip_slots.sql."""
     params = {
         "schedule_ids": [schedule_id for schedule_id, _ in slots],
         "slots": [slot for _, slot in slots],
@@ -184,7 +181,7 @@ def skip_slots(
 def advance_schedules(
     connection: Executor, advances: Sequence[Advance], *, now: datetime | None = None
 ) -> None:
-    """Move schedules on to their next slots. See sql/schedules/advance_schedules.sql."""
+    """Advance schedules to their next ticks. See sql/schedules/advance_schedules.sql."""
     params = {
         "ids": [advance.id for advance in advances],
         "handled_until": [advance.handled_until for advance in advances],
@@ -200,7 +197,7 @@ def advance_schedules(
 def prune_slots(
     connection: Executor, *, retention: timedelta, limit: int, now: datetime | None = None
 ) -> list[datetime]:
-    """Delete old records of slots. See sql/schedules/prune_slots.sql."""
+    """Delete the records of old ticks. See sql/schedules/prune_slots.sql."""
     params = {"retention": retention, "limit": limit, "now": now}
     return fetch_values(connection, "schedules/prune_slots", params)
 
@@ -214,6 +211,6 @@ def list_late_schedules(
 
 
 def list_slots(connection: Executor, *, schedule_id: int, limit: int) -> list[SlotRecord]:
-    """Return the records of a schedule's last slots. See sql/observe/list_slots.sql."""
+    """Return the records of a schedule's latest ticks. See sql/observe/list_slots.sql."""
     params = {"schedule_id": schedule_id, "limit": limit}
     return fetch_rows(connection, "observe/list_slots", params, SlotRecord)

@@ -1,7 +1,8 @@
-"""Admission control: let claimed jobs begin by their limits and groups, and unblock others.
+"""Admission control: check claimed jobs against their limits and groups, and unblock others.
 
-Admission is strict: under a lock, in a snapshot younger than the lock. Unblocking is a hint:
-without a lock, at any time, by any process. See docs/explanation/gates.md.
+Admission is strict: it runs under a lock, in a snapshot taken after the lock was acquired.
+Unblocking is only a hint: any process may do it at any time, without a lock. The jobs that are
+blocked at one gate form its *line*. See docs/internals/gates.md.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ from ..connections.arrays import bigints
 from ..connections.stateless import execute_together
 from ..execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values
 
-#: Longest wait for the lock of a gate. Workers hold one for a moment only.
+#: How long to wait for a gate's lock. Workers only hold one briefly.
 GATE_LOCK_TIMEOUT: Final = "10s"
 
 
 @dataclass(frozen=True, slots=True)
 class DeclaredLimit:
-    """A limit as the code has it; see ``definitions.limits.Limit``."""
+    """A limit as declared in code; see ``django_pgjobs.Limit``."""
 
     name: str
     at_a_time: int | None
@@ -34,11 +35,11 @@ class DeclaredLimit:
 
 @dataclass(slots=True)
 class Entry:
-    """Request of a claimed job to pass a gate.
+    """A claimed job's request to pass a gate.
 
     Attributes:
         gate: ``limit NAME``, ``limit NAME/KEY`` or ``group TENANT/KEY``.
-        cost: how much of a limit.
+        cost: the number of permits that it needs from a limit.
     """
 
     id: JobId
@@ -49,12 +50,12 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """A job that may not begin, and what it has to wait for.
+    """A job that may not start, and the gate that it has to wait at.
 
     Attributes:
-        gate: None for nothing: its worker has no place for it.
-        cost: how much of a limit it needs; None for a group.
-        has_row: False for a limit that is declared, but could not be written yet.
+        gate: None if no gate is closed, but the worker has no free slot for the job.
+        cost: the number of permits that it needs from a limit; None for a group.
+        has_row: False if the limit is declared but its row could not be written yet.
     """
 
     id: JobId
@@ -65,13 +66,13 @@ class Refusal:
 
 @dataclass(frozen=True, slots=True)
 class UnblockedLimit:
-    """A limit after as many jobs were unblocked as it has room for.
+    """The result of unblocking as many jobs as a limit has capacity for.
 
     Attributes:
-        queues: of each job unblocked.
-        job_id: one of them.
-        last_tenant: whose turn it was last.
-        opens_in: until a rate limit may have more room.
+        queues: the queue of each unblocked job.
+        job_id: one of the unblocked jobs.
+        last_tenant: the tenant that was served last in the round robin.
+        opens_in: the time until a rate limit may have capacity again.
     """
 
     gate: str
@@ -100,7 +101,7 @@ class Head:
 
 
 def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> list[str]:
-    """Write down what the code declares; return the names of those that could not be written.
+    """Store the limits declared in code; return the names of those that could not be written.
 
     See sql/gates/declare_limits.sql.
     """
@@ -121,23 +122,17 @@ def admit_by_limits(
     timeout: str = GATE_LOCK_TIMEOUT,
     now: datetime | None = None,
 ) -> list[Refusal]:
-    """Let jobs begin as far as their limits have room; return the others.
+    """Admit as many claimed jobs as their limits allow, in the given order; return the others.
 
-    See sql/gates/lock_gates.sql and sql/gates/take_permits.sql. They are sent in one transaction and
-    one round trip. The snapshot of the second is younger than the lock of the first: that makes
-    limits strict.
-
-    Args:
-        connection: of the worker that has claimed the jobs.
-        entries: of the most urgent job first.
-        timeout: longest wait for a lock.
-        now: None for the server's clock; only tests pass a value.
+    Sends sql/gates/lock_gates.sql and sql/gates/take_permits.sql in one transaction and one round
+    trip. The second takes its snapshot after the first has the lock, which is what makes limits
+    strict. ``timeout`` bounds the wait for a lock. Only tests pass ``now``.
     """
     _, rows = execute_together(
         connection,
         [
             (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
-            (statement("gates/take_permits"), _seats(entries, now)),
+            (statement("gates/take_permits"), _permit_params(entries, now)),
         ],
     )
     return [Refusal(*row) for row in rows]
@@ -149,7 +144,7 @@ def admit_by_groups(
     *,
     timeout: str = GATE_LOCK_TIMEOUT,
 ) -> list[Refusal]:
-    """Let jobs begin that are the next of their groups; return the others.
+    """Admit the claimed jobs that are next in their groups; return the others.
 
     See sql/gates/lock_gates.sql and sql/gates/take_turns.sql, and ``admit_by_limits``.
     """
@@ -157,7 +152,7 @@ def admit_by_groups(
         connection,
         [
             (statement("gates/lock_gates"), {"gates": _gates(entries), "timeout": timeout}),
-            (statement("gates/take_turns"), _turns(entries)),
+            (statement("gates/take_turns"), _entry_params(entries)),
         ],
     )
     return [Refusal(*row) for row in rows]
@@ -166,7 +161,7 @@ def admit_by_groups(
 def reserve_limits(
     connection: Executor, entries: Sequence[Entry], refusals: Mapping[JobId, Refusal]
 ) -> None:
-    """Reserve limits for refused jobs that starve. See sql/gates/reserve_limits.sql."""
+    """Reserve permits for rejected jobs that are starving. See sql/gates/reserve_limits.sql."""
     params = {
         "ids": bigints(entry.id for entry in entries),
         "gates": [entry.gate for entry in entries],
@@ -183,13 +178,9 @@ def block_jobs(
     *,
     worker_id: WorkerId,
 ) -> list[JobId]:
-    """Undo claims, and have the jobs wait. See sql/gates/block_jobs.sql.
+    """Undo a worker's claims and block the jobs. See sql/gates/block_jobs.sql.
 
-    Args:
-        connection: to the tables.
-        refusals: what each job waits for.
-        fence_tokens: of their claims, in the same order.
-        worker_id: who has claimed them.
+    ``fence_tokens`` must be in the same order as ``refusals``.
     """
     params = {
         "ids": bigints(refusal.id for refusal in refusals),
@@ -204,12 +195,9 @@ def block_jobs(
 def unblock_limits(
     connection: Executor, gates: Mapping[str, int], *, now: datetime | None = None
 ) -> list[UnblockedLimit]:
-    """Unblock as many jobs as there is room for. See sql/gates/unblock_limits.sql.
+    """Unblock as many jobs as the limits have capacity for. See sql/gates/unblock_limits.sql.
 
-    Args:
-        connection: to the tables.
-        gates: limits, each with the tenant whose turn was last.
-        now: None for the server's clock; only tests pass a value.
+    ``gates`` maps each limit to the tenant that was served last. Only tests pass ``now``.
     """
     params = {"gates": list(gates), "after_tenants": bigints(gates.values()), "now": now}
     return fetch_rows(connection, "gates/unblock_limits", params, UnblockedLimit)
@@ -221,7 +209,7 @@ def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
 
 
 def recall_lines(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
-    """Unblock jobs with or without room; return their queues. See sql/gates/recall_lines.sql."""
+    """Unblock jobs regardless of capacity; return queues. See sql/gates/recall_lines.sql."""
     params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
     return fetch_values(connection, "gates/recall_lines", params)
 
@@ -232,7 +220,7 @@ def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[Unclaimed
 
 
 def read_heads(connection: Executor, gates: Iterable[str]) -> list[Head]:
-    """Return the first job of some lines. See sql/gates/read_heads.sql."""
+    """Return the first blocked job at each gate. See sql/gates/read_heads.sql."""
     return fetch_rows(connection, "gates/read_heads", {"gates": list(gates)}, Head)
 
 
@@ -243,7 +231,7 @@ def may_unblock(connection: Executor) -> bool:
 
 
 def forget_positions(connection: Executor, ids: Sequence[JobId]) -> None:
-    """Remove the old places of redriven jobs. See sql/gates/forget_positions.sql."""
+    """Delete the old group positions of redriven jobs. See sql/gates/forget_positions.sql."""
     execute(connection, "gates/forget_positions", {"ids": bigints(ids)})
 
 
@@ -253,27 +241,27 @@ def assign_positions(connection: Executor, ids: Sequence[JobId]) -> None:
 
 
 def list_lines(connection: Executor, *, after: str, limit: int) -> list[str]:
-    """Return for what jobs wait. See sql/gates/list_lines.sql."""
+    """Return the next gates that have blocked jobs. See sql/gates/list_lines.sql."""
     return fetch_values(connection, "gates/list_lines", {"after": after, "limit": limit})
 
 
 def prune_permits(connection: Executor, *, limit: int) -> int:
-    """Forget seats that count for nothing. See sql/gates/prune_permits.sql."""
+    """Delete the permits of finished attempts. See sql/gates/prune_permits.sql."""
     return len(fetch_values(connection, "gates/prune_permits", {"limit": limit}))
 
 
 def prune_positions(connection: Executor, *, limit: int) -> int:
-    """Forget places that count for nothing. See sql/gates/prune_positions.sql."""
+    """Delete the group positions of finished jobs. See sql/gates/prune_positions.sql."""
     return len(fetch_values(connection, "gates/prune_positions", {"limit": limit}))
 
 
 def prune_uses(connection: Executor, *, limit: int) -> list[str]:
-    """Forget uses that are over; return the gate of each. See sql/gates/prune_uses.sql."""
+    """Delete expired uses of rate limits; return their gates. See sql/gates/prune_uses.sql."""
     return fetch_values(connection, "gates/prune_uses", {"limit": limit})
 
 
 def prune_reservations(connection: Executor, *, limit: int) -> int:
-    """Forget reservations of jobs that are gone. See sql/gates/prune_reservations.sql."""
+    """Delete the reservations of finished jobs. See sql/gates/prune_reservations.sql."""
     return len(fetch_values(connection, "gates/prune_reservations", {"limit": limit}))
 
 
@@ -281,11 +269,15 @@ def _gates(entries: Sequence[Entry]) -> list[str]:
     return list({entry.gate for entry in entries})
 
 
-def _seats(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:
-    return {**_turns(entries), "costs": bigints(entry.cost for entry in entries), "now": now}
+def _permit_params(entries: Sequence[Entry], now: datetime | None) -> dict[str, Any]:
+    return {
+        **_entry_params(entries),
+        "costs": bigints(entry.cost for entry in entries),
+        "now": now,
+    }
 
 
-def _turns(entries: Sequence[Entry]) -> dict[str, Any]:
+def _entry_params(entries: Sequence[Entry]) -> dict[str, Any]:
     return {
         "ids": bigints(entry.id for entry in entries),
         "fence_tokens": bigints(entry.fence_token for entry in entries),

@@ -1,4 +1,4 @@
-"""Find the gates that may have opened, without looking at every job that waits."""
+"""Find the gates that may have opened, without scanning every blocked job."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ def note_changes(connection: Executor, gates: Iterable[str]) -> None:
 
 
 def take_changes(connection: Executor, *, limit: int) -> list[str]:
-    """Delete such records; return their gates. See sql/gates/take_changes.sql."""
+    """Delete recorded changes and return their gates. See sql/gates/take_changes.sql."""
     return fetch_values(connection, "gates/take_changes", {"limit": limit})
 
 
 def list_vacated_limits(connection: Executor, *, limit: int) -> list[str]:
-    """Return limits with permits of ended attempts. See sql/gates/list_vacated_limits.sql."""
+    """Return limits with permits of finished attempts. See sql/gates/list_vacated_limits.sql."""
     return fetch_values(connection, "gates/list_vacated_limits", {"limit": limit})
 
 

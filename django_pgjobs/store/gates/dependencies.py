@@ -1,4 +1,4 @@
-"""Jobs that wait for others, and batches. See docs/explanation/gates.md."""
+"""Dependencies between jobs, and batches. See docs/internals/gates.md."""
 
 from __future__ import annotations
 
@@ -12,19 +12,13 @@ from ..connections.arrays import bigints
 from ..execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .names import BATCH, JOB
 
-#: Jobs that ``resolve_dependents`` sends on at most.
+#: The maximum number of jobs that one call of ``resolve_dependents`` handles.
 RESOLVE_AT_MOST: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
 class Dependency:
-    """Dependency of a job on another one, or on a batch.
-
-    Attributes:
-        parent_id: a job or a batch.
-        is_batch: which of them.
-        wants: how it has to end: success, failure or end.
-    """
+    """A dependency on a job or batch, which ``wants`` an outcome: success, failure or end."""
 
     parent_id: int
     is_batch: bool
@@ -33,12 +27,7 @@ class Dependency:
 
 @dataclass(frozen=True, slots=True)
 class AddedDependency:
-    """The gate of a new job, or a parent that does not exist.
-
-    Attributes:
-        gate: ``job ID`` or ``batch ID``.
-        missing_id: of the parent.
-    """
+    """Either a new job's gate (``job ID`` or ``batch ID``), or the id of a missing parent."""
 
     gate: str | None
     missing_id: int | None
@@ -46,12 +35,12 @@ class AddedDependency:
 
 @dataclass(frozen=True, slots=True)
 class ResolvedJob:
-    """New state of a job whose parent has ended.
+    """The new state of a job whose parent has finished.
 
     Attributes:
-        queue_name: it was unblocked in this queue.
-        gate: it waits for this now.
-        reason: why it is not wanted any more.
+        queue_name: its queue, if it was unblocked.
+        gate: its next gate, if it is still blocked.
+        reason: the reason, if it has to be cancelled.
     """
 
     id: JobId
@@ -62,11 +51,11 @@ class ResolvedJob:
 
 @dataclass(frozen=True, slots=True)
 class Descendant:
-    """A waiting job that needs the success of another, directly or through others.
+    """A blocked job that directly or indirectly depends on the success of another job.
 
     Attributes:
         needs: the jobs that must succeed for it to run.
-        awaits: its unfinished parents, and its batches.
+        awaits: its unfinished parents, and the batches that it depends on.
     """
 
     id: JobId
@@ -76,14 +65,14 @@ class Descendant:
 
 @dataclass(frozen=True, slots=True)
 class EndedParent:
-    """How a job has ended that another one has waited for.
+    """The outcome of a finished job that another job depended on.
 
     Attributes:
-        id: of the job.
-        name: of its definition.
+        id: the job's id.
+        name: the job's name.
         status: completed, dead or cancelled.
-        result: what its handler returned.
-        error: why it has not succeeded.
+        result: the value that its handler returned.
+        error: the error message, if it did not succeed.
     """
 
     id: JobId
@@ -95,13 +84,9 @@ class EndedParent:
 
 @dataclass(frozen=True, slots=True)
 class Relative:
-    """Neighbour of a job in the dependency graph: a parent or a child.
+    """A job's neighbor in the dependency graph: a parent (job or batch) or a dependent.
 
-    Attributes:
-        id: of the job or batch.
-        is_batch: which of them.
-        is_parent: it has to end first.
-        wants: how: success, failure or end.
+    ``wants`` is the outcome that is required of the parent: success, failure or end.
     """
 
     id: int
@@ -112,7 +97,7 @@ class Relative:
 
 @dataclass(frozen=True, slots=True)
 class BatchProgress:
-    """How many members of a batch are unfinished, and how the others have ended."""
+    """The number of jobs in a batch that are unfinished, and that are in each final state."""
 
     unfinished: int
     completed: int
@@ -121,13 +106,13 @@ class BatchProgress:
 
     @property
     def total(self) -> int:
-        """All members."""
+        """The number of jobs in the batch."""
         return self.unfinished + self.completed + self.dead + self.cancelled
 
 
 @dataclass(frozen=True, slots=True)
 class Membership:
-    """A job in a batch, and why it cannot be there: ``unknown``, ``ended``, ``circle`` or None."""
+    """A job added to a batch. ``problem`` is ``unknown``, ``ended``, ``circle`` or None."""
 
     id: JobId
     problem: str | None
@@ -135,18 +120,16 @@ class Membership:
 
 @dataclass(frozen=True, slots=True)
 class Outsiders:
-    """The jobs that count for a batch, because they held the keys of its members."""
+    """Existing jobs that count toward a batch because they held the keys of its members."""
 
     batch_id: int
     job_ids: list[JobId]
 
 
 def gates_of(job_id: JobId, batch_id: int) -> list[str]:
-    """Return for what others may have waited that ends with a job.
+    """Return the gates that may open when a job finishes.
 
-    Args:
-        job_id: of the job.
-        batch_id: its batch; its own id where it is in none and somebody waits for it.
+    ``batch_id`` is the job's own id if the job has dependents but is not in a batch.
     """
     gates = [f"{JOB}{job_id}"]
     return gates if batch_id == job_id else [*gates, f"{BATCH}{batch_id}"]
@@ -160,7 +143,7 @@ def id_of(gate: str) -> int:
 def add_dependencies(
     connection: Executor, wanted: Iterable[tuple[JobId, Dependency]]
 ) -> list[AddedDependency]:
-    """Have new jobs wait; return for what. See sql/dependencies/add_dependencies.sql."""
+    """Block new jobs until their parents finish. See sql/dependencies/add_dependencies.sql."""
     pairs = list(wanted)
     params = {
         "job_ids": [job_id for job_id, _ in pairs],
@@ -172,24 +155,24 @@ def add_dependencies(
 
 
 def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
-    """Have redriven jobs wait; return for what. See sql/dependencies/hold_jobs.sql."""
+    """Block redriven jobs that have parents; return gates. See sql/dependencies/hold_jobs.sql."""
     return fetch_values(connection, "dependencies/hold_jobs", {"ids": bigints(ids)})
 
 
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
-    """Mark awaited jobs; return those that are locked. See sql/dependencies/watch_jobs.sql."""
+    """Mark jobs as having dependents; return locked ones. See sql/dependencies/watch_jobs.sql."""
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
 def resolve_dependents(connection: Executor, gates: Iterable[str]) -> list[ResolvedJob]:
-    """Send on those whose parents have ended. See sql/dependencies/resolve_dependents.sql."""
+    """Advance jobs whose parents have finished. See sql/dependencies/resolve_dependents.sql."""
     wanted = sorted(set(gates))
     params = {"gates": wanted, "ids": bigints(map(id_of, wanted))}
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
 def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
-    """Return the parents that need another look. See sql/dependencies/find_unsettled.sql."""
+    """Return the gates that need another check. See sql/dependencies/find_unsettled.sql."""
     params = {"gates": list(gates), "ids": bigints(map(id_of, gates))}
     return fetch_values(connection, "dependencies/find_unsettled", params)
 
@@ -197,7 +180,7 @@ def find_unsettled(connection: Executor, gates: Sequence[str]) -> list[str]:
 def lock_descendants(
     connection: Executor, ids: Iterable[JobId], *, limit: int
 ) -> list[Descendant]:
-    """Lock the jobs behind some others, parents first. See sql/dependencies/lock_descendants.sql."""
+    """Lock transitive dependents, parents first. See sql/dependencies/lock_descendants.sql."""
     params = {"ids": bigints(ids), "limit": limit}
     return fetch_rows(connection, "dependencies/lock_descendants", params, Descendant)
 
@@ -220,19 +203,19 @@ def hold_cancellations(connection: Executor) -> None:
 
 
 def find_dependents(connection: Executor, ids: Sequence[JobId], *, limit: int) -> list[JobId]:
-    """Return whom the failure of jobs has cancelled. See sql/dependencies/find_dependents.sql."""
+    """Return the jobs cancelled because these failed. See sql/dependencies/find_dependents.sql."""
     return fetch_values(
         connection, "dependencies/find_dependents", {"ids": bigints(ids), "limit": limit}
     )
 
 
 def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
-    """Return how a job's parents have ended, oldest first, with JSON text of their results.
+    """Return the outcomes of a job's parents, oldest first, with their results as JSON text.
 
     See sql/dependencies/read_parents.sql.
     """
     parents = fetch_rows(connection, "dependencies/read_parents", {"job_id": job_id}, EndedParent)
-    # One may be waited for by itself, and with its batch.
+    # A job can depend on the same parent both directly and through the parent's batch.
     return sorted({parent.id: parent for parent in parents}.values(), key=attrgetter("id"))
 
 
@@ -243,13 +226,13 @@ def list_relatives(connection: Executor, job_id: int, *, limit: int) -> list[Rel
 
 
 def make_batch(connection: Executor, *, name: str) -> int:
-    """Write a batch; return its id. See sql/dependencies/make_batch.sql."""
+    """Create a batch; return its id. See sql/dependencies/make_batch.sql."""
     (batch_id,) = fetch_values(connection, "dependencies/make_batch", {"name": name})
     return int(batch_id)
 
 
 def hold_batch(connection: Executor, batch_id: int) -> None:
-    """Keep a batch from ending until the transaction has. See sql/dependencies/hold_batch.sql."""
+    """Keep a batch open until commit. See sql/dependencies/hold_batch.sql."""
     execute(connection, "dependencies/hold_batch", {"batch_id": batch_id})
 
 
@@ -260,23 +243,23 @@ def join_batch(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> lis
 
 
 def find_outsiders(connection: Executor, batch_id: int, ids: Sequence[JobId]) -> list[JobId]:
-    """Return the unfinished jobs that are not in a batch. See sql/dependencies/find_outsiders.sql."""
+    """Return unfinished jobs outside a batch. See sql/dependencies/find_outsiders.sql."""
     params = {"batch_id": batch_id, "ids": bigints(ids)}
     return fetch_values(connection, "dependencies/find_outsiders", params)
 
 
 def keep_outsiders(connection: Executor, batch_id: int, ids: Iterable[JobId]) -> None:
-    """Have other jobs count for a new batch. See sql/dependencies/keep_outsiders.sql."""
+    """Make existing jobs count toward a new batch. See sql/dependencies/keep_outsiders.sql."""
     execute(connection, "dependencies/keep_outsiders", {"batch_id": batch_id, "ids": bigints(ids)})
 
 
 def read_outsiders(connection: Executor, ids: Iterable[int]) -> list[Outsiders]:
-    """Return which other jobs count for some batches. See sql/dependencies/read_outsiders.sql."""
+    """Return outside jobs that count for batches. See sql/dependencies/read_outsiders.sql."""
     return fetch_rows(connection, "dependencies/read_outsiders", {"ids": bigints(ids)}, Outsiders)
 
 
 def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
-    """Return how far a batch has come. See sql/dependencies/count_batch.sql."""
+    """Return the progress of a batch. See sql/dependencies/count_batch.sql."""
     (progress,) = fetch_rows(
         connection, "dependencies/count_batch", {"batch_id": batch_id}, BatchProgress
     )
@@ -286,7 +269,7 @@ def count_batch(connection: Executor, batch_id: int) -> BatchProgress:
 def keep_parents(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Note outcomes that are about to be dropped. See sql/dependencies/keep_parents.sql."""
+    """Save parents' outcomes before they are dropped. See sql/dependencies/keep_parents.sql."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/keep_parents", params))
 
@@ -294,19 +277,19 @@ def keep_parents(
 def keep_members(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> None:
-    """Record outcomes of members before they are dropped. See sql/dependencies/keep_members.sql."""
+    """Save members' outcomes before they are dropped. See sql/dependencies/keep_members.sql."""
     execute(connection, "dependencies/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
 
 
 def forget_dependencies(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Forget those of dropped history. See sql/dependencies/forget_dependencies.sql."""
+    """Delete the dependencies of expired history. See sql/dependencies/forget_dependencies.sql."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
     return len(fetch_values(connection, "dependencies/forget_dependencies", params))
 
 
 def forget_batches(connection: Executor, *, retention: timedelta, limit: int) -> int:
-    """Forget batches that have ended long ago. See sql/dependencies/forget_batches.sql."""
+    """Delete old batches that have finished. See sql/dependencies/forget_batches.sql."""
     params = {"retention": retention, "limit": limit}
     return len(fetch_values(connection, "dependencies/forget_batches", params))

@@ -1,4 +1,4 @@
-"""Hooks: jobs that run when others have failed for good. See enqueue_hook in the migration."""
+"""Hooks: jobs that run when another job fails permanently. See enqueue_hook in the migration."""
 
 from __future__ import annotations
 
@@ -10,16 +10,12 @@ from ..execute import Executor, JobId, execute, fetch_values
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DeclaredHook:
-    """The hook of a job, or that it has none.
+    """A job's ``on_failure`` hook. The fields after ``job_name`` describe the hook.
 
     Attributes:
-        job_name: of the job.
-        hook_name: of the job that runs when it has failed; None for none.
-        arguments: names of those that the hook takes; None for any.
-        queue: of the hook.
-        priority: of the hook.
-        max_attempts: of the hook.
-        version: of the hook's arguments.
+        hook_name: the job to run on failure; None if there is no hook.
+        arguments: the names of the arguments that the hook accepts; None if it accepts any.
+        version: the version of the hook's arguments.
     """
 
     job_name: str
@@ -32,7 +28,7 @@ class DeclaredHook:
 
 
 def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
-    """Write down what the code declares. See sql/finish/declare_hooks.sql."""
+    """Store the hooks declared in code. See sql/finish/declare_hooks.sql."""
     ordered = sorted(hooks, key=lambda hook: hook.job_name)
     params = {
         "job_names": [hook.job_name for hook in ordered],
@@ -49,5 +45,5 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
 
 
 def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the jobs that got the arguments of others. See sql/administer/find_hook_jobs.sql."""
+    """Return the hook jobs of the given failed jobs. See sql/administer/find_hook_jobs.sql."""
     return fetch_values(connection, "administer/find_hook_jobs", {"ids": list(ids)})

@@ -1,6 +1,6 @@
-"""Names of gates, as a blocked job has one in ``held_by``: the kind and what it is.
+"""Prefixes of gate names, as stored in the ``held_by`` column of a blocked job.
 
-The SQL of assign_positions, breakers and the invariants spells them out too.
+They are also hard-coded in the SQL of assign_positions, the breakers and the invariants.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ BREAKER: Final = "breaker "
 JOB: Final = "job "
 BATCH: Final = "batch "
 
-#: Not gates that hold jobs, but names under which ``job_places`` records jobs that share a key.
+#: These block no jobs: ``job_places`` uses them to record the jobs that share a key.
 #: Followed by ``TENANT/HASH``; see ``store.keys.key_gate``.
 KEY: Final = "key "
 DEBOUNCE: Final = "debounce "

@@ -1,4 +1,4 @@
-"""The state of the database, as it is now or as maintenance has found it last."""
+"""The state of the database, either live or as last recorded by the maintenance process."""
 
 from __future__ import annotations
 
@@ -15,18 +15,18 @@ Record = TypeVar("Record")
 
 @dataclass(frozen=True, slots=True)
 class OpenTransaction:
-    """Whatever vacuum may have to wait for.
+    """A transaction, standby or replication slot that may hold back vacuum.
 
     Attributes:
         kind: ``session``, ``standby``, ``prepared`` or ``slot``.
-        name: process id, or the name as a literal of SQL.
-        owner: its role, as SQL has it.
-        application: that the session has told.
-        client: its host; empty on the server itself.
-        is_idle: nobody works in it.
-        since: of the present state; None where it is not known.
-        query: the last statement, its beginning.
-        transactions: that have begun since, whose dead rows cannot be removed.
+        name: the process id, or the name as an SQL literal.
+        owner: its role, as a quoted identifier.
+        application: the session's ``application_name``.
+        client: the client's host; empty for a local connection.
+        is_idle: whether it is open but doing nothing.
+        since: when it entered its current state; None if unknown.
+        query: the beginning of its last statement.
+        transactions: the number of later transactions, whose dead rows cannot be removed.
     """
 
     kind: str
@@ -42,17 +42,12 @@ class OpenTransaction:
 
 @dataclass(frozen=True, slots=True)
 class Blocker:
-    """A session that keeps others from the tables of jobs.
+    """A session whose locks block access to the job tables. See also ``OpenTransaction``.
 
     Attributes:
-        pid: its process.
-        owner: its role, as SQL has it.
-        application: that the session has told.
-        client: its host; empty on the server itself.
-        table_name: that it has locked as a whole; empty if it has only locked rows.
-        waiting: sessions that wait for it.
-        since: others wait, or its transaction is open; None where that is not known.
-        query: the last statement, its beginning.
+        table_name: the table that it has locked; empty if it has only locked rows.
+        waiting: the number of sessions that are waiting for it.
+        since: when others started to wait, or its transaction started; None if unknown.
     """
 
     pid: int
@@ -67,7 +62,7 @@ class Blocker:
 
 @dataclass(frozen=True, slots=True)
 class UnusedSlot:
-    """A replication slot that nobody reads, and the WAL that is kept for it."""
+    """An inactive replication slot, and the amount of WAL that is retained for it."""
 
     name: str
     bytes: int
@@ -75,7 +70,7 @@ class UnusedSlot:
 
 @dataclass(frozen=True, slots=True)
 class Connections:
-    """Connections to the server: in use, those of workers, and how many there may be."""
+    """The number of server connections: in use, used by workers, and allowed."""
 
     used: int
     workers: int
@@ -84,7 +79,7 @@ class Connections:
 
 @dataclass(frozen=True, slots=True)
 class JobsTable:
-    """The table of unfinished jobs: its rows by the statistics, its size, and its last vacuum."""
+    """The table of unfinished jobs: its estimated row counts, its size and its last vacuum."""
 
     live: int
     dead: int
@@ -98,16 +93,14 @@ class ServerState:
     """The state of the server and its sessions, which can be read while tables are locked.
 
     Attributes:
-        age: of these facts.
-        open: transactions, the oldest first.
-        blockers: of the tables of jobs, the oldest first.
-        unused_slots: of replication.
-        connections: to the server.
-        oldest_id: transaction ids that have been given out since the oldest that is not frozen.
-        notifications: used share of the queue of NOTIFY.
-        role: that the project connects as, as SQL has it.
-        restricted_role: the role that has looked, if sessions of others were hidden from it.
-        timeouts: settings of its connections, in milliseconds; 0 for none.
+        age: the time since these facts were read.
+        open: the open transactions, oldest first.
+        blockers: the sessions that block access to the job tables, oldest first.
+        oldest_id: the age of the oldest unfrozen transaction id, in transactions.
+        notifications: the fraction of the NOTIFY queue that is in use.
+        role: the role that the project connects as, as a quoted identifier.
+        restricted_role: the inspecting role, if other roles' sessions were hidden from it.
+        timeouts: the timeout settings of the project's connections, in milliseconds; 0 for none.
     """
 
     age: timedelta
@@ -138,15 +131,13 @@ class ServerState:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class DatabaseState(ServerState):
-    """The state of the server, and of the tables of jobs.
+    """The state of the server and of the job tables.
 
     Attributes:
-        jobs: the table of unfinished jobs.
-        days_ahead: that have partitions of the history; -1 if today has none.
-        has_autovacuum: the server vacuums by itself.
-        without_default: tables of history without a DEFAULT partition.
-        invalid_indexes: that no query uses.
-        payload_bytes: of the newest thousand jobs, 95 % have no larger arguments.
+        days_ahead: the number of future days with history partitions; -1 if today has none.
+        without_default: the history tables that lack a DEFAULT partition.
+        invalid_indexes: the indexes that are marked invalid, so that no query uses them.
+        payload_bytes: the 95th percentile of argument size among the newest 1,000 jobs.
     """
 
     jobs: JobsTable
@@ -164,18 +155,18 @@ def inspect_server(connection: Executor) -> dict[str, Any]:
 
 
 def inspect_tables(connection: Executor, *, days_ahead: int) -> dict[str, Any]:
-    """Return facts about the tables of jobs. See sql/maintain/inspect_tables.sql."""
+    """Return facts about the job tables. See sql/maintain/inspect_tables.sql."""
     ((facts,),) = run(connection, "maintain/inspect_tables", {"days_ahead": days_ahead})
     return dict(json.loads(facts))
 
 
 def write_database_state(connection: Executor, facts: dict[str, Any]) -> None:
-    """Keep facts. See sql/maintain/write_database_state.sql."""
+    """Store the facts. See sql/maintain/write_database_state.sql."""
     execute(connection, "maintain/write_database_state", {"facts": json.dumps(facts)})
 
 
 def read_database_state(connection: Executor) -> DatabaseState | None:
-    """Return it as it was found last. See sql/observe/read_database_state.sql."""
+    """Return the last recorded state. See sql/observe/read_database_state.sql."""
     rows = run(connection, "observe/read_database_state", {})
     if not rows:
         return None
@@ -184,6 +175,6 @@ def read_database_state(connection: Executor) -> DatabaseState | None:
 
 
 def _build(record: type[Record], facts: dict[str, Any], *times: str) -> Record:
-    """Return a dataclass of the facts that it knows: newer maintenance may write further ones."""
+    """Build a dataclass from the facts, ignoring unknown ones that a newer release may write."""
     facts = facts | {name: datetime.fromisoformat(facts[name]) for name in times if facts[name]}
     return record(**{name: facts[name] for name in signature(record).parameters if name in facts})

@@ -1,4 +1,4 @@
-"""Epochs: statements against index bloat of jobs_active. See explanation/bloat-and-vacuum.md."""
+"""Epochs, which counter index bloat in jobs_active. See docs/internals/vacuum.md."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ class Epochs:
     """The positions of all epochs and floors, and of the xmin horizon.
 
     Attributes:
-        epoch: the newest, which new pending rows take.
-        epoch_low: the oldest that claims walk.
-        running_epoch: the newest of running rows.
-        running_epoch_low: the oldest of running rows.
+        epoch: the newest epoch, which new pending rows are written into.
+        epoch_low: the oldest epoch that claims scan in full.
+        running_epoch: the newest epoch of running rows.
+        running_epoch_low: the oldest epoch of running rows.
         kept: how many epochs below ``epoch_low`` still hold pending rows.
         floors: the generation of floors that claims read.
         waiting_floor: the time at which the stager's scan starts, in microseconds since 1970.
-        has_future_floor: the clock has gone back behind ``waiting_floor``.
+        has_future_floor: whether the clock has been set back to before ``waiting_floor``.
         claims: a number that grows by one with each claim.
         next_xid: the transaction id that is assigned next.
-        oldest_xid: of the xmin horizon; dead rows younger than it cannot be removed.
+        oldest_xid: the xmin horizon. Vacuum cannot remove dead rows that are newer than this.
     """
 
     epoch: int
@@ -40,12 +40,7 @@ class Epochs:
 
 @dataclass(frozen=True, slots=True)
 class Floors:
-    """A generation of floors that has been written.
-
-    Attributes:
-        generation: of these floors.
-        floors: how many.
-    """
+    """A newly written generation of floors, and the number of floors in it."""
 
     generation: int
     floors: int
@@ -58,25 +53,19 @@ def read_epochs(connection: Executor) -> Epochs:
 
 
 def move_epoch(connection: Executor) -> int:
-    """Begin a new epoch of pending rows and return it. See sql/epochs/move_epoch.sql."""
+    """Start a new epoch of pending rows and return it. See sql/epochs/move_epoch.sql."""
     (epoch,) = fetch_values(connection, "epochs/move_epoch", {})
     return int(epoch)
 
 
 def move_running_epoch(connection: Executor) -> int:
-    """Begin a new epoch of running rows and return it.
-
-    See sql/epochs/move_running_epoch.sql.
-    """
+    """Start a new epoch of running rows and return it. See sql/epochs/move_running_epoch.sql."""
     (epoch,) = fetch_values(connection, "epochs/move_running_epoch", {})
     return int(epoch)
 
 
 def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
-    """Move rows that claims do not see to the newest epoch.
-
-    See sql/epochs/restamp_pending.sql.
-    """
+    """Move rows that claims cannot see to the newest epoch. See sql/epochs/restamp_pending.sql."""
     params = {"limit": limit, "from_epoch": from_epoch}
     return fetch_values(connection, "epochs/restamp_pending", params)
 
@@ -138,7 +127,7 @@ def forget_floors(connection: Executor, *, from_generation: int = 0) -> list[int
 
 
 def find_waiting_floor(connection: Executor) -> int:
-    """Return a time before which no job waits. See sql/epochs/find_waiting_floor.sql."""
+    """Return a lower bound of waiting jobs' due times. See sql/epochs/find_waiting_floor.sql."""
     (floor,) = fetch_values(connection, "epochs/find_waiting_floor", {})
     return int(floor)
 

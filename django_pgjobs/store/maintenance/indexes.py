@@ -1,4 +1,4 @@
-"""Indexes of the tables of jobs: find those that are bloated or invalid, and build them again."""
+"""Find and rebuild the bloated or invalid indexes of the job tables."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from ..execute import Executor, fetch_rows
 
 @dataclass(frozen=True, slots=True)
 class UnfitIndex:
-    """An index that should be built again; its name as SQL has it."""
+    """An index that should be rebuilt. Its name is already quoted for use in SQL."""
 
     name: str
     is_valid: bool
@@ -23,7 +23,7 @@ class UnfitIndex:
 
     @property
     def is_leftover(self) -> bool:
-        """True if REINDEX CONCURRENTLY has left it behind; the index itself is beside it."""
+        """Whether this is a copy that a failed REINDEX CONCURRENTLY left beside the real index."""
         return not self.is_valid and is_leftover(self.name)
 
 
@@ -43,11 +43,11 @@ def list_unfit_indexes(
 def repair_index(
     connection: psycopg.Connection[Any], index: UnfitIndex, *, lock_timeout: timedelta
 ) -> int:
-    """Build an index again, or drop a leftover, while jobs go on; return its size in bytes.
+    """Rebuild an index, or drop a leftover, without blocking jobs; return its size in bytes.
 
     Raises:
-        psycopg.errors.LockNotAvailable: a transaction was in the way for ``lock_timeout``. It may
-            have left an invalid index behind.
+        psycopg.errors.LockNotAvailable: another transaction blocked it for ``lock_timeout``. This
+            may leave an invalid index behind.
     """
     milliseconds = int(lock_timeout / timedelta(milliseconds=1))
     verb = "DROP" if index.is_leftover else "REINDEX"

@@ -1,7 +1,7 @@
 """Partitions: create, list and drop the daily partitions of the history tables.
 
-The only SQL that is composed in Python: a partition's name and bounds cannot be
-parameters. Names are made from a date and quoted by psycopg.
+This SQL is composed in Python because a partition's name and bounds cannot be parameters. Names
+are derived from a date and quoted by psycopg.
 """
 
 from __future__ import annotations
@@ -16,22 +16,22 @@ from psycopg import sql
 from ..execute import Executor, fetch_rows, fetch_values, run
 from ..monitoring.server import read_schema_owner
 
-#: The partitioned tables and the column that decides the partition.
+#: The partitioned tables and their partition keys.
 PARTITIONED: Final = {"jobs_completed": "completed_at", "job_attempts": "finished_at"}
 
-#: Planning for months of partitions takes ten times as long as a query, so reads of the history
-#: say between which times their rows must lie. This margin is for clocks that were set back.
+#: Planning for months of partitions takes ten times as long as running a query, so history queries
+#: specify a time range. This margin allows for clocks that were set back.
 CLOCK_SKEW: Final = timedelta(days=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Partition:
-    """An attached partition, by the catalogue's bounds.
+    """An attached partition, with its bounds from the system catalog.
 
     Attributes:
-        name: qualified and quoted.
-        starts_at: first instant, or None for unbounded.
-        ends_at: first instant after it, or None for unbounded.
+        name: schema-qualified and quoted.
+        starts_at: the inclusive lower bound; None if unbounded.
+        ends_at: the exclusive upper bound; None if unbounded.
     """
 
     name: str
@@ -40,7 +40,7 @@ class Partition:
 
 
 def list_partitions(connection: psycopg.Connection[Any], *, table: str) -> list[Partition]:
-    """Return the partitions of ``table`` but DEFAULT. See sql/partitions/list_partitions.sql."""
+    """Return a table's partitions, except DEFAULT. See sql/partitions/list_partitions.sql."""
     return fetch_rows(connection, "partitions/list_partitions", {"table_name": table}, Partition)
 
 
@@ -63,12 +63,12 @@ def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | No
 
 
 def list_publications(connection: Executor) -> list[str]:
-    """Return those that a new partition would break. See sql/observe/list_publications.sql."""
+    """Return publications that new partitions break. See sql/observe/list_publications.sql."""
     return fetch_values(connection, "observe/list_publications", {})
 
 
 def measure_defaults(connection: Executor) -> dict[str, int | None]:
-    """Return the bytes of each table's DEFAULT partition; None where it has none.
+    """Return the size in bytes of each table's DEFAULT partition; None if it has none.
 
     See sql/observe/measure_defaults.sql.
     """
@@ -76,9 +76,9 @@ def measure_defaults(connection: Executor) -> dict[str, int | None]:
 
 
 def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
-    """Return how many rows of ``table`` have no partition of their day, at most ``limit``."""
-    # Through the parent, since only the owner has rights to a partition. Asked for the times
-    # between the other partitions, the planner prunes all of these.
+    """Count the rows of ``table`` whose day has no partition, up to ``limit``."""
+    # Query the parent, because only the owner has privileges on a partition. Selecting only the
+    # gaps between the daily partitions lets the planner prune all of them.
     column = sql.Identifier(PARTITIONED[table])
     conditions = [
         sql.SQL("{0} >= {1} AND {0} < {2}").format(column, *gap)
@@ -93,7 +93,7 @@ def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit
 
 
 def _gaps(partitions: list[Partition]) -> list[tuple[Any, Any]]:
-    """Return start and end of the times that none of some ascending partitions covers."""
+    """Return the time ranges that the partitions, given in ascending order, do not cover."""
     starts = ["-infinity", *(partition.ends_at for partition in partitions)]
     ends = [*(partition.starts_at for partition in partitions), "infinity"]
     pairs = zip(starts, ends, strict=True)
@@ -114,14 +114,14 @@ def list_default_days(connection: psycopg.Connection[Any], *, table: str) -> lis
 def create_default(
     connection: psycopg.Connection[Any], *, table: str, lock_timeout: timedelta
 ) -> str:
-    """Make and attach the DEFAULT partition of ``table``; return its name.
+    """Create and attach the DEFAULT partition of ``table``; return its name.
 
-    A detached table of its name is attached again, with its rows.
+    If a detached table with that name exists, it is reattached with its rows.
 
     Raises:
-        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``.
-        psycopg.errors.IntegrityError: that table has rows of a day that has a partition.
-        psycopg.errors.ProgrammingError: that table has other columns.
+        psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``.
+        psycopg.errors.IntegrityError: the detached table has rows of a day that has a partition.
+        psycopg.errors.ProgrammingError: the detached table has different columns.
     """
     schema = find_schema(connection, table=table)
     name = f"{table}_default"
@@ -142,20 +142,19 @@ def create_partition(
     lock_timeout: timedelta,
     is_today: bool = False,
 ) -> str:
-    """Make and attach the partition of one UTC day of ``table``; return its name.
+    """Create and attach the partition of ``table`` for one UTC day; return its name.
 
-    A table like the parent is attached, and gets the rows of that day that the DEFAULT
-    partition held: unlike ``CREATE TABLE … PARTITION OF`` that takes no
-    ACCESS EXCLUSIVE lock on the parent, so completions go on. One partition a
-    transaction, so that no two of them ever wait for each other.
+    This creates a standalone table, attaches it, and moves that day's rows into it from the
+    DEFAULT partition. Unlike ``CREATE TABLE … PARTITION OF``, that takes no ACCESS EXCLUSIVE lock
+    on the parent, so jobs keep completing. Each partition has its own transaction, so that two
+    never wait for each other.
 
-    Where ``is_today``, they wait for the moment that it takes. PostgreSQL refuses a row that
-    was on its way to DEFAULT, and writes all of it, the job's arguments too, to its log.
+    With ``is_today``, completions are blocked briefly. Otherwise PostgreSQL would reject a row
+    that was already routed to DEFAULT, and log the whole row, including the job's arguments.
 
     Raises:
-        psycopg.errors.DuplicateTable: a table of that name exists and is not attached,
-            for instance a detached partition.
-        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``.
+        psycopg.errors.DuplicateTable: a table with that name exists but is not attached.
+        psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``.
     """
     name = f"{table}_{day:%Y%m%d}"
     starts_at = datetime.combine(day, time(), UTC)
@@ -187,8 +186,8 @@ def drop_partition(
     """Drop a partition with its rows.
 
     Raises:
-        psycopg.errors.LockNotAvailable: a reader was in the way for ``lock_timeout``;
-            completions have waited no longer than that.
+        psycopg.errors.LockNotAvailable: a reader blocked it for ``lock_timeout``. Completions
+            have waited no longer than that.
     """
     with connection.transaction(), connection.cursor() as cursor:
         _limit_lock_wait(cursor, lock_timeout)
@@ -204,8 +203,8 @@ _CREATE: Final = (
     "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
 )
 _HOLD: Final = "LOCK TABLE {parent} IN SHARE ROW EXCLUSIVE MODE"
-# The rows are inserted after ATTACH: before, logical replication would send them as rows of a
-# table that the subscriber does not have, even with publish_via_partition_root.
+# Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
+# that the subscriber does not have, even with publish_via_partition_root.
 _TAKE_OUT: Final = (
     "CREATE UNLOGGED TABLE {staging} (LIKE {parent})",
     "LOCK TABLE {default} IN ACCESS EXCLUSIVE MODE",
@@ -229,7 +228,7 @@ _CREATE_DEFAULT: Final = (
 
 
 def _give_to_owner(connection: psycopg.Connection[Any], partition: sql.Composable) -> None:
-    """A migration cannot alter a table of which one partition belongs to another role."""
+    """Give a partition to the parent's owner, or migrations could not alter the parent."""
     if tables := read_schema_owner(connection):
         command = sql.SQL("ALTER TABLE {} OWNER TO {}")
         connection.execute(command.format(partition, sql.Identifier(tables.owner)))

@@ -1,4 +1,4 @@
-"""Statements of maintenance: reap leases, expire jobs, list workers, elect a leader."""
+"""Maintenance statements: reap leases, expire jobs, track workers, elect a leader."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def reap_leases(
 def grant_grace(
     connection: Executor, *, grace: timedelta, now: datetime | None = None
 ) -> list[JobId]:
-    """Give every running lease at least ``grace``. See sql/maintain/grant_grace.sql."""
+    """Extend every running lease to at least ``grace``. See sql/maintain/grant_grace.sql."""
     return fetch_values(connection, "maintain/grant_grace", {"grace": grace, "now": now})
 
 
@@ -70,18 +70,18 @@ def expire_jobs(connection: Executor, *, limit: int, now: datetime | None = None
 
 
 def take_leadership(connection: Executor, *, name: str, leader_id: str, term: timedelta) -> bool:
-    """Take or renew the leadership; return success. See sql/maintain/take_leadership.sql."""
+    """Acquire or renew leadership; return success. See sql/maintain/take_leadership.sql."""
     params = {"name": name, "leader_id": leader_id, "term": term}
     return bool(fetch_values(connection, "maintain/take_leadership", params))
 
 
 def end_pauses(connection: Executor) -> list[str]:
-    """Resume queues whose pause is over. See sql/maintain/end_pauses.sql."""
+    """Resume queues whose pause has expired. See sql/maintain/end_pauses.sql."""
     return fetch_values(connection, "maintain/end_pauses", {})
 
 
 def resign_leadership(connection: Executor, *, name: str, leader_id: str) -> None:
-    """End the leadership, for another process to lead. See sql/maintain/resign_leadership.sql."""
+    """Give up leadership, so that a standby takes over. See sql/maintain/resign_leadership.sql."""
     execute(connection, "maintain/resign_leadership", {"name": name, "leader_id": leader_id})
 
 
@@ -100,7 +100,7 @@ def record_worker(
     memory_bytes: int = 0,
     is_draining: bool = False,
 ) -> bool:
-    """Record that a worker is alive; return whether it is to drain.
+    """Record that a worker is alive; return whether it should drain.
 
     See sql/maintain/record_worker.sql.
     """
@@ -121,7 +121,7 @@ def record_worker(
 
 
 def forget_worker(connection: Executor, *, worker_id: WorkerId) -> None:
-    """Remove a worker that stops from the list. See sql/maintain/forget_worker.sql."""
+    """Remove a stopping worker from the list. See sql/maintain/forget_worker.sql."""
     execute(connection, "maintain/forget_worker", {"worker_id": worker_id})
 
 

@@ -1,16 +1,16 @@
-"""Statements that move a tenant's rows between two shards, and those of two-phase commit."""
+"""Statements that move a tenant's rows between two shards, using two-phase commit."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass
-from typing import Any, Final
+from typing import Final
 
 from psycopg import sql
 
 from ..execute import Executor, execute, fetch_rows, fetch_values
 
-#: With this begins the name of the prepared transaction of each move.
+#: The prefix of the name of each move's prepared transaction.
 MOVE: Final = "pgjobs move"
 
 
@@ -23,10 +23,10 @@ class Link:
     must_stay: bool
 
 
-# Without repr(): the rows hold arguments.
+# No repr(), because the rows contain job arguments.
 @dataclass(frozen=True, slots=True, repr=False)
 class JobRows:
-    """Rows of some jobs on their way, as JSON text."""
+    """The rows of jobs in transit between shards, as JSON text."""
 
     active: list[str]
     completed: list[str]
@@ -38,8 +38,8 @@ class JobRows:
 
 
 @dataclass(frozen=True, slots=True, repr=False)
-class Belongings:
-    """The other rows of a tenant on their way, as JSON text."""
+class RelatedRows:
+    """A tenant's other rows in transit between shards, as JSON text."""
 
     places: list[str]
     keys: list[str]
@@ -50,7 +50,7 @@ class Belongings:
 
 
 def hold_tenant(connection: Executor, tenant_id: int) -> None:
-    """Let no job of a tenant begin. See sql/move/hold_tenant.sql."""
+    """Prevent a tenant's jobs from starting. See sql/move/hold_tenant.sql."""
     execute(connection, "move/hold_tenant", {"tenant_id": tenant_id})
 
 
@@ -73,7 +73,7 @@ def lock_jobs_of_tenant(connection: Executor, tenant_id: int, pinned: list[str])
 def list_links(
     connection: Executor, ids: Sequence[int], tenant_id: int, pinned: list[str]
 ) -> list[Link]:
-    """Return what some jobs and batches are linked with. See sql/move/list_links.sql."""
+    """Return what the given jobs and batches are linked to. See sql/move/list_links.sql."""
     params = {"ids": list(ids), "tenant_id": tenant_id, "pinned": pinned}
     return fetch_rows(connection, "move/list_links", params, Link)
 
@@ -90,13 +90,13 @@ def put_jobs(connection: Executor, rows: JobRows) -> list[int]:
 
 def take_related_rows(
     connection: Executor, tenant_id: int, ids: Sequence[int], schedule_ids: list[int]
-) -> Belongings:
+) -> RelatedRows:
     """Delete the other rows of a tenant and return them. See sql/move/take_related_rows.sql."""
     params = {"tenant_id": tenant_id, "ids": list(ids), "schedule_ids": schedule_ids}
-    return fetch_rows(connection, "move/take_related_rows", params, Belongings)[0]
+    return fetch_rows(connection, "move/take_related_rows", params, RelatedRows)[0]
 
 
-def put_related_rows(connection: Executor, rows: Belongings) -> None:
+def put_related_rows(connection: Executor, rows: RelatedRows) -> None:
     """Write the other rows of a tenant. See sql/move/put_related_rows.sql."""
     execute(connection, "move/put_related_rows", asdict(rows))
 
@@ -114,14 +114,14 @@ def can_prepare(connection: Executor) -> bool:
 
 
 def lock_arrivals(connection: Executor) -> None:
-    """Wait for the move that is writing to this shard, and keep out others until commit."""
+    """Wait for any move that is writing to this shard, and block other moves until commit."""
     _command(connection, "LOCK TABLE tenant_holds IN SHARE UPDATE EXCLUSIVE MODE")
-    # The other shard forgets the jobs on the word of this commit.
+    # This commit must be durable, because the other shard deletes the jobs once it succeeds.
     _command(connection, "SET LOCAL synchronous_commit = on")
 
 
 def prepare(connection: Executor, name: str) -> None:
-    """End the open transaction undecided. It keeps its locks, also over a crash."""
+    """Prepare the open transaction for two-phase commit. Its locks survive even a crash."""
     _command(connection, f"PREPARE TRANSACTION {sql.quote(name)}")
 
 
@@ -130,6 +130,6 @@ def decide(connection: Executor, name: str, *, commits: bool) -> None:
     _command(connection, f"{'COMMIT' if commits else 'ROLLBACK'} PREPARED {sql.quote(name)}")
 
 
-def _command(connection: Executor, text: Any) -> None:
+def _command(connection: Executor, text: str) -> None:
     with connection.cursor() as cursor:
         cursor.execute(text)
