@@ -1,11 +1,11 @@
--- cancel_jobs: cancel jobs that do not run, and request cancellation of running ones.
+-- cancel_jobs: cancel jobs that are not running, and request the cancellation of running ones.
 --
 -- ids          bigint[]
--- reasons      text[]    of the same length
--- error_class  text      null for a job that somebody has cancelled
+-- reasons      text[]    one for each id
+-- error_class  text      null for a manual cancellation
 --
--- A row that another session locks is skipped, because a transaction that holds row locks never
--- waits for another: call again for the ids that are missing from the result.
+-- Rows that another session has locked are skipped, because a transaction that holds row locks must never
+-- wait for more. Call again for the ids that are missing from the result.
 --
 -- Returns `id`, `tenant_id` and `status` of each job found: cancelled, or running (cancellation requested).
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -23,7 +23,7 @@ WITH found AS MATERIALIZED (
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),
--- A running job ends as cancelled however its attempt ends, and is never retried.
+-- A running job becomes cancelled whatever the outcome of its attempt, and is never retried.
 requested AS (
     UPDATE jobs_active
     SET cancel_requested = true,
@@ -35,7 +35,7 @@ requested AS (
         jobs_active.tenant_id,
         jobs_active.status
 ),
--- Any other moves to history at once.
+-- All other jobs move to the history immediately.
 finished AS (
     DELETE FROM jobs_active
     USING found

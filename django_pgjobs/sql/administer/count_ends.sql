@@ -1,15 +1,15 @@
--- count_ends: count how redriven jobs have fared since.
+-- count_ends: count the outcomes of redriven jobs.
 --
 -- ids    bigint[]
--- since  timestamptz  when they were redriven at the earliest
+-- since  timestamptz  the earliest time at which any of them was redriven
 --
--- Returns one row: `completed`, `failed` (an attempt has failed again, whether or not another one follows),
--- `dead` (those of them that have ended without success, or are gone) and `unfinished`.
+-- Returns one row: `completed`, `failed` (failed another attempt, whether or not a retry follows),
+-- `dead` (finished without success, or deleted) and `unfinished`.
 -- Index   jobs_active_pkey; jobs_completed_pkey, in the partitions since then
 SELECT count(*) FILTER (WHERE finished.status = 'completed')::integer AS completed,
     count(*) FILTER (
         WHERE finished.status > 'completed'
-            -- A running attempt is counted already.
+            -- `attempt` already includes a running attempt.
             OR unfinished.attempt > (unfinished.status = 'running')::integer
     )::integer AS failed,
     count(*) FILTER (

@@ -1,7 +1,7 @@
 -- count_unfinished_jobs: count the unfinished jobs that match a filter, by whatever plan is fastest.
 --
--- limit     int          count no further
--- samples   int          ids to return
+-- limit     int          stop counting here
+-- samples   int          the number of ids to return
 -- job_name  text         null: any
 -- queue     text         null: any
 -- tenants   bigint[]     null: any
@@ -10,15 +10,15 @@
 -- since     timestamptz  enqueued at or after; null: at any time
 -- until     timestamptz  enqueued before; null: at any time
 --
--- Where no index fits it reads the whole table, several times as fast as find_unfinished_jobs walks it. So it
--- is for a statement timeout.
+-- If no index fits, this scans the whole table. That is several times faster than paging through it with
+-- find_unfinished_jobs, but unbounded, so run it under a statement timeout.
 --
 -- Returns one row: `jobs`, `tenants` (how many), `running` and `samples` (some ids, descending).
 -- Index   jobs_active_claim, jobs_active_waiting, jobs_active_batch or none
 WITH found AS (
     SELECT job.id,
         job.tenant_id,
-        -- Without a look at the row where the status is given: pending jobs are counted in the index alone.
+        -- Avoids reading the column if the status is given, so pending jobs need only an index-only scan.
         coalesce(%(status)s::job_status, job.status) = 'running' AS is_running
     FROM jobs_active AS job
     WHERE (%(job_name)s::text IS NULL OR job.job_name = %(job_name)s::text)
@@ -30,7 +30,7 @@ WITH found AS (
         AND (%(until)s::timestamptz IS NULL OR job.created_at < %(until)s::timestamptz)
     LIMIT %(limit)s::integer
 ),
--- Hashed: count(DISTINCT) and an ordered aggregate would each sort all of them.
+-- Hash aggregation: count(DISTINCT) and an ordered aggregate would each sort all rows.
 by_tenant AS MATERIALIZED (
     SELECT count(*) AS jobs,
         count(*) FILTER (WHERE found.is_running) AS running,

@@ -1,8 +1,8 @@
--- erase_attempts: remove errors and log lines of jobs' attempts, which may quote anything.
+-- erase_attempts: remove the errors and logs of jobs' attempts, which may contain any data.
 --
--- ids  bigint[]  of the jobs
+-- ids  bigint[]  the jobs
 --
--- Kept are the class of each error and its fingerprint, by which errors are counted.
+-- Each error's class and fingerprint are kept, because errors are counted by them.
 --
 -- Returns the number of `attempts`.
 -- Locks   their rows, until commit.

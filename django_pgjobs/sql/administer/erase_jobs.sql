@@ -1,9 +1,9 @@
--- erase_jobs: remove from finished jobs, and what belongs to them, all that may be personal.
+-- erase_jobs: remove all potentially personal data from finished jobs and their related rows.
 --
 -- ids  bigint[]
 --
--- Kept are which job it was, when, how often and how it has ended. The payload says that it was erased, so
--- that a redrive cannot run the job without its arguments.
+-- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that
+-- a redrive cannot run the job without its arguments.
 --
 -- Returns the number of `jobs`.
 -- Locks   their rows, until commit.
@@ -51,7 +51,7 @@ seats AS (
     DELETE FROM job_seats
     WHERE job_seats.job_id = ANY (%(ids)s::bigint[])
 ),
--- What a job has passed on to those that waited for it.
+-- The copies of a job's result that were saved for its dependents.
 results AS (
     UPDATE job_dependencies
     SET result = NULL

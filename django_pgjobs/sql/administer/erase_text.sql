@@ -1,12 +1,12 @@
--- erase_text: remove a text from what belongs to no single job.
+-- erase_text: remove a string from the records that do not belong to a single job.
 --
--- text  text  such as a person's address; not empty; its case does not count
+-- text  text  for example an email address; not empty; matched case-insensitively
 --
--- Batches lose their name, entries of the audit log their details and their reason, and so do bulk acts and
--- pauses. Keys that are made of the text go, what limits and circuit breakers have counted for it, and results
--- that were kept of deleted jobs.
+-- Where they contain it, this clears batch names, the details and reasons of audit log entries, the reasons
+-- of bulk actions and pauses, and the saved results of deleted jobs. It deletes the keys that contain it,
+-- and what limits and circuit breakers have counted for them.
 --
--- Returns how many `entries` of the audit log were changed.
+-- Returns the number of audit log `entries` that were changed.
 -- Locks   those rows, until commit.
 WITH entries AS (
     UPDATE admin_audit_log
@@ -70,7 +70,7 @@ changes AS (
     DELETE FROM pgjobs_gate_changes
     WHERE strpos(lower(pgjobs_gate_changes.gate COLLATE "default"), lower(%(text)s::text)) > 0
 ),
--- It may quote a statement of the project. Maintenance soon writes it anew.
+-- The state may quote one of the project's statements. The maintenance process soon rewrites it.
 facts AS (
     DELETE FROM database_state
     WHERE strpos(lower(database_state.facts::text), lower(%(text)s::text)) > 0

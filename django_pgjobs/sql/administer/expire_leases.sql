@@ -1,13 +1,13 @@
--- expire_leases: let the leases of a silent worker end now, so that the reaper returns its jobs.
+-- expire_leases: expire the leases of an unresponsive worker now, so that the reaper requeues its jobs.
 --
 -- worker_id     text
--- silent_after  interval  without a heartbeat
--- interval      interval  between two heartbeats
--- lease         interval  how long a lease lasts
+-- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
+-- interval      interval  the time between heartbeats
+-- lease         interval  the lease duration
 --
--- A worker that is not silent keeps its leases. One that comes back at this very
--- moment renews them before it says so: those are left alone, too. Where it still runs, its handlers go on
--- until it learns that it has lost them; the fence refuses what they report.
+-- A responsive worker keeps its leases. A worker that is just recovering renews them before it records its
+-- heartbeat, so freshly renewed leases are kept too. If the worker is in fact alive, its handlers continue
+-- until it learns that the leases are lost, and the fencing check rejects their outcomes.
 --
 -- Returns `id` of each job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

@@ -1,10 +1,10 @@
--- find_chosen_jobs: find some jobs by their ids, unfinished and finished.
+-- find_chosen_jobs: find jobs by id, whether finished or not.
 --
 -- ids      bigint[]
--- tenants  bigint[]  only those of these; null: any
+-- tenants  bigint[]  only jobs of these tenants; null: any
 --
--- Returns one row as find_unfinished_jobs does: `ids` (ascending), `tenants` (theirs), `exceptions` (those that
--- run, or whose idempotency key an unfinished job holds), `last_id` (null) and `examined` (0).
+-- Returns one row like find_unfinished_jobs: `ids` (ascending), their `tenants`, `exceptions` (how many are
+-- running, or have an idempotency key that an unfinished job holds), `last_id` (null) and `examined` (0).
 -- Index   jobs_active_pkey, jobs_active_idempotency; jobs_completed_pkey in every partition
 WITH wanted AS MATERIALIZED (
     SELECT unnest(%(ids)s::bigint[]) AS id

@@ -1,8 +1,8 @@
--- find_hook_jobs: find the jobs that on_failure has enqueued with the arguments of others.
+-- find_hook_jobs: find the on_failure jobs that were enqueued with the arguments of the given jobs.
 --
--- ids  bigint[]  of those others, which still exist
+-- ids  bigint[]  the failed jobs, which must still exist
 --
--- While its parent exists, only the dependency of a hook has a status: enqueue_hook writes it.
+-- While the parent exists, only a hook's dependency has a status, which enqueue_hook writes.
 --
 -- Returns `job_id` of each.
 -- Locks   nothing.

@@ -2,7 +2,7 @@
 --
 -- after_id    bigint       examine ids above this one
 -- until_id    bigint       and up to this one
--- limit       int          examine so many rows at most
+-- limit       int          the maximum number of rows to examine
 -- job_name    text         null: any
 -- queue       text         null: any
 -- tenants     bigint[]     null: any
@@ -11,12 +11,11 @@
 -- since       timestamptz  enqueued at or after; null: at any time
 -- until       timestamptz  enqueued before; null: at any time
 --
--- No index of this table fits such filters, because each would cost every enqueue. So the search
--- walks the primary key (keyset pagination), some rows at a time.
+-- This table has no indexes for these filters, because each would slow down every enqueue. So the search
+-- pages through the primary key (keyset pagination).
 --
--- Returns one row: `ids` (ascending; of the matching jobs), `tenants` (theirs), `exceptions` (how many of
--- them run), `last_id` (the last one examined, or null) and `examined` (number of rows; fewer than limit:
--- there are no more).
+-- Returns one row: the matching `ids` (ascending), their `tenants`, `exceptions` (how many are running),
+-- `last_id` (the last one examined, or null) and `examined` (the row count; below `limit` on the last page).
 -- Index   jobs_active_pkey
 WITH examined AS MATERIALIZED (
     SELECT jobs_active.id,

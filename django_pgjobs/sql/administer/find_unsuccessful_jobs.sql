@@ -2,7 +2,7 @@
 --
 -- after_id     bigint       examine ids above this one
 -- until_id     bigint       and up to this one
--- limit        int          examine so many rows at most
+-- limit        int          the maximum number of rows to examine
 -- status       text         dead or cancelled
 -- job_name     text         null: any
 -- queue        text         null: any
@@ -12,14 +12,14 @@
 -- since        timestamptz  finished at or after; null: at any time
 -- until        timestamptz  finished before; null: at any time
 --
--- Returns one row: `ids` (ascending; of the matching jobs), `tenants` (theirs), `exceptions` (of how many an
--- unfinished job holds the idempotency key), `last_id` (the last one examined, or null) and `examined`
--- (number of rows; fewer than limit: there are no more).
+-- Returns one row: the matching `ids` (ascending), their `tenants`, `exceptions` (how many have an
+-- idempotency key that an unfinished job holds), `last_id` (the last one examined, or null) and `examined`
+-- (the row count; below `limit` on the last page).
 -- Index   jobs_completed_unsuccessful, in every partition (for one error jobs_completed_fingerprint);
 --         jobs_active_idempotency
 
--- A branch for each status, of which one runs: a plan for any status would prefer the primary key
--- to the index, and read every job that succeeded.
+-- One branch per status, of which only one runs. A generic plan for both would prefer the primary key to
+-- the index, and read every completed job.
 WITH examined AS MATERIALIZED (
     (
         SELECT jobs_completed.id,

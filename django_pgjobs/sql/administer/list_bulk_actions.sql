@@ -1,4 +1,4 @@
--- list_bulk_actions: list the bulk acts that have not ended.
+-- list_bulk_actions: list the unfinished bulk actions.
 --
 -- Returns `id` of each, the oldest first.
 -- Index   bulk_acts_unfinished

@@ -1,9 +1,9 @@
--- list_payload_files: find the files that the arguments of the next jobs refer to.
+-- list_payload_files: find the files that the arguments of the next batch of jobs refer to.
 --
 -- after_id  bigint  the last id that was examined
 -- limit     int     jobs to examine
 --
--- Both tables in one snapshot: a job that ends or is redriven meanwhile is in one of them.
+-- Reads both tables in one snapshot, so that a job that finishes or is redriven meanwhile is not missed.
 --
 -- Returns one row: the `names` of the files, and the `last_id` examined, null if there was no job.
 -- Locks   nothing.

@@ -1,9 +1,9 @@
--- mute_error: note that a kind of error is known, with how many jobs it has killed so far.
+-- mute_error: mute a kind of error, and record how many dead jobs it has caused so far.
 --
--- fingerprint  text      of the errors
--- muted_by     text      the name of who does it
--- release      text      of the code as of now, or empty
--- within       interval  dead jobs count that ended in this time until now
+-- fingerprint  text      identifies the kind of error
+-- muted_by     text      the name of the user who mutes it
+-- release      text      the current version of the code, or empty
+-- within       interval  only count jobs that died this recently
 --
 -- Returns nothing.
 -- Locks   the row of muted_errors, until commit.

@@ -1,10 +1,10 @@
--- prioritize_jobs: give unfinished jobs another priority.
+-- prioritize_jobs: change the priority of unfinished jobs.
 --
 -- ids       bigint[]
 -- priority  smallint  higher is claimed earlier
 --
--- A row that another session locks is skipped: call again for the ids that are missing from the result. For a
--- running job the priority counts when it is tried again.
+-- Rows that another session has locked are skipped: call again for the ids that are missing from the result.
+-- For a running job, the new priority applies to its next attempt.
 --
 -- Returns `id` and `tenant_id` of each job found.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -21,7 +21,7 @@ WITH found AS MATERIALIZED (
 )
 UPDATE jobs_active
 SET priority = %(priority)s::smallint,
-    -- In an old epoch, claims begin behind a floor, and would not see the job before it.
+    -- In a kept epoch, claims start at a floor and would miss a job that now sorts before it.
     epoch = CASE
         WHEN jobs_active.status = 'running' THEN jobs_active.epoch
         ELSE (SELECT jobs_epoch.last_value FROM jobs_epoch)

@@ -1,9 +1,9 @@
--- purge_jobs: delete jobs that do not run, with their attempts.
+-- purge_jobs: delete jobs that are not running, with their attempts.
 --
 -- ids  bigint[]
 --
--- How each has ended is noted for those that wait or have waited for it, and for its batch: an unfinished
--- one counts as cancelled. Seats, places and cursors are pruned by maintenance.
+-- Each job's outcome is saved for its dependents and its batch, and an unfinished job counts as cancelled.
+-- The maintenance process prunes the permits, group positions and cursors.
 --
 -- Returns `id` and `tenant_id` of each.
 -- Locks   jobs_active and jobs_completed rows, SKIP LOCKED, and job_batches rows, ascending, until commit.

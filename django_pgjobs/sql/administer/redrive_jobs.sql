@@ -1,17 +1,17 @@
--- redrive_jobs: make dead and cancelled jobs pending again, with all their attempts.
+-- redrive_jobs: make dead and cancelled jobs pending again, with their attempt count reset.
 --
 -- ids  bigint[]
 --
--- Moves the row back under its own id, so that no job can be redriven twice. A job whose idempotency
--- key an unfinished job holds is not moved.
+-- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if an
+-- unfinished job holds its idempotency key.
 --
 -- Returns `id`, `tenant_id`, `queue_name` and `is_redriven` (false: its key is taken) of each dead or
 -- cancelled job whose row no other session locks.
--- Locks   jobs_completed rows, SKIP LOCKED, until commit. Where a transaction that is open has
---         enqueued a job with the same key, it waits for that one's end.
+-- Locks   jobs_completed rows, SKIP LOCKED, until commit. If an open transaction has enqueued a job
+--         with the same key, this waits for that transaction to end.
 -- Index   jobs_completed_pkey, in every partition
 
--- In order of their ids: of two redrives that want the same jobs one waits for the other.
+-- In id order, so that two redrives of the same jobs wait for each other instead of deadlocking.
 WITH found AS MATERIALIZED (
     SELECT job.id,
         job.completed_at,
@@ -59,9 +59,9 @@ WITH found AS MATERIALIZED (
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),
--- Its generation grows by one, and claims goes on counting, so that the earlier attempts stay its
--- history. An old expires_at is not kept, or the job would expire at once. A poison pill stays a
--- suspect and runs alone. The job counts as not started, and gets back a key that it has given up.
+-- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
+-- expires_at is dropped, or the job would expire immediately. A poison pill stays a suspect and runs alone.
+-- The job counts as not started, and regains a key that it had given up.
 returned AS (
     INSERT INTO jobs_active (
         id,
@@ -119,7 +119,7 @@ returned AS (
     RETURNING id,
         meta ->> 'key_gate' AS key_gate
 ),
--- So that replace finds it again. Not a debounced job, which would count as the latest.
+-- Lets `replace` find the job again. Debounced jobs are excluded, because they would count as the latest.
 shared AS (
     INSERT INTO job_places (gate, job_id)
     SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, 'key ')

@@ -1,18 +1,18 @@
--- reschedule_jobs: give jobs that do not run another time.
+-- reschedule_jobs: change the scheduled time of jobs that are not running.
 --
 -- ids           bigint[]
--- scheduled_at  timestamptz  the earliest start; null for the delay from now
--- delay         interval     null for none: at once
+-- scheduled_at  timestamptz  the earliest start; null to use `delay`
+-- delay         interval     from now; if both are null, the jobs are due immediately
 --
--- A row that another session locks is skipped: call again for the ids that are missing from the result. A job
--- that waits in line stays there if its time has come. So look at its gate after the commit: unblocking passes
--- over a row while it is locked.
+-- Rows that another session has locked are skipped: call again for the ids that are missing from the result.
+-- A blocked job that is due stays blocked. The caller must check its gate after the commit, because
+-- unblocking skips a row while it is locked.
 --
--- One that is put off loses its turn in its group: others run before it is due.
+-- A postponed job loses its turn in its group, so that others can run until it is due.
 --
--- Returns `id` and `tenant_id` of each job found, and `is_rescheduled`: false where it would have expired by then, and stays
--- as it is. `queue_name` where it is pending now, and the `gate` to look at: its line, or else its group.
--- Locks   jobs_active rows, SKIP LOCKED, and the places of those that lose their turn, until commit.
+-- Returns `id` and `tenant_id` of each job found; `is_rescheduled` (false, and the job is unchanged, if it would
+-- have expired by then); `queue_name` if it is now pending; and the `gate` to check (its held_by, or its group).
+-- Locks   jobs_active rows, SKIP LOCKED, and the job_places rows of jobs that lose their turn, until commit.
 -- Index   jobs_active_pkey, job_places_pkey
 WITH found AS MATERIALIZED (
     SELECT job.id,
@@ -48,7 +48,7 @@ planned AS MATERIALIZED (
         found.scheduled_at,
         found.held_by,
         CASE
-            -- Others have to end first, whatever the time.
+            -- A job waits for its parents regardless of its scheduled time.
             WHEN starts_with(found.held_by, 'job ') OR starts_with(found.held_by, 'batch ') THEN 'blocked'
             WHEN found.is_due AND found.status = 'blocked' THEN 'blocked'
             WHEN found.is_due THEN 'pending'

@@ -1,6 +1,6 @@
--- unmute_error: let a kind of error be a problem again.
+-- unmute_error: let a kind of error be reported as a problem again.
 --
--- fingerprint  text  of the errors
+-- fingerprint  text  identifies the kind of error
 --
 -- Returns its `fingerprint`, if it was muted.
 -- Locks   the row of muted_errors, until commit.

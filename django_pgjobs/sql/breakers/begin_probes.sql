@@ -1,9 +1,9 @@
--- begin_probes: begin the next round of probes of a half-open breaker, if its time has come.
+-- begin_probes: start the next round of probes of a half-open breaker, if it is due.
 --
 -- name  text
 --
--- The next round begins when `cooldown` has passed, even if these probes have not ended: their queue
--- may have no worker, their worker may die, and the service that they call may never answer.
+-- The next round starts after `cooldown` even if these probes have not finished: their queue may have no
+-- worker, their worker may die, or the service that they call may never respond.
 --
 -- Returns `probes`, the number to release; nothing if none is due, or if another session is
 -- changing the breaker.

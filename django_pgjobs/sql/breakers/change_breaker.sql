@@ -5,10 +5,10 @@
 -- state        text         the new one
 -- reason       text
 -- changed_by   text         empty for maintenance
--- pause        interval     until it lets probes through; null: never by itself
+-- pause        interval     the time until it lets probes through; null for never
 -- now          timestamptz  null for the server's clock; only tests pass a value
 --
--- Returns `name` if its state was one of those, and nothing otherwise.
+-- Returns `name` if the breaker was in one of `from_states`, and nothing otherwise.
 -- Locks   the breaker's row, waiting, until commit.
 UPDATE breakers
 SET state = %(state)s::text,

@@ -1,23 +1,23 @@
--- declare_breakers: write the breakers that the code declares, with their jobs.
+-- declare_breakers: store the circuit breakers that are declared in code, with their jobs.
 --
--- names           text[]      ascending: two sessions that lock in one order cannot deadlock
--- job_lists       jsonb[]     of the same length, as all that follow: a list of names each
+-- names           text[]      in ascending order, to prevent deadlocks
+-- job_lists       jsonb[]     a list of job names each; one element per breaker, as in the next five arrays
 -- failure_ratios  float8[]
 -- minimums        int[]
 -- periods         interval[]
 -- cooldowns       interval[]
 -- probes          int[]
--- known           text[]      every job of this process, those without a breaker too
+-- known           text[]      every job that this process knows, with or without a breaker
 --
--- A job belongs to the breaker that was declared last, and to no other. Jobs that this process does not
--- know stay where they are. A breaker that has lost its last job is deleted, whatever its state: nothing
--- would close it any more. Maintenance then unblocks the jobs that it holds.
+-- A job belongs only to the breaker that was declared for it most recently. Jobs that this process does not
+-- know keep their breaker. A breaker that loses its last job is deleted whatever its state, because nothing
+-- could close it again. The maintenance process then unblocks its jobs.
 --
--- The state of an existing breaker is left alone. Unchanged rows are not written.
+-- An existing breaker keeps its state, and unchanged rows are not written.
 --
--- Returns `name` of each that is not written, because its row is locked or was changed just now by
--- another session: try again.
--- Locks   the breakers' rows: new ones, waiting, and those that change, SKIP LOCKED, until commit.
+-- Returns `name` of each breaker that was not written, because another session has locked its row or has
+-- just changed it. The caller should retry.
+-- Locks   breakers rows until commit: waits for new ones, SKIP LOCKED for changed ones.
 WITH given AS MATERIALIZED (
     SELECT named.name,
         ARRAY(SELECT jsonb_array_elements_text(named.job_names)) AS job_names,
@@ -71,11 +71,11 @@ locked AS MATERIALIZED (
     FROM breakers
     JOIN wanted ON wanted.name = breakers.name
     WHERE wanted.name IN (SELECT stale.name FROM stale)
-        -- Looked at again in the row that was locked, which may be newer.
+        -- Rechecked against the locked row, which may be newer than the snapshot.
         AND breakers.job_names = wanted.old_job_names
     FOR UPDATE OF breakers SKIP LOCKED
 ),
--- Only those that are missing: see declare_limits.
+-- Insert only the missing ones: see declare_limits.
 added AS (
     INSERT INTO breakers (name, job_names, failure_ratio, minimum, period, cooldown, probes)
     SELECT given.name,

@@ -1,10 +1,10 @@
--- forget_breakers: delete up to `limit` rows of circuit breakers' keys that are not needed any more.
+-- forget_breakers: delete up to `limit` per-key circuit breaker rows that are no longer needed.
 --
--- kept   interval  a closed one is kept for so long after its last failure
+-- kept   interval  how long a closed key is kept after its last failure
 -- limit  int       at least 1
 --
--- Also those of a breaker that the code no longer declares: nobody would close them. And closed ones of
--- a breaker that is declared with other values by now: they get these with their next failure.
+-- This also deletes the keys of a breaker that is no longer declared, which nothing would close, and the
+-- closed keys of a breaker whose settings have changed. Their next failure recreates them with the new ones.
 --
 -- Returns `name` of each.
 -- Locks   the deleted rows, SKIP LOCKED, until commit.

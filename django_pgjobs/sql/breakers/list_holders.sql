@@ -1,7 +1,7 @@
--- list_holders: which breakers hold jobs.
+-- list_holders: list the circuit breakers that have blocked jobs.
 --
--- Walks the distinct names by index probes, however many jobs each holds. In the collation of
--- held_by, what begins with 'breaker ' lies before 'breaker!'.
+-- A loose index scan: one probe per breaker, however many jobs are blocked. In the collation of held_by,
+-- everything that starts with 'breaker ' sorts before 'breaker!'.
 --
 -- Returns `name` of each.
 -- Index   jobs_active_lines

@@ -2,12 +2,11 @@
 --
 -- now  timestamptz  null for the server's clock; only tests pass a value
 --
--- Outcomes count from the last change of its state on; those of a closed one for no longer than its
--- period.
+-- Outcomes are counted since the last state change; for a closed breaker, only within its period.
 --
--- Returns for each breaker `name`, `keyed_by`, `state`, `reason`, `job_names`, `is_due` (the time
--- for probes has come), `failure_ratio`, `minimum`, `period`, `cooldown`, `probes`, `successes`, `failures`, `changed_for` (since
--- it was opened or closed) and `retry_in` (until the next probes; null for none).
+-- Returns for each breaker `name`, `keyed_by`, `state`, `reason`, `job_names`, `is_due` (probes are due),
+-- `failure_ratio`, `minimum`, `period`, `cooldown`, `probes`, `successes`, `failures`, `changed_for` (the
+-- time since it opened or closed) and `retry_in` (the time until the next probes, or null).
 SELECT breakers.name,
     breakers.keyed_by,
     breakers.state,

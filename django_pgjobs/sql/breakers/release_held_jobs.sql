@@ -1,4 +1,4 @@
--- release_held_jobs: make up to `limit` jobs pending again that a breaker has held.
+-- release_held_jobs: unblock up to `limit` jobs that a circuit breaker has blocked.
 --
 -- breaker  text
 -- limit    int   at least 1

@@ -1,11 +1,11 @@
--- release_probes: release up to `limit` jobs of a half-open breaker, to test the service they need.
+-- release_probes: unblock up to `limit` jobs of a half-open breaker, to test the service that they call.
 --
 -- breaker  text
 -- limit    int   at least 1
 --
--- Those that were claimed least often come first. So each job has its turn, and one that always
--- fails does not keep the breaker open. A job with a single attempt would be dead if it failed: it is
--- released when no other is left. A job that could not be claimed now is no probe.
+-- Jobs with the fewest claims come first, so that jobs take turns and one that always fails cannot keep the
+-- breaker open. Jobs with a single attempt come last, because a failure would leave them dead. Jobs that
+-- cannot be claimed right now are skipped.
 --
 -- Returns `queue_name` of each.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

@@ -1,17 +1,17 @@
--- add_dependencies: have jobs that were just written wait for others.
+-- add_dependencies: block newly inserted jobs until their parents have finished.
 --
--- job_ids     bigint[]
--- parent_ids  bigint[]   of the same length, as all that follow: a job, or a batch
--- is_batch    boolean[]  false also where it may be the id of a batch
--- wants       text[]     how the parent has to end: success, failure or end
+-- job_ids     bigint[]   all arrays have one element per dependency
+-- parent_ids  bigint[]   a job or a batch
+-- is_batch    boolean[]  false if the id could be that of either
+-- wants       text[]     the required outcome of the parent: success, failure or end
 --
--- In the transaction that writes the jobs, so that no claim has met them. Each waits for its last parent,
--- whether that has ended or not. The caller looks at what that is when the transaction has committed.
+-- Runs in the transaction that inserts the jobs, so no claim has seen them. Each job is blocked on its
+-- newest parent, even if that has finished. The caller checks the parent after the commit.
 --
--- A parent has to be visible. One that is not committed yet would be taken for one that has failed.
+-- A parent must be visible: an uncommitted one would be mistaken for a failed one.
 --
--- Returns `gate` of each job that waits, and `missing_id` of parents that do not exist: then the caller rolls
--- back.
+-- Returns `gate` of each blocked job, and `missing_id` of each missing parent. If any is missing, the
+-- caller rolls back.
 -- Locks   only new rows.
 -- Index   jobs_active_pkey, jobs_completed_pkey in every partition
 WITH given AS MATERIALIZED (
@@ -26,7 +26,7 @@ WITH given AS MATERIALIZED (
         %(wants)s::text[]
     ) AS unordered (job_id, parent_id, is_batch, wants)
 ),
--- Each is looked up once, however many jobs wait for it.
+-- Each parent is looked up once, however many jobs depend on it.
 parents AS MATERIALIZED (
     SELECT named.id,
         named.is_batch,
@@ -72,7 +72,7 @@ held AS (
     UPDATE jobs_active
     SET status = 'blocked',
         held_by = last.gate,
-        -- Changes nothing: see claim_jobs.
+        -- A deliberate no-op: see claim_jobs.
         priority = jobs_active.priority
     FROM last
     WHERE jobs_active.id = last.job_id

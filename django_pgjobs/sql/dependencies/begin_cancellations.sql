@@ -1,11 +1,11 @@
--- begin_cancellations: let this transaction cancel jobs whose parents have failed, if none is being redriven.
+-- begin_cancellations: allow this transaction to cancel dependents of failed jobs, unless a redrive is running.
 --
--- Comes before resolve_dependents in the same transaction: the snapshot of that is younger, and so has
--- every redrive that was committed. At REPEATABLE READ it would not be, and nothing is allowed.
+-- Runs before resolve_dependents in the same transaction, so that the snapshot of that statement includes
+-- every committed redrive. At REPEATABLE READ it would not, so cancelling is never allowed there.
 --
--- Never waits, since a redrive may be part of a long transaction. What is not cancelled now, maintenance
--- cancels. A redrive shares all 16 locks with other redrives; this takes one of them, which is mostly not
--- that of another worker.
+-- Never waits, because a redrive may be part of a long transaction. The maintenance process cancels
+-- whatever is not cancelled now. A redrive takes all 16 locks in shared mode. This takes one of them
+-- exclusively, chosen by backend, so that workers rarely collide.
 --
 -- Returns `is_allowed`.
 -- Locks   one advisory lock of the class 1785881956 ('jred' in ASCII), until commit.

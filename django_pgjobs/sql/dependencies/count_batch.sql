@@ -1,11 +1,11 @@
--- count_batch: how far a batch has come.
+-- count_batch: count the members of a batch by status.
 --
 -- batch_id  bigint
 --
--- Jobs that held the keys of members count too. Members that format 2 has deleted without
--- keeping their outcome count as cancelled, unless they had succeeded.
+-- Existing jobs that held the keys of members count too. Members that were deleted under database format 2,
+-- which did not save their outcome, count as cancelled unless they had succeeded.
 --
--- Returns `unfinished`, `completed`, `dead` and `cancelled`: how many of its members are so.
+-- Returns the counts `unfinished`, `completed`, `dead` and `cancelled`.
 -- Index   jobs_active_batch, jobs_completed_batch, in every partition
 WITH batch AS MATERIALIZED (
     SELECT job_batches.outsiders,

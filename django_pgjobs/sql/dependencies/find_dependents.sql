@@ -1,9 +1,9 @@
--- find_dependents: the jobs that were not run because of some others, and those behind them.
+-- find_dependents: find the jobs that were cancelled, directly or transitively, because the given jobs failed.
 --
 -- ids    bigint[]  jobs that have just been redriven
 -- limit  int       at least 1
 --
--- Returns `id` of each. One that somebody has cancelled by hand is none of them.
+-- Returns `id` of each. Jobs that were cancelled manually are not included.
 -- Index   job_dependencies_parent, jobs_active_pkey, jobs_completed_pkey in every partition
 WITH RECURSIVE dependents AS (
     SELECT given.id

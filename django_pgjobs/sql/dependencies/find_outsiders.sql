@@ -1,4 +1,4 @@
--- find_outsiders: find the unfinished ones of some jobs that are not in a batch.
+-- find_outsiders: find which of the given jobs are unfinished and not in the batch.
 --
 -- batch_id  bigint
 -- ids       bigint[]

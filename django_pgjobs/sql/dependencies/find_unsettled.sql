@@ -1,10 +1,10 @@
--- find_unsettled: find the jobs and batches whose dependents nobody is going to unblock.
+-- find_unsettled: find the jobs and batches whose dependents no worker is going to unblock.
 --
 -- gates  text[]    'job ID' or 'batch ID'
--- ids    bigint[]  the same numbers
+-- ids    bigint[]  the id in each gate
 --
--- Jobs still wait there, although the parent has ended, or has no mark (see watch_jobs). A row was locked,
--- or a transaction that adds to the batch is open: look again later.
+-- These still have blocked dependents, although the parent has finished or is not marked (see watch_jobs).
+-- A row was locked, or an open transaction is adding to the batch. The caller should check again later.
 --
 -- Returns `gate` of each.
 -- Index   jobs_active_lines, jobs_active_pkey, jobs_active_batch

@@ -1,4 +1,4 @@
--- forget_batches: forget up to `limit` batches that were made long ago and have ended.
+-- forget_batches: delete up to `limit` finished batches that were created before the retention period.
 --
 -- retention  interval  how long history is kept
 -- limit      int       at least 1
@@ -19,7 +19,7 @@ WITH forgotten AS (
                         ORDER BY jobs_active.id DESC
                         LIMIT 1
                     ) IS NULL
-                    -- Jobs that still wait, or may be redriven, need to know how its members have ended.
+                    -- Dependents that are still blocked, or may be redriven, need the members' outcomes.
                     AND NOT EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = old.id)
                 ORDER BY old.id
                 LIMIT %(limit)s::integer

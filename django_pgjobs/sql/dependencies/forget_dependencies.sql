@@ -1,6 +1,6 @@
--- forget_dependencies: forget for what those have waited whose history is about to be dropped.
+-- forget_dependencies: delete the dependencies of jobs whose partition is about to be dropped.
 --
--- starts_at  timestamptz  of that history; null for its beginning
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
 -- Returns `job_id` of each dependency.

@@ -1,10 +1,10 @@
--- hold_batch: keep a batch from ending until this transaction has.
+-- hold_batch: keep a batch open until this transaction ends.
 --
 -- batch_id  bigint
 --
--- Comes before join_batch, whose snapshot is then younger than the lock. See pgjobs_close_batch.
+-- Runs before join_batch, which then takes its snapshot after the lock. See pgjobs_close_batch.
 --
--- Returns nothing of interest.
+-- Returns nothing useful.
 -- Locks   the batch's row, shared, until commit. It waits only for a session that is closing the batch.
 SELECT job_batches.id
 FROM job_batches

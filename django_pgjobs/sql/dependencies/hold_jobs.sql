@@ -1,14 +1,14 @@
--- hold_jobs: have redriven jobs wait for the last of their parents.
+-- hold_jobs: block redriven jobs on their newest parent.
 --
--- ids  bigint[]  jobs without parents are left alone
+-- ids  bigint[]  jobs without parents are ignored
 --
--- Also where that has ended: resolve_dependents then decides whether the job is wanted, as it did
--- before. So the redrive of a batch's callback cannot run what was rightly not run.
+-- This applies even if the parent has finished: resolve_dependents then decides again whether the job
+-- should run. So redriving a batch's callback cannot run one whose condition is not met.
 --
--- In the transaction that redrives them, so that no claim has met them.
+-- Runs in the transaction that redrives the jobs, so no claim has seen them.
 --
--- Returns `held_by` of each job that waits.
--- Locks   only rows that are new.
+-- Returns `held_by` of each blocked job.
+-- Locks   only new rows.
 -- Index   jobs_active_pkey
 WITH held AS MATERIALIZED (
     SELECT job.id,
@@ -25,7 +25,7 @@ WITH held AS MATERIALIZED (
 UPDATE jobs_active
 SET status = 'blocked',
     held_by = held.gate,
-    -- Changes nothing: see claim_jobs.
+    -- A deliberate no-op: see claim_jobs.
     priority = jobs_active.priority
 FROM held
 WHERE jobs_active.id = held.id

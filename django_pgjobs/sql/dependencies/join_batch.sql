@@ -1,16 +1,16 @@
--- join_batch: make jobs that were just written members of a batch.
+-- join_batch: add newly inserted jobs to a batch.
 --
 -- batch_id  bigint
 -- ids       bigint[]
 --
--- In the transaction that writes the jobs, so that no claim has met them, and after hold_batch. The handler finds the
--- batch in `meta`.
+-- Runs after hold_batch, in the transaction that inserts the jobs, so no claim has seen them. Handlers
+-- find their batch in `meta`.
 --
--- A member may wait for other members, and for what is older than the batch. Anything else might
--- wait for the batch itself, and neither would ever end. A batch that has ended takes no more
--- members: what waited for it has been unblocked.
+-- A member may depend on other members, and on anything older than the batch. Anything else might itself
+-- depend on the batch, and neither would ever finish. A finished batch accepts no more members, because
+-- its dependents have already been unblocked.
 --
--- Returns `id` and `problem` (null, 'unknown', 'ended' or 'circle') of each. The caller rolls back.
+-- Returns `id` and `problem` (null, 'unknown', 'ended' or 'circle') of each. On a problem, the caller rolls back.
 -- Locks   only new rows.
 -- Index   jobs_active_pkey, jobs_active_batch, jobs_completed_batch
 WITH batch AS MATERIALIZED (
@@ -22,7 +22,7 @@ WITH batch AS MATERIALIZED (
                 OR EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint)
             ) AS has_ended
     FROM (
-        -- A job that others wait for has its own id there.
+        -- A job with dependents but no batch has its own id in batch_id, and is not a member.
         SELECT (
             SELECT member.id
             FROM jobs_active AS member
@@ -36,7 +36,7 @@ WITH batch AS MATERIALIZED (
 UPDATE jobs_active
 SET batch_id = %(batch_id)s::bigint,
     meta = coalesce(jobs_active.meta, '{}') || jsonb_build_object('batch', %(batch_id)s::bigint),
-    -- Changes nothing: see claim_jobs.
+    -- A deliberate no-op: see claim_jobs.
     priority = jobs_active.priority
 FROM batch
 WHERE jobs_active.id = ANY (%(ids)s::bigint[])

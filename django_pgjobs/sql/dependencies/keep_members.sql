@@ -1,9 +1,9 @@
--- keep_members: record how members of batches have ended, before their history is dropped.
+-- keep_members: save the outcomes of batch members whose partition is about to be dropped.
 --
--- starts_at  timestamptz  of that history; null for its beginning
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
--- Only for batches that a job waits or has waited for. Runs after forget_dependencies, as keep_parents does.
+-- Only for batches that have dependents, finished or not. Like keep_parents, it runs after forget_dependencies.
 --
 -- Returns nothing.
 -- Locks   only the new rows.

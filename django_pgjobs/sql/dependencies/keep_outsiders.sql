@@ -1,9 +1,9 @@
--- keep_outsiders: note which jobs held the keys of members of a batch that was just written.
+-- keep_outsiders: record the existing jobs that held the keys of members of a new batch.
 --
 -- batch_id  bigint
 -- ids       bigint[]
 --
--- Their own rows cannot say it: they may be in another batch, be locked, or have ended.
+-- This cannot be stored on the jobs' own rows: they may be in another batch, locked or finished.
 --
 -- Returns nothing.
 -- Locks   only the new row.

@@ -1,14 +1,14 @@
--- keep_parents: note how jobs have ended that others wait for, or have waited for.
+-- keep_parents: save the outcomes of parent jobs whose partition is about to be dropped.
 --
--- starts_at  timestamptz  of the history that is about to be dropped; null for its beginning
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
--- Also for those that have ended later, since they may be redriven. Runs after forget_dependencies, so that
--- nothing is noted for those that are dropped too.
+-- Outcomes are also saved for finished dependents, because those may be redriven. Runs after
+-- forget_dependencies, so that nothing is saved for dependents that are being dropped too.
 --
--- Of a batch, a failure is noted: one is enough to know how it has ended.
+-- For a batch, only a failure is saved: a single one determines the batch's outcome.
 --
--- Returns `job_id` of each that waits or has waited.
+-- Returns `job_id` of each dependent.
 -- Locks   job_dependencies rows, until commit.
 -- Index   job_dependencies_parent
 UPDATE job_dependencies

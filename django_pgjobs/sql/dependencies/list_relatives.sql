@@ -1,9 +1,9 @@
--- list_relatives: list what a job waits for, or has waited for, and the jobs that wait for it.
+-- list_relatives: list the parents of a job, finished or not, and its dependents.
 --
 -- job_id  bigint
--- limit   int     of each kind
+-- limit   int     applies to parents and dependents separately
 --
--- Returns `id`, `is_batch`, `is_parent` and `wants` (how the parent has to end) of each.
+-- Returns `id`, `is_batch`, `is_parent` and `wants` (the required outcome of the parent) of each.
 -- Index   job_dependencies_pkey, job_dependencies_parent
 SELECT relative.id,
     relative.is_batch,

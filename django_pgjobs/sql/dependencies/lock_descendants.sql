@@ -1,16 +1,16 @@
--- lock_descendants: lock the jobs that need the success of some others, and those behind them.
+-- lock_descendants: lock the jobs that directly or transitively need the given jobs to succeed.
 --
 -- ids    bigint[]  jobs that are about to be cancelled
 -- limit  int       at least 1
 --
--- So that a long chain is cancelled by two statements, and not by several for each link.
+-- This lets a long chain be cancelled with two statements, instead of several per link.
 --
--- Returns `id` of each in ascending order, which has parents first; `needs`, the jobs that must succeed for
--- it to run; and `awaits`, its unfinished parents and its batches.
+-- Returns `id` of each in ascending order, which puts parents first; `needs`, the jobs that must succeed
+-- for it to run; and `awaits`, its unfinished parents and the batches that it depends on.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH RECURSIVE behind AS (
-    -- The subquery hides their number, which the planner would multiply until it compiles the plan.
+    -- The subquery hides the array's length. The planner would multiply it until the cost triggers JIT.
     SELECT unnest((SELECT %(ids)s::bigint[])) AS id
     UNION
     SELECT child.id

@@ -1,6 +1,6 @@
--- make_batch: write a batch, to which jobs can be added.
+-- make_batch: create an empty batch.
 --
--- name  text  for people; may be empty
+-- name  text  a display name; may be empty
 --
 -- Returns its `id`.
 -- Locks   only the new row.

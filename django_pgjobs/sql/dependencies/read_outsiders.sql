@@ -1,6 +1,6 @@
--- read_outsiders: the jobs that held the keys of members of some batches.
+-- read_outsiders: read the existing jobs that held the keys of members of the given batches.
 --
--- ids  bigint[]  those of jobs among them are left out
+-- ids  bigint[]  ids that are not batches are ignored
 --
 -- Returns `batch_id` and `job_ids` of each batch.
 SELECT job_batches.id AS batch_id,

@@ -1,11 +1,11 @@
--- read_parents: how those have ended that a job has waited for, and what they returned.
+-- read_parents: read the outcomes and results of a job's parents.
 --
 -- job_id  bigint
 --
--- Of a batch, every member: in the history, or as it was kept when it was deleted.
+-- A batch contributes all its members, from the history or from the outcomes saved when they were deleted.
 --
 -- Returns `id`, `name`, `status`, `result` (JSON text or null) and `error` of each, in any order.
--- The status is null of a job that is in the history no more and was not kept.
+-- The status is null if a job is no longer in the history and its outcome was not saved.
 -- Index   jobs_completed_pkey, jobs_completed_batch, in every partition
 SELECT parent.id,
     parent.name,

@@ -1,25 +1,25 @@
--- resolve_dependents: unblock the jobs that wait for others, or for a batch, where those have ended.
+-- resolve_dependents: unblock the dependents of jobs and batches that have finished.
 --
--- gates  text[]    'job ID' or 'batch ID', each once
--- ids    bigint[]  the same numbers
+-- gates  text[]    'job ID' or 'batch ID', without duplicates
+-- ids    bigint[]  the id in each gate
 --
--- However many parents a job has, it waits for one at a time, the last that was enqueued. When that
--- has ended, it waits for another that has not. When all have ended, it is unblocked, if
--- they have ended as it wants. A hint, as unblock_limits; and one statement, so that all is judged in one
--- snapshot: a parent may be redriven at any time.
+-- A job is blocked on one parent at a time, starting with the newest. When that one finishes, the job moves
+-- to another unfinished parent. When all have finished with the required outcomes, it is unblocked. Like
+-- unblock_limits, this is a hint. It is a single statement so that everything is evaluated in one snapshot,
+-- because a parent may be redriven at any time.
 --
--- How a parent has ended is in the history, where a look costs a probe of each partition. So it is
--- taken once, however many jobs wait.
+-- A parent's outcome is in the history, where a lookup probes every partition. So it is read only once,
+-- however many dependents there are.
 --
--- Returns `id` of up to 500 jobs that were found waiting, with `queue_name` (it was unblocked), `gate`
--- (for what it waits now) or `reason` (it is not wanted any more, and has to be cancelled); with none
--- of them, its time has not come.
+-- Returns `id` of up to 500 blocked jobs, each with `queue_name` (it was unblocked), `gate` (it is now blocked
+-- there) or `reason` (its condition is not met, and the caller must cancel it). If all three are null, the
+-- job is scheduled for later.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
 WITH hint AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
 ),
--- CASE, so that only a batch that jobs wait for and that has no unfinished member is closed.
+-- CASE fixes the evaluation order: a batch is closed only if it has dependents and no unfinished member.
 ended AS MATERIALIZED (
     SELECT named.gate
     FROM hint
@@ -83,7 +83,7 @@ edges AS MATERIALIZED (
 parents AS MATERIALIZED (
     SELECT named.parent_id,
         CASE
-            -- One that is nowhere has not succeeded. Of a batch, one failure is enough.
+            -- A parent that cannot be found counts as failed. A batch has failed if any member has.
             WHEN named.is_batch THEN coalesce(
                 (
                     SELECT jobs_completed.status
@@ -141,7 +141,7 @@ sent AS (
         END::job_status,
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         held_by = next.gate,
-        -- Changes nothing: see claim_jobs.
+        -- A deliberate no-op: see claim_jobs.
         priority = jobs_active.priority
     FROM next
     WHERE jobs_active.id = next.id
@@ -152,7 +152,7 @@ sent AS (
         jobs_active.queue_name,
         jobs_active.held_by
 ),
--- The next parent needs a mark, which the caller may fail to leave.
+-- The next parent must be marked (see watch_jobs). Record its gate in case the caller fails to do that.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT DISTINCT sent.held_by FROM sent WHERE sent.held_by IS NOT NULL

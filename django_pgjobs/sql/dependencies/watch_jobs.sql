@@ -1,11 +1,11 @@
--- watch_jobs: mark jobs that others wait for, so that their workers look for those at the end.
+-- watch_jobs: mark jobs that have dependents, so that their workers unblock those when they finish.
 --
 -- ids  bigint[]
 --
--- The mark is a batch of its own for a job that is in none. One that is running may end just now: so look
--- afterwards whether it has.
+-- A job counts as marked if batch_id is set, so a job outside a batch gets its own id there. A running job
+-- may finish at this very moment, so the caller must check afterward whether it has.
 --
--- Returns `id` of each job that still has no mark, because another session has locked it.
+-- Returns `id` of each job that is still unmarked because another session has locked it.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH unmarked AS MATERIALIZED (

@@ -1,7 +1,7 @@
 -- find_waiting_floor: find the earliest due time of waiting jobs.
 --
--- The search starts at the current floor. The result is at least a few seconds in the past: a
--- transaction that writes now has taken its time a moment ago.
+-- The search starts at the current floor. The result is at least a few seconds in the past, because a
+-- transaction that is writing now read the clock a moment ago.
 --
 -- Returns `floor` in microseconds since 1970.
 -- Index   jobs_active_waiting

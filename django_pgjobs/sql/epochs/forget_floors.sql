@@ -1,6 +1,6 @@
--- forget_floors: delete floors that no claim reads any more, and kept epochs that are empty.
+-- forget_floors: delete floors that claims no longer read, and kept epochs that are empty.
 --
--- from_generation  bigint  skip older ones, where the scan would meet the rows deleted before
+-- from_generation  bigint  skip older generations, to avoid scanning rows that were already deleted
 --
 -- Returns `epoch` of each epoch that is no longer kept.
 WITH place AS MATERIALIZED (

@@ -1,7 +1,7 @@
 -- list_claims: list the transactions that may still start attempts in an old epoch.
 --
--- A claim locks the sequence of running epochs before reading it, and holds the lock until it
--- ends. A transaction that only enqueues never reads it, so a forgotten one is hardly ever listed.
+-- A claim locks the sequence of running epochs before reading it, and holds the lock until it ends. A
+-- transaction that only enqueues never reads that sequence, so one that is left open is rarely listed.
 --
 -- Returns `claim` (a virtual transaction id) of each, other than the caller's.
 SELECT pg_locks.virtualtransaction AS claim

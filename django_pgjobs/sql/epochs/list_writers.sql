@@ -1,8 +1,8 @@
 -- list_writers: list the transactions that may still write into an old epoch.
 --
--- A transaction that writes jobs_active locks it before reading the newest epoch, and holds the
--- lock until it ends. A prepared transaction does so too. One that still waits for the lock counts:
--- it has taken its time already.
+-- A transaction that writes to jobs_active locks the table before reading the newest epoch, and holds the
+-- lock until it ends, even if it is prepared. One that is still waiting for the lock counts too, because
+-- it has already read the clock.
 --
 -- Returns `writer` (a virtual transaction id) of each, other than the caller's.
 SELECT pg_locks.virtualtransaction AS writer

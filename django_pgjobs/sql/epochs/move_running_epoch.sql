@@ -1,7 +1,7 @@
--- move_running_epoch: begin a new epoch of running rows.
+-- move_running_epoch: start a new epoch of running rows.
 --
--- From now on claims write it into the rows they start, and count caps in the old one too, until
--- that is empty and raise_running_epoch_low is run. setval: see move_epoch.
+-- Claims write it into the rows that they start. They also count the old epoch toward tenant caps until it
+-- is empty and raise_running_epoch_low has run. See move_epoch for why this uses setval.
 --
 -- Returns the new `epoch`.
 SELECT setval('jobs_running_epoch', jobs_running_epoch.last_value + 1) AS epoch

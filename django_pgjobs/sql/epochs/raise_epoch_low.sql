@@ -1,11 +1,11 @@
 -- raise_epoch_low: let claims skip the epochs before `epoch`, if they are empty.
 --
--- epoch  bigint  the newest, as move_epoch returned it
+-- epoch  bigint  the newest epoch, as returned by move_epoch
 --
--- A kept epoch need not be empty: claims find its rows by its floors. A row that a claim or a
--- restamp has just locked still counts. The next restamp finds the rows of a transaction that read
--- the old epoch and commits after this. Never lowers: a maintenance process that was suspended may
--- come with an epoch that is over.
+-- A kept epoch need not be empty: claims find its rows through its floors. A row that a claim or a restamp
+-- has just locked still counts. If a transaction read the old epoch and commits after this, the next
+-- restamp finds its rows. The value never decreases, because a maintenance process that was suspended may
+-- pass an outdated epoch.
 --
 -- Returns one row with `epoch_low` when it was raised, none while rows are left.
 -- Index   jobs_active_claim

@@ -1,9 +1,9 @@
 -- raise_running_epoch_low: skip the epochs of running rows before `epoch`, if they are empty.
 --
--- epoch  bigint  the newest, as move_running_epoch returned it
+-- epoch  bigint  the newest epoch, as returned by move_running_epoch
 --
--- Only after every claim has ended that may have read an older one: see list_claims. A row that
--- is being restamped still counts as left. Never lowers: see raise_epoch_low.
+-- Run this only after every claim that may have read an older epoch has ended: see list_claims. A row that
+-- is being restamped still counts. The value never decreases: see raise_epoch_low.
 --
 -- Returns one row with `epoch_low` when it was raised, none while rows are left.
 -- Index   jobs_active_running

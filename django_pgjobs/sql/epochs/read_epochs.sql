@@ -1,8 +1,8 @@
 -- read_epochs: read the positions of all epochs and floors, and the xmin horizon.
 --
 -- Returns one row: `epoch` and `epoch_low` of pending rows, `running_epoch` and
--- `running_epoch_low`, `kept` (how many epochs are), `floors` (the generation that counts),
--- `waiting_floor` (in microseconds) and `has_future_floor` (the clock has gone back behind it),
+-- `running_epoch_low`, `kept` (the number of kept epochs), `floors` (the generation in use),
+-- `waiting_floor` (in microseconds), `has_future_floor` (the clock was set back to before it),
 -- `claims` (a number that grows by one with each claim), `next_xid` and `oldest_xid` (of the xmin
 -- horizon that keeps vacuum from removing dead rows: backends, prepared transactions, replication
 -- slots and standbys).
@@ -45,8 +45,8 @@ FROM jobs_epoch,
     jobs_floors,
     jobs_waiting_floor,
     jobs_fence,
-    -- A snapshot ends at the newest transaction that has ended, and others may have begun since; ages
-    -- count from the id that is assigned next.
+    -- A snapshot's xmax follows the newest finished transaction, and others may have started since. age()
+    -- counts from the next id to be assigned, so adding it gives that id.
     (
         SELECT snapshot.xmax::text::bigint + age(snapshot.xmax::xid) AS next_xid
         FROM (SELECT pg_snapshot_xmax(pg_current_snapshot()) AS xmax) AS snapshot

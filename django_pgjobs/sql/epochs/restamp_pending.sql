@@ -1,10 +1,10 @@
 -- restamp_pending: move up to `limit` pending rows that claims do not see to the newest epoch.
 --
 -- limit       int     at least 1
--- from_epoch  bigint  skip older ones: scanning an epoch costs its dead entries
+-- from_epoch  bigint  skip older epochs, because scanning one reads all its dead entries
 --
--- These are rows of old epochs, rows that a transaction has committed into one after its end, and
--- rows of an epoch that does not exist yet (a restored backup whose sequences were not).
+-- This covers rows in old epochs, rows committed into an epoch after it closed, and rows in an epoch that
+-- does not exist yet (after a backup was restored without its sequences).
 --
 -- Returns `id` of each row moved.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -17,8 +17,8 @@ WITH RECURSIVE place AS MATERIALIZED (
         jobs_epoch AS newest,
         jobs_floors AS floors
 ),
--- Loose index scan over the epochs that have ended: the first job of each queue and tenant there. It
--- starts from a made-up row, which has no jobs.
+-- Loose index scan over the closed epochs, for the first job of each queue and tenant. It starts from a
+-- dummy row that matches no job.
 begun AS (
     SELECT %(from_epoch)s::bigint AS epoch,
         '' AS queue_name,
@@ -38,8 +38,8 @@ begun AS (
         LIMIT 1
     ) AS next
 ),
--- In epochs that have ended: all rows, or in a kept one those before their floor or without one. In
--- live ones: all but the newest's. And those of epochs that are still to come.
+-- Three kinds of rows: those in closed epochs (in a kept epoch, only those before their floor or without
+-- one), those in live epochs other than the newest, and those in future epochs.
 stray AS MATERIALIZED (
     SELECT strays.id
     FROM (

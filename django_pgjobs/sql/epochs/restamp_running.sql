@@ -1,7 +1,7 @@
 -- restamp_running: move up to `limit` running rows of other epochs to the newest.
 --
 -- limit       int     at least 1
--- from_epoch  bigint  skip older ones: scanning an epoch costs its dead entries
+-- from_epoch  bigint  skip older epochs, because scanning one reads all its dead entries
 --
 -- Returns `id` of each row moved.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

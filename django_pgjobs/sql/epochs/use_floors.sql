@@ -2,9 +2,9 @@
 --
 -- generation  bigint
 --
--- A statement of its own, after write_floors has been committed: a sequence is not read in a
--- snapshot. Never goes back.
+-- A separate statement that runs after write_floors has committed, because a sequence changes for all
+-- readers at once, whatever their snapshot. The value never decreases.
 --
--- Returns `generation`, which claims read.
+-- Returns the `generation` that claims now read.
 SELECT setval('jobs_floors', greatest(jobs_floors.last_value, %(generation)s::bigint)) AS generation
 FROM jobs_floors

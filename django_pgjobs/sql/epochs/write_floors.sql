@@ -1,11 +1,11 @@
--- write_floors: keep the epochs before `epoch`, and record where each tenant's rows begin in them.
+-- write_floors: keep the epochs before `epoch`, and record where each tenant's rows start in them.
 --
--- epoch  bigint  the newest, to keep all that are older; the lowest, to keep no more of them
+-- epoch  bigint  the newest epoch, to keep all older ones; or the lowest, to keep no additional ones
 --
--- Two things in one snapshot: existing floors move up past the rows that were claimed since, and
--- epochs that claims have walked so far become kept ones, each row found by its floor. Locked rows
--- count: a claim that is rolled back leaves them where they are. restamp_pending finds rows that
--- are committed into such an epoch later.
+-- This does two things in one snapshot. Existing floors move up past the rows that have been claimed. And
+-- epochs that claims have been scanning in full become kept epochs, whose rows are found through floors.
+-- Locked rows count, because a claim may roll back. restamp_pending finds any rows that are committed into
+-- such an epoch later.
 --
 -- Returns one row: `generation` and `floors` (how many).
 -- Index   jobs_active_claim
@@ -15,8 +15,8 @@ WITH RECURSIVE place AS MATERIALIZED (
     FROM jobs_epoch_low AS oldest,
         jobs_floors AS floors
 ),
--- Loose index scan: the first job of each epoch, queue and tenant. It starts from a made-up row,
--- whose queue has no name.
+-- Loose index scan for the first job of each epoch, queue and tenant. It starts from a dummy row with an
+-- empty queue name.
 begun AS (
     SELECT (SELECT place.oldest FROM place) AS epoch,
         '' AS queue_name,
@@ -44,9 +44,9 @@ kept AS (
     ORDER BY begun.epoch
     ON CONFLICT (epoch) DO NOTHING
 ),
--- New floors, and the existing ones moved up, under the next generation, which no claim reads before
--- use_floors. An incomplete generation is continued: its floors are lower, and as good. In order, so
--- that two processes that both believe to lead wait for each other instead of deadlocking.
+-- Write the new and the raised floors as the next generation, which claims ignore until use_floors. Rows
+-- left by an earlier, incomplete run are kept: they are lower, but still valid. The insert is ordered so
+-- that two simultaneous leaders wait for each other instead of deadlocking.
 written AS (
     INSERT INTO claim_floors (generation, epoch, queue_name, tenant_id, claim_order, job_id)
     SELECT generation, epoch, queue_name, tenant_id, claim_order, job_id

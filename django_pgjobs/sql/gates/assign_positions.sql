@@ -1,10 +1,10 @@
--- assign_positions: put jobs that were just written at the end of their groups.
+-- assign_positions: append newly inserted jobs to their groups.
 --
--- ids  bigint[]  jobs without a group among them are left out
+-- ids  bigint[]  jobs without a group are ignored
 --
--- In the transaction that writes the jobs. When it commits, a trigger gives them their real places:
--- so those of one transaction keep the order given here, and of two transactions that wait for
--- one another, the one that goes first comes first.
+-- Runs in the transaction that inserts the jobs. A trigger assigns their final positions at commit.
+-- So the jobs of one transaction keep the order given here, and if one transaction has to wait for
+-- another, its jobs come after the other's.
 --
 -- Returns nothing.
 -- Locks   only the new rows.

@@ -1,16 +1,16 @@
--- block_jobs: undo the claim of jobs that may not begin, and block them where they have to wait.
+-- block_jobs: undo the claims of jobs that may not start, and block them at their gates.
 --
--- ids           bigint[]
--- fence_tokens  bigint[]  of the same length, as all that follow
--- gates         text[]    what each waits for, for held_by; null: nothing, it is pending again
--- costs         int[]     how much of a limit; null for something else
--- worker_id     text      who has claimed them
+-- ids           bigint[]  all arrays have one element per job
+-- fence_tokens  bigint[]
+-- gates         text[]    stored in held_by; null makes the job pending again
+-- costs         int[]     the permits needed from a limit; null for other gates
+-- worker_id     text      the worker that claimed the jobs
 --
--- No claim meets a blocked job before it is unblocked. There may have been room just before it was
--- in line, so look at its gate afterwards: unblock_limits, unblock_groups.
+-- Claims do not see a blocked job until it is unblocked. The gate may have opened just before the job
+-- was blocked, so the caller must check it afterward with unblock_limits or unblock_groups.
 --
--- Returns `id` of each. Missing are those whose lease is lost, that are cancelled or replaced, or
--- whose row somebody has locked: they have to be released like any other attempt.
+-- Returns `id` of each job updated. A job is missing if its lease is lost, it was cancelled or replaced,
+-- or another session has locked its row. The caller must release those like any other attempt.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH held AS MATERIALIZED (
@@ -35,7 +35,7 @@ WITH held AS MATERIALIZED (
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),
--- In case the worker dies before it has looked. Maintenance opens breakers itself.
+-- In case the worker dies before it checks the gate. Not for breakers, whose jobs maintenance unblocks.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT DISTINCT held.gate FROM held WHERE NOT starts_with(held.gate, 'breaker ')
@@ -53,7 +53,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     lease_expires = NULL,
     fence_token = NULL,
     progress = NULL,
-    -- Changes nothing: see claim_jobs.
+    -- A deliberate no-op: see claim_jobs.
     priority = jobs_active.priority
 FROM held
 WHERE jobs_active.id = held.id

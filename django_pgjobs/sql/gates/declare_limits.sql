@@ -1,16 +1,16 @@
--- declare_limits: write down the limits that the code declares.
+-- declare_limits: store the limits that are declared in code.
 --
--- names       text[]      ascending, so that nobody who waits holds what another waits for
--- at_a_time   int[]       of the same length, as all that follow; null for no such bound
--- per_period  int[]       likewise
--- periods     interval[]  likewise
+-- names       text[]      in ascending order, to prevent deadlocks
+-- at_a_time   int[]       the concurrency of each; null if unlimited
+-- per_period  int[]       the rate of each; null if unlimited
+-- periods     interval[]  the period of each rate, or null
 --
--- What operators have set is left alone. Rows that say the same are not written. A limit whose row
--- somebody has locked does not keep the others from being written.
+-- Operators' overrides are kept, and unchanged rows are not written. A locked row does not prevent
+-- the other limits from being written.
 --
--- Returns `name` of each that is not written, because its row is locked or was written just now by
--- another session: try again.
--- Locks   the limits' rows: new ones, waiting, and those that change, SKIP LOCKED, until commit.
+-- Returns `name` of each limit that was not written, because another session has locked its row or has
+-- just written it. The caller should retry.
+-- Locks   limits rows until commit: waits for new ones, SKIP LOCKED for changed ones.
 WITH given AS MATERIALIZED (
     SELECT named.name,
         named.at_a_time,
@@ -23,7 +23,7 @@ WITH given AS MATERIALIZED (
         %(periods)s::interval[]
     ) AS named (name, at_a_time, per_period, period)
 ),
--- Only those that are missing: even with DO NOTHING, a conflict waits for whoever changes the row.
+-- Insert only the missing ones: even with DO NOTHING, a conflict waits for a session updating the row.
 added AS (
     INSERT INTO limits (name, at_a_time, per_period, period)
     SELECT given.name,

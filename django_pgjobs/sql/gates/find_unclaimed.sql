@@ -1,4 +1,4 @@
--- find_unclaimed: which of some jobs that were unblocked are still pending.
+-- find_unclaimed: find which of the given unblocked jobs are still pending.
 --
 -- ids  bigint[]
 --

@@ -1,8 +1,8 @@
--- forget_positions: remove the places that jobs have in their groups.
+-- forget_positions: delete the positions of jobs in their groups.
 --
--- ids  bigint[]  jobs without a group among them are left out
+-- ids  bigint[]  jobs without a group are ignored
 --
--- A redriven job goes to the end of its group. Until it is pruned, its old place would count again.
+-- A redriven job goes to the end of its group. Its old position, if not yet pruned, would count again.
 --
 -- Returns nothing.
 -- Locks   job_places rows, until commit.

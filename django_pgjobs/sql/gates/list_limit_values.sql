@@ -1,6 +1,6 @@
--- list_limit_values: read what each limit allows now, to notice when that changes.
+-- list_limit_values: read the effective values of each limit, to detect changes.
 --
--- Returns `name` and `allows`, a text that is only compared.
+-- Returns `name` and `allows`, a string that is only meant for comparison.
 SELECT limits.name,
     concat_ws(
         ' ',

@@ -1,9 +1,9 @@
--- list_lines: the next things, by name, for which jobs wait in line.
+-- list_lines: list the next gates that have blocked jobs, in order of name.
 --
--- after  text  the last one of the call before; empty at first
+-- after  text  the last gate from the previous call; empty for the first call
 -- limit  int   at least 1
 --
--- Walks the distinct names by index probes, however many jobs wait.
+-- A loose index scan: one probe per gate, however many jobs are blocked.
 --
 -- Returns `gate` of each.
 -- Index   jobs_active_lines

@@ -1,8 +1,8 @@
--- list_vacated_limits: find up to `limit` limits with a seat whose attempt is over.
+-- list_vacated_limits: find up to `limit` limits that have a permit of a finished attempt.
 --
 -- limit  int  at least 1
 --
--- unblock_limits deletes such seats, so no process has looked at these limits since.
+-- unblock_limits deletes such permits, so no process has checked these limits since the attempt finished.
 --
 -- Returns `gate` of each.
 -- Index   jobs_active_pkey

@@ -1,16 +1,16 @@
--- lock_gates: become the only one who lets jobs through some gates, until the transaction ends.
+-- lock_gates: take the exclusive right to admit jobs at the given gates, until the transaction ends.
 --
 -- gates    text[]
--- timeout  text    longest wait for a lock, as lock_timeout takes it
+-- timeout  text    the longest wait for a lock, in the format of lock_timeout
 --
--- The first half of take_permits and take_turns, which come in the same transaction. They are later
--- statements, so their snapshot has everybody whom the one before has let through.
+-- take_permits or take_turns follows in the same transaction. As a separate statement it gets a new
+-- snapshot, which includes every job that the previous lock holder admitted.
 --
--- Locked are 1,024 buckets and not each gate, so that no claim can fill the server's table of
--- locks. They are taken in ascending order and before any row, so that nobody waits in a circle.
--- Everybody holds them for a moment only; so to wait is better than to give back what was claimed.
+-- Gates are hashed into 1,024 buckets, so that no claim can fill the server's lock table. Buckets are
+-- locked in ascending order and before any row, which prevents deadlocks. The locks are only held
+-- briefly, so waiting is better than requeuing the claimed jobs.
 --
--- Returns nothing of interest.
+-- Returns nothing useful.
 -- Locks   advisory locks of the class 1785160052 ('jgat' in ASCII), until commit.
 SELECT pg_advisory_xact_lock(1785160052, ordered.bucket)
 FROM (SELECT set_config('lock_timeout', %(timeout)s::text, true)) AS patience

@@ -1,4 +1,4 @@
--- may_unblock: whether this role may end jobs, as unblocking those behind them can take.
+-- may_unblock: check whether this role may finish jobs, which unblocking dependents can require.
 --
 -- Returns one boolean.
 -- Locks   nothing.

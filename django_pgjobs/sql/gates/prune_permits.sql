@@ -1,9 +1,9 @@
--- prune_permits: forget up to `limit` seats of attempts that are over.
+-- prune_permits: delete up to `limit` permits of finished attempts.
 --
 -- limit  int  at least 1
 --
--- Left over are those of limits that nobody has asked since: their worker died before it could
--- sweep them up. They count for nothing.
+-- These no longer count toward their limit. They remain if the worker died before deleting them and
+-- the limit has not been checked since.
 --
 -- Returns `job_id` of each.
 -- Locks   job_seats rows, SKIP LOCKED, until commit.

@@ -1,9 +1,8 @@
--- prune_positions: forget up to `limit` places in groups of jobs that are gone.
+-- prune_positions: delete up to `limit` group positions of jobs that have finished or were deleted.
 --
 -- limit  int  at least 1
 --
--- Left over are those of jobs that were cancelled, or whose worker died before it could sweep them
--- up. They count for nothing.
+-- These have no effect. They remain if the job was cancelled, or its worker died before deleting them.
 --
 -- Returns `job_id` of each.
 -- Locks   job_places rows, SKIP LOCKED, until commit.

@@ -1,4 +1,4 @@
--- prune_reservations: delete up to `limit` reservations of jobs that are gone.
+-- prune_reservations: delete up to `limit` reservations of jobs that have finished or were deleted.
 --
 -- limit  int  at least 1
 --

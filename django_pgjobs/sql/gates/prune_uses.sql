@@ -1,4 +1,4 @@
--- prune_uses: forget up to `limit` uses of limits that are over.
+-- prune_uses: delete up to `limit` expired uses of rate limits.
 --
 -- limit  int  at least 1
 --

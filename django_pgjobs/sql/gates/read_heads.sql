@@ -1,4 +1,4 @@
--- read_heads: the first job in each of some lines.
+-- read_heads: read the first blocked job at each of the given gates.
 --
 -- gates  text[]
 --

@@ -1,11 +1,11 @@
--- recall_lines: unblock jobs that wait at some limits, whether there is room or not.
+-- recall_lines: unblock jobs at the given limits, whether or not there is free capacity.
 --
--- gates       text[]    'limit NAME' or 'limit NAME/KEY', each once
--- tenant_ids  bigint[]  of the same length: with whose jobs to begin
--- limit       int       at least 1, for all lines together
+-- gates       text[]    'limit NAME' or 'limit NAME/KEY', without duplicates
+-- tenant_ids  bigint[]  for each gate, the tenant to start with
+-- limit       int       at least 1; the total for all gates
 --
--- For lines with jobs that do not use the room for which they are unblocked, and so would leave one at a
--- time. A hint, as unblock_limits: the jobs that belong there step aside again, in their old order.
+-- For limits whose unblocked jobs are not being claimed, and so would leave the line only one at a time.
+-- Like unblock_limits, this is a hint: jobs that still have to wait are blocked again, in the same order.
 --
 -- Returns `queue_name` of each.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -32,7 +32,7 @@ SET status = 'pending',
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = NULL,
     held_cost = NULL,
-    -- Changes nothing: see claim_jobs.
+    -- A deliberate no-op: see claim_jobs.
     priority = jobs_active.priority
 WHERE jobs_active.id = ANY (ARRAY(SELECT picked.id FROM picked))
     AND jobs_active.status = 'blocked'

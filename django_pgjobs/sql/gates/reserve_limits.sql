@@ -1,17 +1,17 @@
--- reserve_limits: keep jobs with several limits from starving, by reserving some while they wait for another.
+-- reserve_limits: prevent starvation of jobs with several limits, by reserving permits while they wait.
 --
--- ids        bigint[]  jobs that take_permits has just refused, most urgent first; each comes once for each limit
--- gates      text[]    of the same length, as all that follow
+-- ids        bigint[]  jobs that take_permits has just rejected, most urgent first, once for each limit
+-- gates      text[]    all arrays have the same length
 -- costs      int[]
--- waits_for  text[]    the limit that refused the job: the first by name that has no room
+-- waits_for  text[]    the limit that rejected the job: the first, by name, without capacity
 --
--- A job waits in one line at a time, and its other limits go to later jobs meanwhile. Once it has been sent
--- from one line to another twice, it reserves the limits whose names come before the one that it waits for.
--- In that order no two jobs wait for each other.
+-- A job is blocked at one limit at a time, and later jobs use up its other limits meanwhile. Once it has
+-- been sent from one limit to another twice, it reserves the limits whose names sort before the one that
+-- it waits for. This order prevents two jobs from waiting for each other.
 --
--- A reserved permit is idle, so only one job of a line gets a reservation, and it expires: after twice the
--- time for which the job has been passed over, between a second and ten minutes. It only ever reduces the
--- room of a limit, so this needs no lock.
+-- A reserved permit sits idle, so only one job per line gets a reservation. It expires after twice the
+-- time that the job has been passed over: at least a second and at most ten minutes. A reservation can
+-- only reduce a limit's capacity, so this needs no lock.
 --
 -- Returns nothing.
 -- Locks   the jobs' rows of pgjobs_reservations, until commit.
@@ -27,7 +27,7 @@ WITH asked AS MATERIALIZED (
         %(costs)s::integer[],
         %(waits_for)s::text[]
     ) WITH ORDINALITY AS given (id, gate, cost, waits_for, position)
-    -- Most jobs are refused only once, and need no row.
+    -- Most jobs are rejected only once, and need no row.
     WHERE (SELECT jobs_active.held_cost FROM jobs_active WHERE jobs_active.id = given.id) IS NOT NULL
     GROUP BY given.id, given.waits_for
 ),
@@ -51,7 +51,7 @@ chosen AS MATERIALIZED (
     CROSS JOIN LATERAL room_of_limit(judged.waits_for, statement_timestamp()) AS room
     WHERE judged.is_starving
         AND judged.costs IS NOT NULL
-        -- Not for a rate limit that is used up for longer than the reservation would last.
+        -- Not if the rate limit stays exhausted for longer than the reservation would last.
         AND (room.uses > 0 OR room.opens_at < judged.expires_at OR room.uses IS NULL)
         AND NOT EXISTS (
             SELECT FROM pgjobs_reserved(statement_timestamp()) AS other

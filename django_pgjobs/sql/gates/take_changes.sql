@@ -2,7 +2,7 @@
 --
 -- limit  int  at least 1
 --
--- Returns `gate` of each; one gate may come several times.
+-- Returns `gate` of each; a gate may appear more than once.
 -- Locks   pgjobs_gate_changes rows, SKIP LOCKED, until commit.
 WITH taken AS MATERIALIZED (
     SELECT pgjobs_gate_changes.ctid

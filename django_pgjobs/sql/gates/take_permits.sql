@@ -1,22 +1,22 @@
--- take_permits: let jobs that were just claimed begin, as far as their limits have room.
+-- take_permits: admit as many newly claimed jobs as their limits have capacity for.
 --
--- ids           bigint[]  most urgent first; a job that needs several limits comes once for each
--- fence_tokens  bigint[]  of the same length, as all that follow
--- gates         text[]    'limit NAME' or 'limit NAME/KEY'
--- costs         int[]     how much of the limit the job needs, at most all of it
+-- ids           bigint[]     most urgent first; a job appears once for each of its limits
+-- fence_tokens  bigint[]     all arrays have the same length
+-- gates         text[]       'limit NAME' or 'limit NAME/KEY'
+-- costs         int[]        the permits that the job needs, capped at the size of the limit
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
--- Runs after lock_gates in the same transaction: that makes limits strict. A job gets all of its
--- seats or none. Room that other jobs have reserved does not count: see reserve_limits.
+-- Runs after lock_gates in the same transaction, which makes limits strict. A job gets all of its permits
+-- or none. Capacity that other jobs have reserved is not available: see reserve_limits.
 --
--- A job does not overtake those of its tenant that are in line before it, unless it has been in a
--- line itself (held_cost). Else a steady stream of new jobs would keep the oldest waiting for ever.
+-- A job does not overtake earlier blocked jobs of its tenant, unless it has been blocked itself (held_cost
+-- is set). Otherwise, a steady stream of new jobs would starve the oldest.
 --
--- A limit that has no row is closed: it is declared, but could not be written yet.
+-- A limit without a row admits nothing: it is declared, but could not be written yet.
 --
--- Returns `id`, `gate` and `cost` of each job that may not begin, with a limit that has no room for
--- it, and whether that `has_row`. One whose lease is lost may not begin either.
--- Locks   new rows, and the reservations of jobs that begin.
+-- Returns `id` of each job that may not start, with the `gate` and `cost` of a limit that lacks capacity
+-- for it, and whether that limit `has_row`. A job whose lease is lost may not start either.
+-- Locks   new rows, and the reservations of admitted jobs.
 -- Index   jobs_active_pkey, jobs_active_lines
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now
@@ -56,7 +56,7 @@ reserved AS MATERIALIZED (
     FROM clock
     CROSS JOIN pgjobs_reserved(clock.now) AS reservation
 ),
--- The first in each line. Looked up once, not for each job: every look reads a whole page of the index.
+-- The first job in each line. Looked up once per line, not per job: each lookup reads a whole index page.
 heads AS MATERIALIZED (
     SELECT line.gate, line.tenant_id, head.claim_order, head.id
     FROM (SELECT DISTINCT asked.gate, asked.tenant_id FROM asked WHERE asked.held_cost IS NULL) AS line

@@ -1,13 +1,13 @@
--- take_turns: let jobs that were just claimed begin, if each is the next of its group.
+-- take_turns: admit the newly claimed jobs that are next in their groups.
 --
--- ids           bigint[]
--- fence_tokens  bigint[]  of the same length, as the next
+-- ids           bigint[]  all arrays have one element per job
+-- fence_tokens  bigint[]
 -- gates         text[]    'group TENANT/KEY'
 --
--- Runs after lock_gates in the same transaction, so that two jobs of a group never both begin.
+-- Runs after lock_gates in the same transaction, so that two jobs of a group never both start.
 --
--- Returns `id` and `gate` of each job that may not begin. One whose lease is lost may not either.
--- Locks   job_places rows of jobs that begin, until commit.
+-- Returns `id` and `gate` of each job that may not start, including those whose lease is lost.
+-- Locks   job_places rows of admitted jobs, until commit.
 -- Index   jobs_active_pkey
 WITH asked AS MATERIALIZED (
     SELECT given.id,

@@ -1,15 +1,14 @@
--- unblock_groups: unblock the next job of some groups, if it waits for its turn.
+-- unblock_groups: unblock the next job of each given group, if it is waiting for its turn.
 --
 -- gates  text[]  'group TENANT/KEY'
 --
--- A hint, as unblock_limits. If the next job does not wait in line, it comes by itself.
+-- Like unblock_limits, this is a hint. If the next job is not blocked, it is claimed in the normal way.
 --
--- A job without a place, written by somebody else's hand, waits for no longer than the others.
--- IS NOT DISTINCT FROM keeps the planner from reading a whole line in order to find one job.
+-- A job without a position (inserted by other means) is unblocked once no job with a position is next.
+-- IS NOT DISTINCT FROM keeps the planner from scanning all of a group's blocked jobs to find one.
 --
 -- Returns `queue_name` of each job unblocked.
--- Locks   jobs_active rows, SKIP LOCKED, and job_places rows of jobs that are gone, likewise, until
---         commit.
+-- Locks   jobs_active rows, and job_places rows of finished jobs, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH hint AS MATERIALIZED (
     SELECT set_config('synchronous_commit', 'off', true)
@@ -63,7 +62,7 @@ UPDATE jobs_active
 SET status = 'pending',
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = NULL,
-    -- Changes nothing: see claim_jobs.
+    -- A deliberate no-op: see claim_jobs.
     priority = jobs_active.priority
 FROM unblocked
 WHERE jobs_active.id = unblocked.id

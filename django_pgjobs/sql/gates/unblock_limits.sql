@@ -1,22 +1,20 @@
--- unblock_limits: unblock as many of the jobs that wait at some limits as there is room for.
+-- unblock_limits: unblock as many jobs at the given limits as there is capacity for.
 --
--- gates          text[]       'limit NAME' or 'limit NAME/KEY', each once
--- after_tenants  bigint[]     of the same length: whose turn was last
+-- gates          text[]       'limit NAME' or 'limit NAME/KEY', without duplicates
+-- after_tenants  bigint[]     for each gate, the tenant that was served last
 -- now            timestamptz  null for the server's clock; only tests pass a value
 --
--- A hint: a job that is unblocked is claimed like any other, and its limits are checked again. So
--- this needs no lock, may run at any time, any number of times, in any process, and may die in the
--- middle. It does not wait for the disk either: what a crash of the server undoes, the next look
--- does again.
+-- This is a hint: an unblocked job is claimed like any other, and its limits are checked again. So it
+-- needs no lock, any process may run it at any time and any number of times, and it may fail midway.
+-- It also commits asynchronously: the next check repeats whatever a server crash undoes.
 --
--- Walks the distinct tenants in each line by index probes, beginning behind the one whose turn was
--- last, and unblocks the first jobs of each in equal numbers. A job that needs more than there is
--- room for keeps back those behind it, so that its turn comes.
+-- Round robin: a loose index scan visits the tenants with blocked jobs, starting after the one served
+-- last, and unblocks an equal number of jobs for each. A job that needs more permits than are free holds
+-- back the jobs behind it, so that it does not starve.
 --
--- Returns for each limit `gate`, `queues` (of the jobs unblocked), `job_id` (one of them, or null),
--- `last_tenant` (whose turn was last) and `opens_in` (until a use is over that still counts, or null).
--- Locks   jobs_active rows, SKIP LOCKED, and job_seats rows of attempts that are over, likewise,
---         until commit.
+-- Returns for each limit `gate`, `queues` (of the unblocked jobs), `job_id` (one of them, or null),
+-- `last_tenant` (the one served last) and `opens_in` (the time until a counted use expires, or null).
+-- Locks   jobs_active rows, and job_seats rows of finished attempts, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines
 WITH clock AS MATERIALIZED (
     SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now,
@@ -33,7 +31,7 @@ rooms AS MATERIALIZED (
     SELECT named.gate,
         named.after_tenant,
         coalesce(least(room.seats, room.uses) - coalesce(reserved.cost, 0), 9223372036854775807) AS size,
-        -- How many jobs to look at. Each may need more than one.
+        -- How many jobs to examine. Each may need more than one permit.
         least(room.seats, room.uses, 1000) AS reach,
         coalesce(room.most, 2147483647) AS most,
         room.opens_at - least(room.opens_at, clock.now) AS opens_in
@@ -132,10 +130,10 @@ unblocked AS (
     SET status = 'pending',
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         held_by = NULL,
-        -- Changes nothing: see claim_jobs.
+        -- A deliberate no-op: see claim_jobs.
         priority = jobs_active.priority
     FROM next
-    -- For the planner, who would read the whole table to join many rows.
+    -- Redundant, but without it the planner would scan the whole table to join many rows.
     WHERE jobs_active.id = ANY (ARRAY(SELECT next.id FROM next))
         AND jobs_active.id = next.id
         AND jobs_active.status = 'blocked'

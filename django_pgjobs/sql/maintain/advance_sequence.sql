@@ -1,6 +1,6 @@
--- advance_sequence: move one sequence past a value, unless it is there already.
+-- advance_sequence: move one sequence past a value, unless it is already past it.
 --
--- name     text    of the sequence
+-- name     text    the sequence
 -- highest  bigint  a value that is in use
 --
 -- Returns whether it was moved.

@@ -1,6 +1,6 @@
--- end_pauses: resume the queues whose pause was to last until now.
+-- end_pauses: resume the queues whose pause has expired.
 --
--- Returns the name of each. What is pending there is seen by the stager, which wakes workers.
+-- Returns the name of each. The stager then finds their pending jobs and wakes workers.
 -- Locks   queue_config rows, SKIP LOCKED, until commit.
 WITH due AS MATERIALIZED (
     SELECT queue_config.queue_name,

@@ -3,7 +3,7 @@
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- Only the first start has a deadline: a job that runs, backs off or was snoozed is left alone.
+-- The deadline only applies to the first start: running, retrying and snoozed jobs never expire.
 --
 -- Returns `id` of each expired job.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -13,7 +13,7 @@ WITH expired AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.expires_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
         AND jobs_active.status <> 'running'
-        -- CASE: without statistics, the planner would take IS NULL for rare, and sort instead.
+        -- Without CASE and statistics, the planner assumes that IS NULL is rare, and chooses a sort.
         AND CASE WHEN jobs_active.started_at IS NULL THEN true END
     ORDER BY jobs_active.expires_at
     LIMIT %(limit)s::integer

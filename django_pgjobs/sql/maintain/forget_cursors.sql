@@ -1,6 +1,6 @@
--- forget_cursors: delete the cursors of jobs whose history is about to be dropped.
+-- forget_cursors: delete the cursors of jobs whose partition is about to be dropped.
 --
--- starts_at  timestamptz  of that history; null for its beginning
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
 -- Returns `job_id` of each.

@@ -1,8 +1,8 @@
 -- forget_lost_workers: delete workers without a recent heartbeat.
 --
--- lost_after  interval  since the last heartbeat
+-- lost_after  interval  the time since the last heartbeat
 --
--- Presence only: the jobs of a lost worker return when their leases expire.
+-- This only affects the list of workers. A lost worker's jobs are requeued when their leases expire.
 --
 -- Returns `worker_id` of each.
 -- Locks   the workers' rows, SKIP LOCKED, until commit.

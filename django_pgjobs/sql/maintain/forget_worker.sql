@@ -1,4 +1,4 @@
--- forget_worker: delete a worker that stops from the list of workers.
+-- forget_worker: remove a stopping worker from the list of workers.
 --
 -- worker_id  text
 --

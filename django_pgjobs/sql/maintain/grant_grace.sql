@@ -1,11 +1,10 @@
--- grant_grace: give every running lease at least one more `grace`.
+-- grant_grace: extend every running lease to at least `grace` from now.
 --
 -- grace  interval     usually a whole lease
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- Run by the reaper before it reaps after a time in which workers could not renew: an
--- outage of the server, a pause of the reaper, a step of the clock. Without it a
--- restart of the server would run everything in flight twice.
+-- The reaper runs this after a period in which workers may have been unable to renew: a server outage, a
+-- pause of the reaper or a clock jump. Without it, a server restart would run every job in flight twice.
 --
 -- Returns `id` of each lease that was extended.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

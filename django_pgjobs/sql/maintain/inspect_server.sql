@@ -1,10 +1,10 @@
--- inspect_server: read what endangers the database: sessions, slots, connections, ids.
+-- inspect_server: read the risks to the database: sessions, replication slots, connections and id wraparound.
 --
--- A role that is not a member of pg_read_all_stats sees neither the start nor the statement of
--- transactions of other roles.
+-- Without membership in pg_read_all_stats, a role cannot see the start time or the statement of other
+-- roles' transactions.
 --
 -- Returns `facts`, as JSON.
--- Locks   none of our tables, so that it answers while they are locked.
+-- Locks   none of our tables, so that it still works while they are locked.
 WITH open AS (
     SELECT CASE session.backend_type WHEN 'walsender' THEN 'standby' ELSE 'session' END AS kind,
         session.pid::text AS name,
@@ -74,7 +74,7 @@ tables AS (
     WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
 ),
 blockers AS (
-    -- Locks of a whole table that keep everybody else from writing to it.
+    -- Table-level locks that block all other writers.
     SELECT pg_locks.pid,
         pg_locks.relation::regclass::text AS table_name,
         0 AS waiting,
@@ -152,7 +152,7 @@ SELECT jsonb_build_object(
     ),
     'timeouts',
     (
-        -- What connections begin with, also those of Django: not what this one has set since.
+        -- The values that new connections (including Django's) start with, not what this session has set.
         SELECT jsonb_object_agg(pg_settings.name, pg_settings.reset_val::bigint)
         FROM pg_settings
         WHERE pg_settings.name IN (
@@ -200,7 +200,7 @@ SELECT jsonb_build_object(
                 - current_setting('superuser_reserved_connections')::integer
         )
         FROM pg_stat_activity
-        -- The type of other roles' sessions may be hidden. Clients have a role and a database.
+        -- backend_type may be hidden for other roles' sessions. Only clients have both a role and a database.
         WHERE coalesce(
             pg_stat_activity.backend_type = 'client backend',
             pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL

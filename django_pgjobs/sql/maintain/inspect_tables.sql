@@ -1,11 +1,11 @@
--- inspect_tables: read how the tables of jobs are: dead rows, indexes, partitions, payloads.
+-- inspect_tables: read the condition of the job tables: dead rows, indexes, partitions and payloads.
 --
--- days_ahead  int  days from tomorrow on that have partitions of the history
+-- days_ahead  int  the number of days, starting tomorrow, that have history partitions
 --
 -- Returns `facts`, as JSON.
 -- Index   jobs_active_pkey, jobs_completed_pkey
 
--- Sizes as they are stored, without reading what lies out of line.
+-- Stored sizes, which do not require reading TOAST data.
 WITH payloads AS (
     (
         SELECT pg_column_size(jobs_active.payload) AS bytes

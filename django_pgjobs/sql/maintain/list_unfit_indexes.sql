@@ -1,9 +1,8 @@
--- list_unfit_indexes: list indexes that should be built again, invalid ones first.
+-- list_unfit_indexes: list indexes that should be rebuilt, invalid ones first.
 --
--- least_bytes  bigint  smaller indexes of jobs_active are never bloated
--- entry_bytes  int     more for each of its entries is bloat
--- longest      interval  none are listed while a transaction has been open for longer: building
---                      would have to wait for it
+-- least_bytes  bigint    smaller indexes of jobs_active never count as bloated
+-- entry_bytes  int       more bytes per entry count as bloat
+-- longest      interval  list nothing while a transaction is older, since a rebuild would wait for it
 --
 -- Returns `name`, `is_valid` and `bytes`, the largest first.
 WITH tables AS (

@@ -1,9 +1,9 @@
--- lock_expired_history: lock finished jobs that are past the retention of the whole history.
+-- lock_expired_history: lock finished jobs that are past the global retention period.
 --
 -- retention  interval
 -- limit      int       at least 1
 --
--- For purge_jobs, in the same transaction, while maintenance may not drop partitions.
+-- Precedes purge_jobs in the same transaction. Used when maintenance is not allowed to drop partitions.
 --
 -- Returns `id` of each.
 -- Locks   jobs_completed rows, SKIP LOCKED, until commit.

@@ -1,8 +1,8 @@
--- merge_statistics: replace the rows of each bucket by one with their sum.
+-- merge_statistics: replace the rows of each bucket with a single row that holds their sum.
 --
--- limit  int  rows at most
+-- limit  int  the maximum number of rows to merge
 --
--- In one statement, so that whoever reads sees either those rows or their sum.
+-- One statement, so that a reader sees either the old rows or their sum.
 --
 -- Returns `id` of each new row.
 -- Locks   the old rows, SKIP LOCKED, until commit.

@@ -1,9 +1,9 @@
--- note_pending: write down how many jobs of each queue are pending in the present minute.
+-- note_pending: record the number of pending jobs in each queue for the current minute.
 --
--- queues   text[]  ascending, so that no two sessions wait for each other
--- pending  int[]   of the same length; null where there are more than are counted
+-- queues   text[]  in ascending order, to prevent deadlocks
+-- pending  int[]   the count for each; null if it is too large to count
 --
--- A queue that is not among these, and did something in the last minutes, has none.
+-- A queue that is not listed, but was active in the last ten minutes, is recorded with zero.
 --
 -- Returns nothing.
 -- Locks   the queues' rows of this minute, waiting, in the order of their names.

@@ -2,7 +2,7 @@
 --
 -- limit  int  at least 1
 --
--- Those of dead and cancelled jobs stay, for a redrive, as long as the job is in the history.
+-- Cursors of dead and cancelled jobs are kept for a redrive, as long as the job is in the history.
 --
 -- Returns `job_id` of each.
 -- Locks   job_cursors rows, until commit.

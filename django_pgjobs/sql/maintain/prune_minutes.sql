@@ -1,4 +1,4 @@
--- prune_minutes: remove up to `limit` old counts of ended attempts.
+-- prune_minutes: delete up to `limit` old per-minute counts.
 --
 -- kept   interval  how long they are kept
 -- limit  int       at least 1

@@ -1,29 +1,27 @@
--- reap_leases: end up to `limit` attempts whose lease has expired, and retry or end their jobs.
+-- reap_leases: end up to `limit` attempts whose lease has expired, and retry or finish their jobs.
 --
 -- limit         int          at least 1
 -- backoff_base  interval     see end_attempts
 -- backoff_cap   interval     see end_attempts
--- has_shards    boolean      workers may have had jobs of other databases, which this one cannot see
+-- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
---     cancel was requested    -> cancelled  (history)
---     a suspect, alone        -> dead       (history)
---     the last attempt        -> dead       (history)
---     otherwise               -> failed, to run again at once until two attempts are spent,
---                                and then with backoff
+--     cancellation requested    -> cancelled  (history)
+--     a suspect that ran alone  -> dead       (history)
+--     the last attempt          -> dead       (history)
+--     otherwise                 -> failed: retried immediately until two attempts are used, then with backoff
 --
--- Where several jobs were in flight, only one of them may have killed the worker, so that the attempt
--- does not count for any. It does where max_attempts is 1: such a job does not run twice.
+-- If the worker had several jobs in flight, any one of them may have killed it, so the attempt is not
+-- counted for any. The exception is max_attempts = 1: such a job must not run twice.
 --
--- A job that was in flight in two lost processes is a suspect, and runs in a child process from then on.
--- The loss of its whole worker proves something only if that had no other job: hundreds of suspects may
--- have waited there for their turn. But their attempts count, so that one that kills workers comes to an end.
+-- A job that was in flight in two lost processes becomes a suspect, and from then on runs in a child
+-- process. Losing the whole worker only proves a suspect guilty if the worker had no other job: hundreds
+-- of suspects may have been waiting there. Their attempts do count, so a job that kills workers ends up dead.
 --
--- Everything it needs is on the row: it works in a process that lacks the handlers. A lease
--- renewed meanwhile is seen under the row's lock and left alone. Each attempt gets its
--- row of job_attempts, outcome lost, in this statement: also one whose job is cancelled,
--- because resolve_attempts takes any other outcome for the worker's own. Losses of jobs of one
--- name share a fingerprint.
+-- Everything needed is on the row, so this works in a process without the handlers' code. A lease that was
+-- renewed meanwhile is seen under the row lock and left alone. Every reaped attempt gets a job_attempts row
+-- with the outcome lost, even if its job is cancelled: resolve_attempts assumes that the worker wrote any
+-- other outcome. Lost attempts with the same job name share a fingerprint.
 --
 -- Returns a row for each reaped attempt: `id`, `job_name`, `queue_name`, `worker_id`,
 -- `attempt` and `status` (the job's new one).
@@ -60,8 +58,8 @@ company AS MATERIALIZED (
         AND jobs_active.locked_at IS NOT NULL
         AND jobs_active.locked_by = ANY (ARRAY(SELECT found.locked_by FROM found))
 ),
--- The other jobs of a worker may have been reaped by an earlier run. A child process that it has
--- lost looks the same: in doubt, the job is spared.
+-- An earlier run may already have reaped the worker's other jobs. A lost child process leaves the same
+-- record, and the job gets the benefit of the doubt.
 owners AS MATERIALIZED (
     SELECT company.locked_by,
         %(has_shards)s::boolean OR count(*) > 1 OR EXISTS (

@@ -1,18 +1,18 @@
--- record_worker: upsert a worker with its heartbeat, and read back whether it is to drain.
+-- record_worker: upsert a worker with its heartbeat, and read back whether it should drain.
 --
 -- worker_id     text
 -- hostname      text
 -- pid           int
 -- queues        text[]
 -- concurrency   int
--- running       int      attempts it has in hand
--- slots         jsonb    of each queue, `all` and `free`
--- channel       text     on which it listens, or null
--- release       text     of its code, or empty
--- memory_bytes  bigint   resident, of its own process
--- is_draining   boolean  what the last heartbeat has read: the list is lost when the server crashes
+-- running       int      the number of attempts in flight
+-- slots         jsonb    for each queue, `all` and `free`
+-- channel       text     the channel that it listens on, or null
+-- release       text     the version of its code, or empty
+-- memory_bytes  bigint   the resident memory of its main process
+-- is_draining   boolean  the value from the last heartbeat, restored if a server crash emptied the table
 --
--- Returns `is_draining`: an operator wants it to claim nothing more.
+-- Returns `is_draining`: whether an operator has asked it to stop claiming jobs.
 -- Locks   the worker's row, until commit.
 INSERT INTO job_workers AS worker (
     worker_id,

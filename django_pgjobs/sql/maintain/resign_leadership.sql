@@ -1,4 +1,4 @@
--- resign_leadership: end the leadership, so that another process can lead at once.
+-- resign_leadership: give up leadership, so that another process can take over without waiting for expiry.
 --
 -- name       text
 -- leader_id  text

@@ -1,10 +1,10 @@
--- take_leadership: take or renew the leadership of `name`, a lease with an expiry.
+-- take_leadership: acquire or renew the leadership lease `name`; see maintenance/maintainer.py.
 --
 -- name       text
 -- leader_id  text      unique for each process start
--- term       interval  how long leadership lasts without being taken again
+-- term       interval  how long leadership lasts without renewal
 --
--- Returns one row with `leader_id` when the caller leads, none when another process does.
+-- Returns one row with `leader_id` if the caller is the leader, and no row if another process is.
 -- Locks   the row of maintenance_leader, until commit.
 INSERT INTO maintenance_leader AS leader (
     name,

@@ -1,6 +1,6 @@
--- write_database_state: keep facts about the database, for the admin and the health check.
+-- write_database_state: store facts about the database, for the admin and the health check.
 --
--- facts  jsonb  an object; facts that it does not have stay as they are
+-- facts  jsonb  an object that is merged into the stored one
 --
 -- Returns nothing.
 -- Locks   the row of database_state, until commit.

@@ -1,8 +1,8 @@
--- hold_tenant: give a tenant a cap of 0 for the time of its move, and remember the one it had.
+-- hold_tenant: set a tenant's cap to 0 for the duration of its move, and save the previous cap.
 --
 -- tenant_id  bigint
 --
--- Done twice, it remembers what was before the first time.
+-- Idempotent: a second call keeps the cap that the first one saved.
 --
 -- Returns nothing.
 -- Locks   the tenant's row of tenant_config, until commit.

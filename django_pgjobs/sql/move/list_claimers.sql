@@ -1,7 +1,7 @@
--- list_claimers: the open transactions that may be claims: they read caps and write jobs.
+-- list_claimers: list the open transactions that may be claims, because they read caps and write jobs.
 --
--- A statement has these locks before it has its snapshot. So a claim that is not listed sees every cap that
--- is committed by now.
+-- A statement acquires these locks before it takes its snapshot. So a claim that is not listed sees every
+-- cap that has been committed so far.
 --
 -- Returns `virtualtransaction` of each.
 SELECT held.virtualtransaction

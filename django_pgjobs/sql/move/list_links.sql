@@ -1,12 +1,12 @@
--- list_links: what some jobs and batches cannot be parted from.
+-- list_links: list the jobs and batches that must be on the same shard as the given ones.
 --
 -- ids        bigint[]
--- tenant_id  bigint    that moves
--- pinned     text[]    queues that have a shard of their own, whatever the tenant
+-- tenant_id  bigint    the tenant that is moving
+-- pinned     text[]    queues that are pinned to a shard, regardless of tenant
 --
--- A job and its batch, a job and what it waits for: each pair in both directions.
+-- A job is linked to its batch and to its parents, in both directions.
 --
--- Returns `id`, `other_id` and `must_stay`: the other is a job that does not move with the tenant.
+-- Returns `id`, `other_id` and `must_stay` (the other is a job that does not move with the tenant).
 WITH jobs AS NOT MATERIALIZED (
     SELECT job.id, job.batch_id, job.tenant_id, job.queue_name FROM jobs_active AS job
     UNION ALL

@@ -1,4 +1,4 @@
--- list_prepared: the prepared transactions of this database whose names begin with a text.
+-- list_prepared: list the prepared transactions of this database whose names start with a prefix.
 --
 -- prefix  text
 --

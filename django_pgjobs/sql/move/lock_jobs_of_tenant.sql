@@ -1,10 +1,10 @@
--- lock_jobs_of_tenant: find the jobs of a tenant that still matter, and lock the unfinished ones.
+-- lock_jobs_of_tenant: find the jobs that have to move with a tenant, and lock the unfinished ones.
 --
 -- tenant_id  bigint
--- pinned     text[]  queues that have a shard of their own, whatever the tenant
+-- pinned     text[]  queues that are pinned to a shard, regardless of tenant
 --
--- Those that are unfinished, that can be redriven, or that hold a key for a period. It reads all of
--- jobs_active: an index for this would cost every job.
+-- A job moves if it is unfinished, can be redriven, or holds a key for a period. This scans all of
+-- jobs_active, because an index for it would slow down every job.
 --
 -- Returns `id` of each.
 -- Locks   jobs_active rows in ascending order, until commit. The caller limits the wait.

@@ -1,4 +1,4 @@
--- put_jobs: write what take_jobs has taken from another shard, under the same ids.
+-- put_jobs: insert the rows that take_jobs removed from another shard, with the same ids.
 --
 -- active        text[]  rows of jobs_active
 -- completed     text[]  of jobs_completed
@@ -8,7 +8,7 @@
 -- outcomes      text[]  of pgjobs_batch_outcomes
 -- batches       text[]  of job_batches
 --
--- Returns `id` of each job that has lost its idempotency key, because a job here has it too.
+-- Returns `id` of each job that lost its idempotency key because a job on this shard already holds it.
 -- Locks   only new rows.
 WITH arrived AS MATERIALIZED (
     SELECT job,
@@ -21,13 +21,13 @@ WITH arrived AS MATERIALIZED (
         ) AS is_twin
     FROM unnest(%(active)s::text[]) AS given, jsonb_populate_record(NULL::jobs_active, given::jsonb) AS job
 ),
--- The parent of a job may have ended just before the move.
+-- A job's parent may have finished just before the move.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
     SELECT DISTINCT (job).held_by FROM arrived WHERE arrived.has_parents
 ),
--- Limits, groups and breakers are judged anew by a claim here. What is due is pending at once: the stager
--- may not look so far back.
+-- Limits, groups and breakers are checked again when a job is claimed here. Due jobs become pending
+-- immediately, because the stager's scan may start after their due time.
 active AS (
     INSERT INTO jobs_active (
         id, tenant_id, created_at, scheduled_at, expires_at, started_at, attempt, max_attempts, claims,
@@ -57,7 +57,7 @@ attempts AS (
     INSERT INTO job_attempts SELECT (kept).*
     FROM unnest(%(attempts)s::text[]) AS given, jsonb_populate_record(NULL::job_attempts, given::jsonb) AS kept
 ),
--- The fence tokens of this shard may be lower than those of the other.
+-- Reset the fencing token, because this shard's tokens may be lower than the other shard's.
 cursors AS (
     INSERT INTO job_cursors (job_id, fence_token, cursor)
     SELECT kept.job_id, 0, kept.cursor

@@ -1,4 +1,4 @@
--- put_related_rows: write what take_related_rows has taken from another shard. What is here already stays.
+-- put_related_rows: insert the rows from take_related_rows on another shard, keeping any that exist here.
 --
 -- places     text[]  rows of job_places
 -- keys       text[]  of job_keys
@@ -19,14 +19,14 @@ fronts AS MATERIALIZED (
     FROM moved
     GROUP BY moved.gate
 ),
--- One that has begun here has a negative place, and stays the first.
+-- A job that has already started here has a negative position, and stays first.
 waiting AS (
     DELETE FROM job_places AS here
     WHERE here.gate IN (SELECT fronts.gate FROM fronts)
         AND here.place > 0
     RETURNING here.gate, here.place, here.job_id
 ),
--- Merge of a group's two lines by the time of the enqueue. The running maximum keeps the order within each.
+-- Merge each group's jobs from both shards by enqueue time. The running maximum keeps each shard's order.
 lines AS (
     SELECT line.gate, line.place, line.job_id, line.is_here,
         max((SELECT job.created_at FROM jobs_active AS job WHERE job.id = line.job_id AND line.place > 0))
@@ -37,7 +37,7 @@ lines AS (
         SELECT waiting.gate, waiting.place, waiting.job_id, true FROM waiting
     ) AS line
 ),
--- Below the first of the sequence jobs_place, so also before those of transactions that are still open.
+-- Use positions below the start of the jobs_place sequence, which also precede those of open transactions.
 places AS (
     INSERT INTO job_places (gate, place, job_id)
     SELECT lines.gate,
@@ -54,7 +54,7 @@ keys AS (
     FROM unnest(%(keys)s::text[]) AS given, jsonb_populate_record(NULL::job_keys, given::jsonb) AS kept
     ON CONFLICT DO NOTHING
 ),
--- A deploy may have declared it here already. It stays paused, and fires no slot again.
+-- A deploy may already have created the schedule here. It stays paused if either is, and repeats no tick.
 schedules AS (
     INSERT INTO cron_schedules AS here
     SELECT (kept).*

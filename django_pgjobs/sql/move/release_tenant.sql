@@ -2,7 +2,7 @@
 --
 -- tenant_id  bigint
 --
--- Returns `tenant_id`, or no row where it was not held.
+-- Returns `tenant_id`, or no row if the tenant was not held.
 -- Locks   the tenant's row of tenant_config, until commit.
 WITH hold AS (
     DELETE FROM tenant_holds

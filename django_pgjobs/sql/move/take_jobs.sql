@@ -1,11 +1,11 @@
--- take_jobs: delete jobs and batches with all that is kept by their ids, for put_jobs on another shard.
+-- take_jobs: delete jobs and batches with all rows keyed by their ids, for put_jobs on another shard.
 --
 -- ids  bigint[]
 --
--- Rows travel as JSON, because the order of columns depends on the release that created a database. A
--- running job is not taken: the caller finds it left behind, and rolls back.
+-- Rows are transferred as JSON, because column order depends on the release that created a database.
+-- Running jobs are skipped: the caller notices that they remain, and rolls back.
 --
--- Returns one row with an array of such texts for each table.
+-- Returns one row with an array of JSON texts for each table.
 -- Locks   the rows, until commit.
 WITH active AS (
     DELETE FROM jobs_active AS gone

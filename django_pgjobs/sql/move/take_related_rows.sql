@@ -1,12 +1,12 @@
--- take_related_rows: delete a moving tenant's places in groups, keys and schedules, for put_related_rows.
+-- take_related_rows: delete a moving tenant's group positions, keys and schedules, for put_related_rows.
 --
 -- tenant_id     bigint
--- ids           bigint[]  of all its jobs that move
+-- ids           bigint[]  all of its jobs that are moving
 -- schedule_ids  bigint[]
 --
--- After take_jobs. Its cap, weight and quotas are only read: some of its jobs may stay.
+-- Runs after take_jobs. The tenant's cap, weight and quotas are only copied, because some jobs may stay.
 --
--- Returns one row with an array for each table, as take_jobs.
+-- Returns one row with an array for each table, like take_jobs.
 -- Locks   the rows, until commit.
 WITH places AS (
     DELETE FROM job_places AS gone

@@ -1,8 +1,8 @@
--- list_partitions: list the partitions of one history table, with the catalogue's bounds.
+-- list_partitions: list the partitions of one history table, with their bounds from the system catalog.
 --
 -- table_name  text  jobs_completed or job_attempts
 --
--- Returns for each attached partition but DEFAULT: `name` (qualified and quoted, ready for
+-- Returns for each attached partition except DEFAULT: `name` (qualified and quoted, ready for
 -- use in a statement), `starts_at` and `ends_at` (null for an unbounded side).
 SELECT format('%%I.%%I', namespace.nspname, partition.relname) AS name,
     substring(pg_get_expr(partition.relpartbound, partition.oid) FROM 'FROM \(''([^'']+)''\)')::timestamptz AS starts_at,

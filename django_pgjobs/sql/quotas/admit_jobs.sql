@@ -1,19 +1,18 @@
--- admit_jobs: count new jobs towards the quotas that apply to them, unless one is used up.
+-- admit_jobs: count new jobs toward the quotas that apply to them, unless one would be exceeded.
 --
--- Arrays of one length, an element for each kind of job:
--- tenant_ids  bigint[]
+-- tenant_ids  bigint[]    all arrays have one element per combination of tenant, queue and priority
 -- queues      text[]
 -- priorities  smallint[]
--- jobs        int[]       how many
+-- jobs        int[]       the number of jobs
 --
--- Each server process has counters of its own, one a second, so that no producer waits for another. What
--- others have not committed yet is not seen: a quota may be exceeded by that, and what is rolled back
--- does not count. Maintenance counts pending jobs and backlogs; without a count from the last minute they
--- refuse nothing.
+-- Each backend has its own counter for each second, so producers never wait for each other. Uncommitted
+-- enqueues of other sessions are invisible, so a quota can be exceeded by that many. Enqueues that roll back
+-- do not count. The maintenance process counts pending jobs and backlogs, and a count that is more than a
+-- minute old rejects nothing.
 --
--- Returns the quotas that refuse: `quota_id`, `tenant_id`, `queue_name`, `most`, `exceeded` (rate, pending or backlog), and
--- `retry_after` (null where so many at once are always refused). No row: all jobs are admitted.
--- Locks   the counters of its own server process, until commit.
+-- Returns the exceeded quotas: `quota_id`, `tenant_id`, `queue_name`, `most`, `exceeded` (rate, pending or backlog)
+-- and `retry_after` (null if this many jobs at once can never fit). No rows means that all jobs are admitted.
+-- Locks   this backend's counters, until commit.
 -- Index   enqueue_quotas_tenant, enqueue_counts_pkey
 WITH wanted AS MATERIALIZED (
     SELECT kind.tenant_id, kind.queue_name, kind.priority, kind.jobs
@@ -54,7 +53,7 @@ asked AS (
     FROM matched
     JOIN enqueue_quotas AS quota ON quota.id = matched.id
     UNION ALL
-    -- The rate in a tenant's settings is a quota too. The sign bit keeps its counters apart.
+    -- The rate in tenant_config is a quota too. The sign bit keeps its counters separate.
     SELECT config.tenant_id | (1::bigint << 63),
         config.tenant_id,
         '',
@@ -115,7 +114,7 @@ SELECT judged.id AS quota_id,
     CASE
         WHEN judged.jobs > least(judged.max_enqueue_per_minute, judged.max_pending_jobs, judged.max_backlog) THEN NULL
         WHEN judged.exceeded = 'rate' THEN (
-            -- When enough of the oldest counts are a minute old.
+            -- The time until enough of the oldest counts have left the one-minute window.
             SELECT min(aging.counted_at) + interval '61 seconds' - statement_timestamp()
             FROM (
                 SELECT enqueue_counts.counted_at,

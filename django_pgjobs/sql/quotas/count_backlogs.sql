@@ -1,7 +1,7 @@
--- count_backlogs: count the backlog of each quota that bounds it.
+-- count_backlogs: count the backlog of each quota that has a max_backlog.
 --
--- The backlog is every job that is due and does not run, whatever holds it, and every job that backs off
--- after a failure. No index has them all, so this reads the table once, if there is such a quota.
+-- The backlog is every job that is due but not running, for whatever reason, and every job that is waiting
+-- for a retry. No index covers them all, so this scans the table once, if any such quota exists.
 --
 -- Returns `id` of each quota.
 -- Locks   enqueue_quotas rows, SKIP LOCKED, until commit.

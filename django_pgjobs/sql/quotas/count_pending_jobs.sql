@@ -1,9 +1,9 @@
--- count_pending_jobs: count the pending jobs of up to `limit` quotas that bound them, each to its bound.
+-- count_pending_jobs: count the pending jobs of up to `limit` quotas, each up to its max_pending_jobs.
 --
 -- limit  int  at least 1
 --
--- Those whose count is the oldest come first. Kept epochs are left out, as in count_pending: in a backlog
--- that grows while somebody holds back vacuum, the oldest jobs do not count.
+-- Quotas with the oldest counts come first. As in count_pending, kept epochs are ignored: if a backlog
+-- grows while vacuum is held back, its oldest jobs are not counted.
 --
 -- Returns `id` of each.
 -- Locks   enqueue_quotas rows, SKIP LOCKED, until commit.

@@ -1,4 +1,4 @@
--- prune_counts: forget up to `limit` counts of enqueues that are older than a minute.
+-- prune_counts: delete up to `limit` enqueue counts that have left the one-minute window.
 --
 -- limit  int  at least 1
 --

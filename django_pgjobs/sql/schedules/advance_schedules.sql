@@ -1,15 +1,14 @@
--- advance_schedules: update schedules after their due slots were handled, the last part of firing.
+-- advance_schedules: update schedules after their due ticks were handled, as the last step of firing.
 --
--- Arrays of one length, an element for each schedule:
--- ids             bigint[]
--- handled_until   timestamptz[]  the last slot that was handled; null to leave it
+-- ids             bigint[]       all arrays have one element per schedule
+-- handled_until   timestamptz[]  the last tick that was handled; null keeps the current value
 -- next_run_at     timestamptz[]  when the schedule is due again
--- queued_slot_at  timestamptz[]  the slot that waits for a job; null for none
--- job_ids         bigint[]       the last job enqueued; null to leave it
+-- queued_slot_at  timestamptz[]  the tick that waits for the previous job; null for none
+-- job_ids         bigint[]       the last job enqueued; null keeps the current value
 -- problems        text[]         why it cannot be fired; empty if it can
 -- now             timestamptz    null for the server's clock; only tests pass a value
 --
--- last_slot_at never goes back, whatever the clock does.
+-- last_slot_at never decreases, even if the clock is set back.
 --
 -- Returns nothing.
 UPDATE cron_schedules

@@ -1,9 +1,9 @@
--- find_held_slots: slots that do not fire, because an unfinished job holds the key of theirs.
+-- find_held_slots: find the ticks that must not fire because an unfinished job holds their key.
 --
 -- schedule_ids      bigint[]
--- idempotency_keys  text[]    of the same length; null for a job without a key
+-- idempotency_keys  text[]    one for each schedule id; null for a job without a key
 --
--- Returns `position` (from 1) of each, and `job_id`.
+-- Returns the 1-based `position` of each, and the `job_id` that holds the key.
 -- Index   jobs_active_idempotency
 SELECT slots.position,
     jobs_active.id AS job_id

@@ -1,20 +1,20 @@
--- fire_slots: enqueue a job for each given slot that has not fired before.
+-- fire_slots: enqueue a job for each given tick (scheduled time) that has not fired before.
 --
--- Arrays of one length, an element for each slot, those of a schedule in their order:
+-- All arrays have one element per tick, and the ticks of each schedule are in order:
 -- schedule_ids      bigint[]
--- slots             timestamptz[]  the due times; null for a run by hand, which is due now
--- jitters           interval[]     delay of the job's start
--- queues            text[]         where the schedule names none
+-- slots             timestamptz[]  the scheduled times; null for a manual run, which is due now
+-- jitters           interval[]     how long to delay the job's start
+-- queues            text[]         used if the schedule sets none
 -- priorities        smallint[]     likewise
 -- max_attempts      int[]          likewise
 -- group_keys        text[]
--- idempotency_keys  text[]         free, as the caller has seen
+-- idempotency_keys  text[]         the caller has checked that they are free
 -- metas             jsonb[]
 -- now               timestamptz    null for the server's clock; only tests pass a value
 --
 -- The caller has locked the schedules.
 --
--- Returns `schedule_id`, `job_id`, `queue_name` and `is_pending` of each slot that fired.
+-- Returns `schedule_id`, `job_id`, `queue_name` and `is_pending` of each tick that fired.
 -- Locks   only the new rows.
 WITH given AS MATERIALIZED (
     SELECT slots.schedule_id,
@@ -55,7 +55,7 @@ WITH given AS MATERIALIZED (
         position
     )
 ),
--- The slot's row guards it: two processes cannot both fire it, whatever their clocks do.
+-- The unique key of cron_runs keeps two processes from firing the same tick, whatever their clocks say.
 recorded AS (
     INSERT INTO cron_runs (schedule_id, slot_at, recorded_at, job_id, kind)
     SELECT ordered.schedule_id,
@@ -75,7 +75,7 @@ recorded AS (
         cron_runs.slot_at,
         cron_runs.job_id
 ),
--- What the schedule leaves open is given by the job's declaration.
+-- Options that the schedule does not set come from the job's definition.
 enqueued AS (
     INSERT INTO jobs_active (
         id,

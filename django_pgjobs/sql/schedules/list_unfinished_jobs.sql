@@ -1,9 +1,9 @@
--- list_unfinished_jobs: list those of the given jobs that have not finished.
+-- list_unfinished_jobs: find which of the given jobs have not finished.
 --
 -- ids  bigint[]  the jobs; at least one
 --
--- Second part of firing, and a statement of its own: its snapshot must be taken after the schedules
--- were locked.
+-- The second step of firing. It is a separate statement because its snapshot must be taken after the
+-- schedules were locked.
 --
 -- Returns `id` of each unfinished job.
 -- Index   the primary key

@@ -1,10 +1,9 @@
--- lock_due_schedules: lock and return the schedules with a due slot.
+-- lock_due_schedules: lock and return the schedules that have a due tick (scheduled time).
 --
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- First part of firing: the rows stay locked until the slots have been fired and the schedules
--- were advanced, in one transaction.
+-- The first step of firing. The same transaction then fires the ticks and advances the schedules.
 --
 -- Returns the columns that decide what is due, and the server's `now`.
 -- Locks   cron_schedules rows, SKIP LOCKED, until commit.
@@ -29,8 +28,8 @@ WHERE cron_schedules.enabled
     AND (
         cron_schedules.next_run_at IS NULL
         OR cron_schedules.next_run_at <= coalesce(%(now)s::timestamptz, statement_timestamp())
-        -- A queued slot whose job has finished. No NOT EXISTS, which may be planned as a hash of the
-        -- whole table of jobs.
+        -- A queued tick whose previous job has finished. This avoids NOT EXISTS, for which the planner
+        -- may hash all of jobs_active.
         OR (
             cron_schedules.queued_slot_at IS NOT NULL
             AND (

@@ -1,7 +1,7 @@
--- skip_slots: record slots that do not fire because a job of their schedule is unfinished.
+-- skip_slots: record ticks that are skipped because a job of their schedule is unfinished.
 --
--- schedule_ids  bigint[]       an element for each slot
--- slots         timestamptz[]  the due times
+-- schedule_ids  bigint[]       one element per tick
+-- slots         timestamptz[]  the scheduled times
 -- now           timestamptz    null for the server's clock; only tests pass a value
 --
 -- Returns nothing.
