@@ -69,7 +69,7 @@ def require(actor: Actor, permission: str) -> None:
         return
     text = f"{name_of(actor)} needs the permission {permission}."
     if actor.has_perm(permission):
-        text = f"{name_of(actor)} is limited to some tenants, but {permission} affects all tenants."
+        text = f"{name_of(actor)} is limited to some tenants, but {permission} affects them all."
     raise PermissionRequired(text, permission=permission)
 
 

@@ -1,85 +1,90 @@
-"""Fan-out of acts: decorators by which an act for one database reaches every shard concerned.
+"""Decorators that run a single-database operation on every shard that it affects.
 
-Each shard does its part in a transaction of its own, with its own entry in the audit log. Within
-``on_shard`` an act stays on that one.
+Each shard does its part in its own transaction, with its own audit log entry. Inside ``on_shard``,
+an operation runs only on that shard.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import fields, is_dataclass
 from functools import reduce, wraps
 from typing import Any, TypeVar, cast
 
+from django.db.models import Model
+
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..shards import ask_each, ask_for, shards_in_reach, split_by_shard
+from .actors import Actor
 
-Act = TypeVar("Act", bound=Callable[..., Any])
-
-
-def on_all_shards(act: Act) -> Act:
-    """Do an act on every shard, and add up the results."""
-
-    @wraps(act)
-    def spread(*args: Any, **kwargs: Any) -> Any:
-        return reduce(_add, ask_each(lambda: act(*args, **kwargs)).values())
-
-    return cast(Act, spread)
+Operation = TypeVar("Operation", bound=Callable[..., Any])
 
 
-def on_shards_that_know(act: Act) -> Act:
-    """Try an act on every shard; raise only if all refuse it, as for an unknown worker."""
+def on_all_shards(operation: Operation) -> Operation:
+    """Run an operation on every shard, and add up the results."""
 
-    @wraps(act)
-    def spread(*args: Any, **kwargs: Any) -> Any:
-        results, refusals = [], []
+    @wraps(operation)
+    def fan_out(*args: Any, **kwargs: Any) -> Any:
+        return reduce(_add, ask_each(lambda: operation(*args, **kwargs)).values())
+
+    return cast(Operation, fan_out)
+
+
+def on_shards_that_know(operation: Operation) -> Operation:
+    """Try an operation on every shard. Raise only if all reject it, as for an unknown worker."""
+
+    @wraps(operation)
+    def fan_out(*args: Any, **kwargs: Any) -> Any:
+        results, errors = [], []
 
         def attempt() -> None:
             try:
-                results.append(act(*args, **kwargs))
+                results.append(operation(*args, **kwargs))
             except OperationError as error:
-                refusals.append(error)
+                errors.append(error)
 
         ask_each(attempt)
         if not results:
-            raise refusals[0]
+            raise errors[0]
         return reduce(_add, results)
 
-    return cast(Act, spread)
+    return cast(Operation, fan_out)
 
 
-def on_shards_of_jobs(act: Act) -> Act:
-    """Do an act on jobs by their ids wherever they are, and add up the results."""
+def on_shards_of_jobs(operation: Operation) -> Operation:
+    """Run an operation on each shard that has some of the given jobs, and add up the results."""
 
-    @wraps(act)
-    def spread(actor: Any, ids: Any, *args: Any, **kwargs: Any) -> Any:
+    @wraps(operation)
+    def fan_out(actor: Actor, ids: Iterable[int], *args: Any, **kwargs: Any) -> Any:
         ids = list(ids)
-        # What is no id the act itself refuses.
+        # The operation itself rejects invalid ids.
         if len(shards_in_reach()) == 1 or not (ids and all(map(is_id, ids))):
-            return act(actor, ids, *args, **kwargs)
+            return operation(actor, ids, *args, **kwargs)
         parts = split_by_shard(ids)
-        done = ask_each(lambda: act(actor, parts[get_settings().database], *args, **kwargs), parts)
+        done = ask_each(
+            lambda: operation(actor, parts[get_settings().database], *args, **kwargs), parts
+        )
         return reduce(_add, done.values())
 
-    return cast(Act, spread)
+    return cast(Operation, fan_out)
 
 
-def shard_of_row(model: Any, key: Any) -> str:
-    """Find a row's shard by its primary key; the current shard if none has it."""
+def shard_of_row(model: type[Model], key: Any) -> str:
+    """Return the shard that has the row with this primary key, or else the current shard."""
     found = None
     if len(shards_in_reach()) > 1 and is_id(key):
-        found = ask_for(key, lambda: model.objects.filter(pk=key).only("pk").first())
+        found = ask_for(key, lambda: model._default_manager.filter(pk=key).only("pk").first())
     return get_settings().database if found is None else str(found._state.db)
 
 
 def is_id(value: object) -> bool:
-    """Return whether a job or another row could have a value as its id."""
+    """Return whether a value is a valid id for a job or another row."""
     return type(value) is int and 0 < value < 2**63
 
 
 def _add(first: Any, second: Any) -> Any:
-    """Add two results: counts, lists, dataclasses of these, or whether something has changed."""
+    """Add two results: counts, lists, dataclasses of those, or "did it change" flags."""
     if is_dataclass(first):
         names = [field.name for field in fields(first)]
         kind: Any = type(first)

@@ -1,4 +1,4 @@
-"""Audit log: a row for each act of an operator, in the same transaction as the act."""
+"""Audit log: one row for each operator action, written in the same transaction as the action."""
 
 from __future__ import annotations
 
@@ -10,18 +10,18 @@ from typing import Any, Final
 
 from ..conf import get_settings
 from ..models import AuditEntry
-from .actors import name_of
+from .actors import Actor, name_of
 from .system_actors import SystemActor
 
-#: Ids that are kept of one act.
-IDS_AT_MOST: Final = 1_000
+#: The maximum number of job ids stored in one entry.
+_MAX_IDS: Final = 1_000
 
 _origin: Final[ContextVar[str]] = ContextVar("pgjobs_origin", default="")
 
 
 @contextmanager
 def acting_from(origin: str) -> Iterator[None]:
-    """Have the acts of a block recorded as coming from there, and not from this host."""
+    """Record actions in this block as coming from ``origin`` instead of from this host."""
     token = _origin.set(origin)
     try:
         yield
@@ -30,7 +30,7 @@ def acting_from(origin: str) -> Iterator[None]:
 
 
 def record(
-    actor: Any,
+    actor: Actor,
     act: str,
     subject: str = "",
     *,
@@ -40,21 +40,19 @@ def record(
     reason: str = "",
     details: Mapping[str, Any] | None = None,
 ) -> AuditEntry:
-    """Write an act into the audit log; return its entry.
+    """Write an audit log entry and return it.
 
-    Call it in the transaction of the act, so that neither exists without the other.
+    Call this in the action's transaction, so that neither is committed without the other.
 
     Args:
-        actor: a user, or None.
-        act: what was done, as in "pause queue".
-        subject: the name of what it was done to.
-        ids: of the jobs that it has changed.
-        count: how many jobs there are, where their ids are not known yet.
-        tenants: whom it concerns; None for all. Who is limited to some tenants sees no other acts.
-        reason: that the actor gave.
-        details: anything else to keep, for JSON.
+        act: the name of the action, such as "pause queue".
+        subject: the name of the object it was performed on.
+        ids: the jobs that it changed.
+        count: the number of jobs, if their ids aren't known yet.
+        tenants: the affected tenants; None for all. Limited users see only their tenants' entries.
+        details: any other data to store, as JSON.
     """
-    kept = {} if ids is None else {"ids": list(ids[:IDS_AT_MOST])}
+    kept = {} if ids is None else {"ids": list(ids[:_MAX_IDS])}
     entry: AuditEntry = AuditEntry.objects.using(get_settings().database).create(
         actor=name_of(actor),
         origin=_origin.get() or socket.gethostname(),

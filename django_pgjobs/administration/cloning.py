@@ -1,4 +1,4 @@
-"""Clone a job: enqueue another one like it, with the same arguments or with others."""
+"""Clone a job: enqueue a copy of it, with the same or different arguments."""
 
 from __future__ import annotations
 
@@ -18,45 +18,41 @@ from ..exceptions import (
     StorageUnavailable,
     UndecodablePayload,
 )
-from ..models.jobs import find_job
+from ..models.jobs import ActiveJob, CompletedJob, find_job
 from ..producer.enqueued import EnqueuedJob
 from ..producer.jobs import enqueue
 from ..shards import ask_for, on_shard, shard_for
-from .actors import require
+from .actors import Actor, require
 from .audit import record
 from .tenants import is_own
 
 CLONE_JOB: Final = "django_pgjobs.clone_job"
 
 
-def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -> EnqueuedJob:
-    """Enqueue a new job like another one, which stays as it is.
+def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None) -> EnqueuedJob:
+    """Enqueue a copy of a job, finished or not. The original is unchanged.
 
-    It has the queue, priority, tenant, tags, group, meta and language of that job, and starts
-    at once.
-
-    An idempotency key is not taken over, but a job that its declaration makes unique stays so: if
-    an unfinished one has the same values, that one is returned.
+    The copy has the original's queue, priority, tenant, tags, group, meta and language, and can
+    start immediately. The idempotency key isn't copied, but a job that is declared unique stays
+    unique: if an unfinished job has the same values, that job is returned.
 
     Args:
-        actor: a user, or None.
-        job_id: of the job, unfinished or finished.
-        arguments: of the handler, by name; those of the job unless given.
+        arguments: the handler's arguments by name. Defaults to those of the original.
 
     Raises:
         PermissionRequired: the actor may not clone jobs.
-        OperationError: there is no such job, its definition is not known to this process, or the
-            arguments do not fit the handler.
+        OperationError: the job doesn't exist, it isn't registered in this process, or the
+            arguments don't match the handler's signature.
     """
     require(actor, CLONE_JOB)
     job = ask_for(job_id, lambda: find_job(job_id))
     if job is None or not is_own(actor, job.tenant_id):
-        raise OperationError(f"There is no job {job_id}: its history was dropped, maybe.")
+        raise OperationError(f"Job {job_id} doesn't exist. Its history may have been deleted.")
     try:
         given = upcast_arguments(job) if arguments is None else arguments
         shard = shard_for(tenant=job.tenant_id, queue=job.queue_name)
         with on_shard(shard), transaction.atomic(using=shard):
-            # Not the language of the operator.
+            # Use the job's language, not the operator's.
             with translation.override((job.meta or {}).get("language")):
                 made = enqueue(job.job_name, given, **_options_of(job))
             if made.created:
@@ -73,7 +69,7 @@ def clone(actor: Any, job_id: int, arguments: Mapping[str, Any] | None = None) -
     return made
 
 
-def _options_of(job: Any) -> Any:
+def _options_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     meta = job.meta or {}
     definition = registry.load(job.job_name)
     has_own_group = definition is not None and definition.group_by
@@ -83,6 +79,6 @@ def _options_of(job: Any) -> Any:
         "tenant": job.tenant_id,
         "tags": meta.get("tags", ()),
         "meta": decode_stored(meta.get("data")),
-        # That of the declaration follows from the arguments.
+        # With group_by, the group is derived from the arguments.
         "group": None if has_own_group else job.group_key,
     }

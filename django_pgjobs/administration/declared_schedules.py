@@ -1,7 +1,7 @@
-"""Schedule synchronisation: write the schedules that code declares to the database, at deploy.
+"""Synchronize the schedules that are declared in code to the database, at deploy time.
 
-``migrate`` does so, and ``manage.py pgjobs_schedules --sync``. Maintenance does not: it may run
-without the project's code, or with an older release of it.
+``migrate`` and ``pgjobs_schedules --sync`` do this. The maintenance process doesn't, because it
+may be running without the project's code, or with an older release.
 """
 
 from __future__ import annotations
@@ -30,14 +30,14 @@ _TIMING = frozenset({"cron_expression", "timezone"})
 
 @dataclass(slots=True)
 class Changes:
-    """The differences between declared schedules and the database, by name.
+    """The differences between the declared schedules and the database, as lists of names.
 
     Attributes:
         created: new schedules.
         changed: schedules whose declaration has changed.
         restored: schedules that had been removed from the code and are declared again.
         removed: schedules that are no longer declared.
-        taken: schedules whose name belongs to one that was made elsewhere, which is left alone.
+        taken: schedules that were skipped because one created elsewhere has the same name.
     """
 
     created: list[str] = field(default_factory=list)
@@ -55,29 +55,26 @@ class Changes:
             ("changed", self.changed),
             ("restored", self.restored),
             ("removed", self.removed),
-            ("left alone, as their names are taken by schedules made elsewhere", self.taken),
+            ("skipped (name already used by a schedule created elsewhere)", self.taken),
         ]
         return "; ".join(f"{word}: {', '.join(names)}" for word, names in parts if names) or "-"
 
 
 @on_all_shards
 def synchronise(registry: Registry) -> Changes:
-    """Update the rows of this code base to its declarations, in one transaction.
+    """Update this codebase's schedule rows to match the registry, in one transaction.
 
-    An operator's pause and the records of slots are kept. A schedule whose expression or zone has
-    changed, or that is declared again, fires no slot from before now. One that is no longer
-    declared stops, and stays for its history until it is deleted. Schedules made by people, or by
-    other code bases, are left alone.
-
-    Args:
-        registry: has the declared schedules.
+    Pauses and the record of past ticks are kept. A schedule that is declared again, or whose cron
+    expression or time zone changed, doesn't fire for ticks before now. One that is no longer
+    declared stops firing, but its row and history stay until it is deleted. Schedules created by
+    users or by other codebases aren't touched.
 
     Raises:
-        InvalidSchedule: the arguments of one are too large. Nothing is written.
+        InvalidSchedule: a schedule's arguments are too large. Nothing is written.
     """
     alias = get_settings().database
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-        return _Synchronisation(registry.schedules, alias).run()
+        return _Synchronization(registry.schedules, alias).run()
 
 
 @on_all_shards
@@ -85,12 +82,12 @@ def compare(registry: Registry) -> Changes:
     """Return the changes that ``synchronise`` would make, without making them."""
     alias = get_settings().database
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-        changes = _Synchronisation(registry.schedules, alias).run()
+        changes = _Synchronization(registry.schedules, alias).run()
         transaction.set_rollback(True, using=alias)
     return changes
 
 
-class _Synchronisation:
+class _Synchronization:
     def __init__(self, schedules: Iterable[Schedule], alias: str) -> None:
         self._declared = {schedule.key: schedule for schedule in schedules}
         self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
@@ -102,7 +99,7 @@ class _Synchronisation:
     def run(self) -> Changes:
         """Write the differences."""
         names = [name for name, _ in self._declared]
-        # Waits for a maintenance process that fires them, and makes it wait.
+        # The row locks serialize this with a maintenance process that is firing the schedules.
         concerned = self._rows.select_for_update().filter(Q(owner=self._owner) | Q(name__in=names))
         rows = {(row.name, row.tenant_id): row for row in concerned.order_by("id")}
         here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
@@ -121,7 +118,7 @@ class _Synchronisation:
 
     def _belongs_here(self, schedule: Schedule) -> bool:
         tenant, queue = schedule.options.tenant, schedule.options.queue
-        # The move takes it along. A new row would know neither its pause nor its last slot.
+        # The tenant move will bring the row along. A new row would lose the pause and last tick.
         if tenant in self._held and (found := find_schedule(*schedule.key)):
             return self._alias in found
         return shard_of_schedule(tenant, queue, schedule.job_name) == self._alias
@@ -159,7 +156,7 @@ def _columns(schedule: Schedule) -> dict[str, Any]:
     size, limit = len(schedule.payload.encode()), get_settings().max_payload_bytes
     if size > limit:
         raise InvalidSchedule(
-            f"The arguments of the schedule {schedule.name!r} take {size} bytes; at most {limit} "
-            "are allowed by PGJOBS['MAX_PAYLOAD_BYTES']."
+            f"The arguments of schedule {schedule.name!r} are {size} bytes, but "
+            f"PGJOBS['MAX_PAYLOAD_BYTES'] allows at most {limit}."
         )
     return schedule.columns(default_timezone=django_settings.TIME_ZONE)

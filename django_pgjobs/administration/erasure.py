@@ -1,8 +1,8 @@
-"""Right to erasure: remove what the tables of jobs say about one person, and keep the record.
+"""Right to erasure: remove one person's data from the job tables, but keep the job records.
 
-Jobs are found by a tag, by the value of an argument, or by any text in them; encrypted arguments
-are decrypted for that, and files are read. Whether a job ran, when and how it ended stays known.
-Not reached are the write-ahead log, replicas that lag behind, and backups.
+Jobs are found by tag, by argument value or by any text in them. The search decrypts encrypted
+arguments and reads argument files. Whether and when a job ran, and its outcome, are kept. Erasure
+doesn't reach the write-ahead log, lagging replicas or backups.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ from ..store.administer import erase_attempts, erase_jobs, erase_text
 from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
 from ..store.gates.hooks import find_hook_jobs
-from .actors import require
+from .actors import Actor, require
 from .all_shards import on_all_shards
 from .audit import record
 from .operations import cancel
@@ -45,16 +45,16 @@ from .visibility import require_all_rows
 
 ERASE_JOB: Final = "django_pgjobs.erase_job"
 
-#: Those that the actor is limited to; None for all.
+#: The actor's tenant scope; None for all tenants.
 Tenants = frozenset[int] | None
 
-#: Rows that one query examines.
+#: The number of rows that one query examines.
 _WINDOW: Final = 10_000
 
-#: Where a task of ``django.tasks`` has its keyword arguments.
-_OF_TASK: Final = "kwargs"
+#: The payload key under which a ``django.tasks`` task stores its keyword arguments.
+_TASK_KWARGS: Final = "kwargs"
 
-#: Columns that may say something about a person.
+#: The columns that may contain personal data.
 _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
     ActiveJob: ("payload", "meta", "progress", "idempotency_key", "group_key", "cancel_reason"),
     CompletedJob: (
@@ -74,17 +74,17 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Person:
-    """How to find the jobs of a person: any of these is enough.
+    """Identifies a person's jobs. A job matches if any one of the attributes does.
 
     Attributes:
-        tag: of the jobs, as in ``using(tags=["customer:42"])``.
-        arguments: names and values of arguments, as in ``{"customer_id": 42}``. A text also
-            finds the number, UUID or date that is written like it.
-        text: anywhere in a job, such as a mail address; in upper or lower case.
+        tag: a job tag, as in ``using(tags=["customer:42"])``.
+        arguments: argument names and values, as in ``{"customer_id": 42}``. A string also matches
+            a number, UUID or date that is written the same way.
+        text: case-insensitive text anywhere in a job, such as an email address.
 
     Raises:
-        OperationError: none is given, one cannot be in a job, or the text is too short to be of
-            one person only.
+        OperationError: no attribute is given, a value can't occur in a job, or the text is too
+            short to identify one person.
     """
 
     tag: str | None = None
@@ -94,17 +94,17 @@ class Person:
     def __post_init__(self) -> None:
         if self.text is not None and len(self.text) < _SHORTEST_TEXT:
             raise OperationError(
-                f"A text of fewer than {_SHORTEST_TEXT} characters would be found in the jobs of "
-                "others: name a tag or an argument."
+                f"The text must have at least {_SHORTEST_TEXT} characters, or it would match "
+                "other people's jobs. Use a tag or an argument instead."
             )
         if not (self.tag or self.arguments or self.text):
-            raise OperationError("Say whose data to erase: by a tag, an argument or a text.")
+            raise OperationError("Specify whose data to erase with a tag, an argument or a text.")
         try:
             for name in ("tag", "text"):
                 encode_value(getattr(self, name), name)
             encode_value(dict(self.arguments), "arguments")
         except InvalidPayload as error:
-            raise OperationError(f"No job can have that. {error}") from None
+            raise OperationError(f"No job can contain this value. {error}") from None
 
 
 _SHORTEST_TEXT: Final = 4
@@ -112,17 +112,17 @@ _SHORTEST_TEXT: Final = 4
 
 @dataclass(slots=True, kw_only=True)
 class Erasure:
-    """Result of an erasure.
+    """The result of an erasure.
 
     Attributes:
-        jobs: finished jobs, and those that were cancelled for it.
-        attempts: whose errors were removed.
-        schedules: that were deleted.
-        entries: of the audit log.
-        running: jobs that still run, and were asked to stop. Erase again when they have ended.
-        declared: schedules that code declares, so that they cannot be deleted here.
-        unreadable: jobs and schedules whose encrypted arguments could not be searched, as in
-            "job 7". Erase again where their key is.
+        jobs: the number of jobs erased, including those that were cancelled first.
+        attempts: the number of attempts whose errors were removed.
+        schedules: the number of schedules deleted.
+        entries: the number of audit log entries erased.
+        running: jobs that are still running and were asked to stop. Erase again after they finish.
+        declared: schedules that can't be deleted because they are declared in code.
+        unreadable: jobs and schedules whose arguments couldn't be decrypted for the search, as in
+            "job 7". Erase again from a process that has their key.
     """
 
     jobs: int = 0
@@ -135,21 +135,16 @@ class Erasure:
 
 
 @on_all_shards
-def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
-    """Remove what the tables of jobs say about a person. Unfinished jobs are cancelled.
+def erase(actor: Actor, person: Person, *, reason: str = "") -> Erasure:
+    """Remove a person's data from the job tables, and cancel their unfinished jobs.
 
-    Each batch is committed by itself, unless the caller has opened a transaction. Done twice, it
-    does no harm.
-
-    Args:
-        actor: a user, or None.
-        person: whose data.
-        reason: for the audit log. Do not name the person.
+    Each batch is committed separately, unless the caller has opened a transaction. It is safe to
+    run this again. The reason is stored in the audit log, so don't name the person in it.
 
     Raises:
-        PermissionRequired: the actor may not erase data, or not cancel jobs.
-        OperationError: row level security may hide jobs of the person from this process, the
-            storage of large arguments has failed, or the reason is no text.
+        PermissionRequired: the actor may not erase data or cancel jobs.
+        OperationError: row-level security may hide the person's jobs from this process, the
+            storage for large arguments failed, or the reason is invalid.
     """
     require(actor, ERASE_JOB)
     check_reason(reason)
@@ -159,16 +154,16 @@ def erase(actor: Any, person: Person, *, reason: str = "") -> Erasure:
     search = _Search(person, tenants)
     done = Erasure()
     ids = search.find(ActiveJob)
-    # Before the history is searched, which takes long: none of them is to begin meanwhile.
+    # Cancel before the slow search of the history, so that none of them starts in the meantime.
     _cancel_with_hooks(actor, ids)
     ids = _cancel_with_hooks(actor, {*ids, *search.find(CompletedJob)})
     for part in batched(ids, BATCH):
-        # In this order a job that ends meanwhile is reported or erased, and never missed.
+        # In this order, a job that finishes in between is reported or erased, but never missed.
         done.running += _unfinished(part)
         _erase_finished(actor, part, reason, done)
     with transaction.atomic(using=connection.alias):
         _delete_schedules(search.find(CronSchedule), done)
-        # What belongs to no single job belongs to no tenant either.
+        # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
         texts = _texts(person) if tenants is None else set()
         done.entries = sum(erase_text(connection, text) for text in texts)
         if done.schedules or texts:
@@ -183,7 +178,7 @@ def count(person: Person) -> int:
     """Return how many jobs and schedules ``erase`` would find.
 
     Raises:
-        OperationError: row level security may hide some from this process.
+        OperationError: row-level security may hide some of them from this process.
     """
     require_all_rows()
     search = _Search(person, None)
@@ -192,8 +187,8 @@ def count(person: Person) -> int:
     return len({*jobs, *hooks}) + len(search.find(CronSchedule))
 
 
-def _cancel_with_hooks(actor: Any, ids: Iterable[JobId]) -> list[JobId]:
-    """Cancel jobs, and those that got their arguments by ``on_failure``; return all their ids."""
+def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> list[JobId]:
+    """Cancel jobs and the ``on_failure`` jobs that got their arguments. Return all their ids."""
     found: set[JobId] = set()
     while new := set(ids) - found:
         found |= new
@@ -208,7 +203,7 @@ def _unfinished(ids: list[JobId]) -> list[Any]:
     return sorted(ActiveJob.objects.filter(pk__in=ids).values_list("pk", flat=True))
 
 
-def _erase_finished(actor: Any, ids: list[JobId], reason: str, done: Erasure) -> None:
+def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:
     connection = connections[get_settings().database]
     with transaction.atomic(using=connection.alias):
         tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
@@ -232,7 +227,8 @@ def _delete(files: list[str]) -> None:
         delete_files(files)
     except StorageUnavailable as error:
         raise OperationError(
-            f"{error} Its job is erased, so pgjobs_sweep will delete it. Erase again for the rest."
+            f"{error} The file's job has been erased, so pgjobs_sweep will delete the file. Run "
+            "the erasure again for the remaining jobs."
         ) from error
 
 
@@ -245,14 +241,14 @@ def _delete_schedules(ids: list[int], done: Erasure) -> None:
 
 @dataclass(slots=True)
 class _Search:
-    """Full scan for a person, which notes the rows that it could not decrypt."""
+    """A full scan for a person's data, which remembers the rows that it couldn't decrypt."""
 
     person: Person
     tenants: Tenants
     unreadable: set[str] = field(default_factory=set)
 
     def find(self, model: type[Any]) -> list[Any]:
-        """Return the ids of all rows that say something about the person, ascending."""
+        """Return the sorted ids of all rows that contain the person's data."""
         found: set[Any] = set()
         with bound_on_server(connections[get_settings().database]):
             for rows in _windows(within(model.objects.order_by("pk"), self.tenants)):
@@ -271,7 +267,7 @@ class _Search:
             conditions |= Q(meta__tags__contains=[self.person.tag])
         for name, value in _arguments(self.person):
             conditions |= Q(payload__contains={name: value})
-            conditions |= Q(payload__contains={_OF_TASK: {name: value}})
+            conditions |= Q(payload__contains={_TASK_KWARGS: {name: value}})
         for text in _texts(self.person):
             conditions |= Q(_text__icontains=text)
             for part in (JobAttempt, JobCursor) if is_job else ():
@@ -279,15 +275,15 @@ class _Search:
                 conditions |= Q(Exists(parts.filter(_text__icontains=text)))
         return conditions
 
-    def _is_about(self, row: Any) -> bool:
-        """Return whether the encrypted arguments of a row, or its files, are about the person."""
+    def _is_about(self, row: ActiveJob | CompletedJob | CronSchedule) -> bool:
+        """Return whether a row's encrypted arguments or argument files match the person."""
         try:
             payload = decrypt_arguments(
                 read_files(row.payload), job_name=row.job_name, tenant_id=row.tenant_id
             )
         except StorageUnavailable as error:
             raise OperationError(
-                f"Job {row.pk} cannot be searched. {error} Erase again later."
+                f"Job {row.pk} can't be searched. {error} Run the erasure again later."
             ) from error
         except (EncryptionKeyMissing, UndecodablePayload):
             kind = "schedule" if isinstance(row, CronSchedule) else "job"
@@ -299,7 +295,7 @@ class _Search:
 
 
 def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:
-    """Yield all rows in parts that one query can examine."""
+    """Split rows into querysets that are small enough for one query each."""
     last = 0
     while ids := list(rows.filter(pk__gt=last).values_list("pk", flat=True)[:_WINDOW]):
         yield _with_text(rows.filter(pk__gt=last, pk__lte=ids[-1]))
@@ -307,17 +303,17 @@ def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:
 
 
 def _with_text(rows: models.QuerySet[Any]) -> Any:
-    """Return rows with their private columns as ``_text``."""
+    """Annotate rows with ``_text``, the concatenation of their private columns."""
     kind: Any = models.TextField()
     columns = [Cast(name, kind) for name in _PRIVATE[rows.model]]
     text = Func(Value(" "), *columns, function="concat_ws", output_field=kind)
-    # Among thousands of ciphertexts, one has any short name in it.
+    # Strip ciphertexts: among thousands of them, one will contain any short name by chance.
     removal = (Value(CIPHERTEXT), Value(""), Value("g"))
     return rows.alias(_text=Func(text, *removal, function="regexp_replace", output_field=kind))
 
 
 def _arguments(person: Person) -> Iterator[tuple[str, Any]]:
-    """Yield names and values of arguments, in each form in which they may be stored."""
+    """Yield argument names and values, in every form in which they may be stored."""
     for name, value in person.arguments.items():
         if isinstance(value, str):
             yield from ((name, form) for form in stored_forms(value))
@@ -329,9 +325,10 @@ def _arguments(person: Person) -> Iterator[tuple[str, Any]]:
 def _has_argument(payload: Any, name: str, value: Any) -> bool:
     if not isinstance(payload, dict):
         return False
-    return (name, value) in payload.items() or _has_argument(payload.get(_OF_TASK), name, value)
+    nested = payload.get(_TASK_KWARGS)
+    return (name, value) in payload.items() or _has_argument(nested, name, value)
 
 
 def _texts(person: Person) -> set[str]:
-    """Return a text as it stands in a column of text, and in one of JSON."""
+    """Return the search text as it appears in a text column and in a JSON column."""
     return {person.text, encode(person.text)[1:-1]} if person.text else set()

@@ -1,11 +1,11 @@
-"""Job filters: select the jobs of a bulk operation by job, queue, tenant, status, time or id."""
+"""Job filters: select the jobs of a bulk action by name, queue, tenant, status, time or id."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Set
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Final, Protocol
+from typing import Final, Protocol
 
 from django.utils import timezone
 
@@ -22,7 +22,7 @@ from ..store.administer import (
 )
 from ..store.execute import Executor
 
-#: Rows that one statement examines.
+#: The maximum number of rows that one statement examines.
 EXAMINED_AT_MOST: Final = 10_000
 
 _BIGINT: Final = range(-(2**63), 2**63)
@@ -40,20 +40,16 @@ class JobFilter(Protocol):
         until_id: int,
         tenants: frozenset[int] | None = None,
     ) -> FoundJobs:
-        """Search the next batch.
+        """Return the next batch of matches with ``after_id < id <= until_id``.
 
-        Args:
-            connection: to the tables.
-            after_id: only jobs with a higher id.
-            until_id: and none with a higher id than this.
-            tenants: only of these, whatever the filter says; None for all.
+        If ``tenants`` is given, only their jobs are returned, whatever the filter says.
         """
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class ChosenJobs:
-    """Selects jobs by their ids, whatever their status."""
+    """Selects jobs by id, whatever their status."""
 
     ids: tuple[int, ...]
 
@@ -65,7 +61,7 @@ class ChosenJobs:
         until_id: int,
         tenants: frozenset[int] | None = None,
     ) -> FoundJobs:
-        """Return those that exist, in one batch."""
+        """Return the chosen jobs that exist, in one batch."""
         ids = [job_id for job_id in self.ids if after_id < job_id <= until_id]
         return find_chosen_jobs(connection, ids, tenants=tenants)
 
@@ -75,13 +71,13 @@ class UnfinishedFilter:
     """Selects the unfinished jobs that match every given value.
 
     Attributes:
-        job: name of the definition.
-        queue: name.
-        tenant: 0 for jobs without one.
-        batch: its id.
-        status: such as ``pending``.
-        since: enqueued at or after; an aware datetime.
-        until: enqueued before.
+        job: the job name.
+        queue: the queue name.
+        tenant: the tenant id, or 0 for jobs without a tenant.
+        batch: the batch id.
+        status: a stored status value, such as ``pending``.
+        since: enqueued at or after this aware datetime.
+        until: enqueued before this aware datetime.
 
     Raises:
         OperationError: a value is invalid.
@@ -106,7 +102,7 @@ class UnfinishedFilter:
         until_id: int,
         tenants: frozenset[int] | None = None,
     ) -> FoundJobs:
-        """Search the next batch of unfinished jobs."""
+        """Return the next batch of matching unfinished jobs."""
         return find_unfinished_jobs(
             connection,
             after_id=after_id,
@@ -122,13 +118,13 @@ class UnsuccessfulFilter:
 
     Attributes:
         status: ``dead`` or ``cancelled``.
-        job: name of the definition.
-        queue: name.
-        tenant: 0 for jobs without one.
-        batch: its id.
-        fingerprint: of the job's last error.
-        since: finished at or after; an aware datetime.
-        until: finished before.
+        job: the job name.
+        queue: the queue name.
+        tenant: the tenant id, or 0 for jobs without a tenant.
+        batch: the batch id.
+        fingerprint: the fingerprint of the job's last error.
+        since: finished at or after this aware datetime.
+        until: finished before this aware datetime.
 
     Raises:
         OperationError: a value is invalid.
@@ -155,7 +151,7 @@ class UnsuccessfulFilter:
         until_id: int,
         tenants: frozenset[int] | None = None,
     ) -> FoundJobs:
-        """Search the next batch of dead or cancelled jobs."""
+        """Return the next batch of matching dead or cancelled jobs."""
         return find_unsuccessful_jobs(
             connection,
             after_id=after_id,
@@ -169,15 +165,11 @@ class UnsuccessfulFilter:
 def search(
     connection: Executor, wanted: JobFilter, *, tenants: frozenset[int] | None = None
 ) -> Iterator[FoundJobs]:
-    """Yield the jobs that match, in ascending batches, each of which may be empty.
+    """Yield the matching jobs in batches, in id order. A batch may be empty.
 
-    Each job once, and none that was enqueued after the start: so it ends, also when the jobs it
-    has found are redriven, fail again and match again.
-
-    Args:
-        connection: to the tables.
-        wanted: selects the jobs.
-        tenants: only of these, whatever the filter says; None for all.
+    Each job is yielded once, and jobs enqueued after the search started are left out. So the
+    search terminates even if the jobs it finds are redriven, fail again and match again. If
+    ``tenants`` is given, only their jobs are yielded, whatever the filter says.
     """
     until_id = read_last_id(connection)
     last_id: int | None = 0
@@ -190,7 +182,7 @@ def search(
 def parameters_of(
     wanted: UnfinishedFilter | UnsuccessfulFilter, tenants: frozenset[int] | None
 ) -> Wanted:
-    """Return the values of a filter for a statement; only of ``tenants``, unless that is None."""
+    """Return a filter's values as statement parameters, limited to ``tenants`` if given."""
     return Wanted(
         status=wanted.status and JobStatus(wanted.status).value,
         job_name=wanted.job,
@@ -208,13 +200,13 @@ def _tenants(wanted: int | None, allowed: frozenset[int] | None) -> list[int] | 
     return [wanted] if allowed is None or wanted in allowed else []
 
 
-def _check(wanted: Any, statuses: set[Any]) -> None:
+def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | None]) -> None:
     _check_text("job", wanted.job)
     _check_text("queue", wanted.queue)
     for name in ("tenant", "batch"):
         number = getattr(wanted, name)
         if number is not None and (type(number) is not int or number not in _BIGINT):
-            raise OperationError(f"{name} must be a whole number, not {number!r}.")
+            raise OperationError(f"{name} must be a 64-bit integer, not {number!r}.")
     if wanted.status not in statuses:
         known = ", ".join(sorted(status for status in statuses if status))
         raise OperationError(f"status must be one of {known}, not {wanted.status!r}.")

@@ -1,4 +1,4 @@
-"""Ready groups of users: viewers, operators and administrators of jobs."""
+"""Predefined auth groups: job viewers, job operators and job administrators."""
 
 from __future__ import annotations
 
@@ -11,10 +11,10 @@ _APP: Final = Q(content_type__app_label="django_pgjobs")
 
 _VIEWER: Final = _APP & Q(codename__startswith="view_") & ~Q(codename="view_payload")
 
-#: Changes of configuration, and what cannot be undone.
+#: For administrators only: configuration changes, and actions that can't be undone.
 _RESERVED: Final = Q(codename__regex="^(add|change|delete|purge)_")
 
-#: The permissions of each group, by its name.
+#: The permissions of each group, by group name.
 GROUPS: Final = {
     "Job viewers": _VIEWER,
     "Job operators": _APP & ~_RESERVED,
@@ -23,10 +23,10 @@ GROUPS: Final = {
 
 
 def make_groups() -> dict[str, int]:
-    """Create the groups, or give them the permissions that they lack. Others stay.
+    """Create the groups and add any missing permissions, without removing others.
 
     Returns:
-        How many permissions each has got anew, by its name.
+        The number of permissions added, by group name.
     """
     added = {}
     for name, condition in GROUPS.items():

@@ -1,14 +1,14 @@
-"""Mute kinds of errors: no problem, until there are many more or the code has changed."""
+"""Mute error groups, so that they aren't reported as problems."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..store.monitoring.mutes import mute_error, unmute_error
-from .actors import name_of, require
+from .actors import Actor, name_of, require
 from .all_shards import on_all_shards
 from .audit import record
 
@@ -16,10 +16,10 @@ MUTE_ERROR: Final = "django_pgjobs.mute_error"
 
 
 @on_all_shards
-def mute(actor: Any, fingerprint: str) -> None:
-    """Keep a kind of error from being a problem of the site.
+def mute(actor: Actor, fingerprint: str) -> None:
+    """Stop reporting the errors with this fingerprint as a problem.
 
-    It is one again in a new release, or when ten times as many jobs die of it in a day.
+    They are reported again after a new release, or when ten times as many jobs die of them a day.
 
     Raises:
         PermissionRequired: the actor may not mute errors.
@@ -37,8 +37,8 @@ def mute(actor: Any, fingerprint: str) -> None:
 
 
 @on_all_shards
-def unmute(actor: Any, fingerprint: str) -> None:
-    """Let a kind of error be a problem again.
+def unmute(actor: Actor, fingerprint: str) -> None:
+    """Report the errors with this fingerprint as a problem again.
 
     Raises:
         PermissionRequired: the actor may not mute errors.

@@ -1,10 +1,9 @@
-"""Change priorities of jobs that are enqueued already, with a permission as all operations."""
+"""Change the priority of jobs that are already enqueued."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
 
 from django.db import connections, transaction
 
@@ -13,7 +12,7 @@ from ..definitions.definition import priority_problems
 from ..exceptions import OperationError
 from ..store.administer import PrioritizedJob, prioritize_jobs
 from ..store.execute import JobId
-from .actors import require
+from .actors import Actor, require
 from .all_shards import on_shards_of_jobs
 from .audit import record
 from .operations.selection import retry_locked, wanted_ids, within_reach
@@ -22,11 +21,11 @@ from .rescheduling import RESCHEDULE_JOB
 
 @dataclass(frozen=True, slots=True)
 class Prioritization:
-    """The result of a request for another priority.
+    """The result of changing the priority of jobs, as lists of job ids.
 
     Attributes:
-        changed: jobs that have it.
-        skipped: jobs that were finished, do not exist, or were locked at every try.
+        changed: jobs that have the new priority.
+        skipped: jobs that had finished, don't exist, or were locked on every try.
     """
 
     changed: list[JobId]
@@ -34,17 +33,14 @@ class Prioritization:
 
 
 @on_shards_of_jobs
-def prioritize(actor: Any, ids: Iterable[int], priority: int) -> Prioritization:
-    """Give unfinished jobs another priority. For a running one it counts from its next attempt on.
+def prioritize(actor: Actor, ids: Iterable[int], priority: int) -> Prioritization:
+    """Change the priority of unfinished jobs. For a running job, it applies to the next attempt.
 
-    Args:
-        actor: a user, or None.
-        ids: of the jobs.
-        priority: higher is claimed earlier among the jobs of one tenant.
+    Among the jobs of one tenant, those with a higher priority are claimed first.
 
     Raises:
         PermissionRequired: the actor may not reschedule jobs.
-        OperationError: an id is not a positive number, or the priority is out of range.
+        OperationError: an id isn't a positive integer, or the priority is out of range.
     """
     require(actor, RESCHEDULE_JOB)
     for problem in priority_problems(priority):
@@ -58,8 +54,8 @@ def prioritize(actor: Any, ids: Iterable[int], priority: int) -> Prioritization:
     )
 
 
-def _prioritize(actor: Any, ids: list[JobId], priority: int) -> list[PrioritizedJob]:
-    """Change those whose rows nobody locks. The locks end with the transaction of each try."""
+def _prioritize(actor: Actor, ids: list[JobId], priority: int) -> list[PrioritizedJob]:
+    """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     alias = get_settings().database
     with transaction.atomic(using=alias):
         found = prioritize_jobs(connections[alias], ids, priority=priority)

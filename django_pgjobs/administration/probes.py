@@ -1,30 +1,29 @@
-"""Probe a circuit breaker at once."""
+"""Probe a circuit breaker immediately."""
 
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any
 
 from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..exceptions import OperationError
 from ..store.breakers import BreakerChange, change_breaker
-from .actors import name_of, require
+from .actors import Actor, name_of, require
 from .all_shards import on_shards_that_know
 from .audit import record
 from .operations import MANAGE_BREAKER
 
 
 @on_shards_that_know
-def probe_breaker(actor: Any, name: str) -> None:
+def probe_breaker(actor: Actor, name: str) -> None:
     """Let some jobs of an open breaker through now, to see whether they succeed.
 
-    If they do, it closes by itself; also one that was opened by hand.
+    If they do, the breaker closes automatically, even if it was opened manually.
 
     Raises:
-        PermissionRequired: the actor may not open and close breakers.
-        OperationError: it is not open.
+        PermissionRequired: the actor may not manage breakers.
+        OperationError: the breaker isn't open.
     """
     require(actor, MANAGE_BREAKER)
     alias = get_settings().database
@@ -38,5 +37,5 @@ def probe_breaker(actor: Any, name: str) -> None:
     )
     with transaction.atomic(using=alias):
         if not change_breaker(connections[alias], change):
-            raise OperationError(f"The breaker {name!r} is not open.")
+            raise OperationError(f"Circuit breaker {name!r} is not open, so it can't be probed.")
         record(actor, "probe breaker", name)

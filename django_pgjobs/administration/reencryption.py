@@ -1,4 +1,4 @@
-"""Key rotation: encrypt what is stored anew, with the first key of the settings."""
+"""Key rotation: re-encrypt stored arguments with the first key in the settings."""
 
 from __future__ import annotations
 
@@ -30,21 +30,21 @@ from ..store.connections.hidden_values import bound_on_server
 from .all_shards import on_all_shards
 from .visibility import require_all_rows
 
-#: Rows of one transaction. They are locked for some milliseconds, and heartbeats wait.
+#: Rows per transaction. They are locked for a few milliseconds, which delays heartbeats.
 _BATCH: Final = 200
 
-#: Most passes until one finds nothing to do: rows may be locked, or move to another table.
+#: The maximum number of passes. One may not be enough: rows can be locked or change tables.
 _PASSES: Final = 5
 
 
 @dataclass(slots=True)
 class Reencryption:
-    """Result of a re-encryption.
+    """The result of a re-encryption, as numbers of jobs and schedules.
 
     Attributes:
-        changed: jobs and schedules.
-        unreadable: those with a key that the settings do not have, or that were changed.
-        busy: those that the last pass still had to encrypt: locked ones, or new ones.
+        changed: re-encrypted.
+        unreadable: encrypted with a key that isn't in the settings, or tampered with.
+        busy: still outdated in the last pass, because they were locked or new.
     """
 
     changed: int = 0
@@ -56,19 +56,19 @@ class Reencryption:
 def reencrypt() -> Reencryption:
     """Encrypt the arguments of all jobs and schedules with the first key.
 
-    Also those that are readable and whose job encrypts them by now. Afterwards no other key is
-    needed, except for backups.
+    This includes plaintext arguments that their job now declares as encrypted. Afterward the other
+    keys are needed only for backups.
 
     Raises:
-        OperationError: row level security may hide some of them from this process, or the
-            storage of large arguments has failed.
+        OperationError: row-level security may hide some rows from this process, or the storage for
+            large arguments failed.
     """
     require_all_rows()
     changed = 0
     done = _Pass()
     for _ in range(_PASSES):
         done = _Pass()
-        # The way of a payload: a schedule fires, its job ends, and is redriven.
+        # Follow the path of a payload: a schedule fires, its job finishes, and it is redriven.
         for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
             for ids in _ids(model):
                 _reencrypt(model, ids, done)
@@ -80,7 +80,7 @@ def reencrypt() -> Reencryption:
 
 @dataclass(slots=True)
 class _Pass:
-    """What one pass over the tables has met."""
+    """The counts of one pass over the tables."""
 
     changed: int = 0
     unreadable: set[tuple[Any, int]] = field(default_factory=set)
@@ -100,7 +100,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
     connection = connections[get_settings().database]
     columns = ("pk", "payload", "job_name", "tenant_id")
     rows = model.objects.filter(pk__in=ids).only(*columns)
-    # Before any row is locked: files take their time.
+    # Prepare the payloads before locking any row, because reading and writing files is slow.
     wanted = {}
     for row in rows:
         try:
@@ -124,7 +124,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
 def _write(
     model: type[Any], rows: models.QuerySet[Any], wanted: dict[int, tuple[Any, Any]]
 ) -> int:
-    """Replace the payloads that are still as they were read; return how many."""
+    """Replace the payloads that haven't changed since they were read, and return how many."""
     count = 0
     for row in rows:
         before, after = wanted[row.pk]
@@ -133,8 +133,8 @@ def _write(
     return count
 
 
-def _encrypted(row: Any) -> dict[str, Any] | None:
-    """Return the payload as it is to be stored; None if it is already."""
+def _encrypted(row: ActiveJob | CompletedJob | CronSchedule) -> dict[str, Any] | None:
+    """Return the payload as it should be stored, or None if it needs no change."""
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
     payload = read_files(row.payload)

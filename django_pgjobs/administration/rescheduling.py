@@ -1,4 +1,4 @@
-"""Reschedule jobs: give those that wait another time, with a permission as all operations."""
+"""Reschedule jobs: change when waiting jobs may start."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from django.db import connections, transaction
 
@@ -17,7 +17,7 @@ from ..producer.options import EnqueueOptions, aware
 from ..producer.waking import wake_queues
 from ..store.administer import RescheduledJob, reschedule_jobs
 from ..store.execute import JobId
-from .actors import require
+from .actors import Actor, require
 from .all_shards import on_shards_of_jobs
 from .audit import record
 from .operations.reasons import check_reason
@@ -28,12 +28,12 @@ RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
 
 @dataclass(frozen=True, slots=True)
 class Rescheduling:
-    """The result of a request to reschedule.
+    """The result of rescheduling jobs, as lists of job ids.
 
     Attributes:
         rescheduled: jobs that have the new time.
-        expiring: jobs that would have expired by then; they stay as they are.
-        skipped: jobs that run, were finished, do not exist, or were locked at every try.
+        expiring: jobs left unchanged because they would expire before the new time.
+        skipped: jobs that are running, had finished, don't exist, or were locked on every try.
     """
 
     rescheduled: list[JobId]
@@ -43,28 +43,25 @@ class Rescheduling:
 
 @on_shards_of_jobs
 def reschedule(
-    actor: Any,
+    actor: Actor,
     ids: Iterable[int],
     *,
     at: datetime | None = None,
     delay: timedelta | None = None,
     reason: str = "",
 ) -> Rescheduling:
-    """Give waiting jobs another time; without one, they may start at once.
+    """Change when waiting jobs may start. Without ``at`` or ``delay``, they may start now.
 
-    That goes for jobs that are pending, were delayed, back off after a failure or wait for a
-    limit. One that waits for other jobs starts when these have ended and its time has come.
+    This applies to jobs that are pending, delayed, waiting to retry or blocked by a limit. A job
+    that depends on other jobs starts when they have finished and its time has come.
 
     Args:
-        actor: a user, or None.
-        ids: of the jobs.
-        at: earliest start. A naive datetime is taken in the default time zone.
-        delay: earliest start, from now on the server's clock. Give one of the two at most.
-        reason: for the audit log.
+        at: the earliest start. A naive datetime is interpreted in the default time zone.
+        delay: instead of ``at``, the time from now by the database server's clock.
 
     Raises:
         PermissionRequired: the actor may not reschedule jobs.
-        OperationError: an id is not a positive number, or the time makes no sense.
+        OperationError: an id isn't a positive integer, or the time is invalid.
     """
     require(actor, RESCHEDULE_JOB)
     check_reason(reason)
@@ -83,9 +80,9 @@ def reschedule(
 
 
 def _reschedule(
-    actor: Any, ids: list[JobId], at: datetime | None, delay: timedelta | None, reason: str
+    actor: Actor, ids: list[JobId], at: datetime | None, delay: timedelta | None, reason: str
 ) -> list[RescheduledJob]:
-    """Reschedule those whose rows nobody locks. The locks end with the transaction of each try."""
+    """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     alias = get_settings().database
     connection = connections[alias]
     with transaction.atomic(using=alias):

@@ -1,4 +1,4 @@
-"""Rows of schedules: their shard, and their arguments, encrypted where those of the job are."""
+"""Schedule rows: which shard they belong on, and encryption of their arguments."""
 
 from __future__ import annotations
 
@@ -25,14 +25,10 @@ from ..shards import ask_each, shard_for
 
 
 def encrypted_columns(columns: Mapping[str, Any], tenant_id: int) -> dict[str, Any]:
-    """Return the columns to write of a schedule whose payload is readable.
-
-    Args:
-        columns: with ``job_name`` and ``payload``.
-        tenant_id: of the schedule.
+    """Return ``columns`` with the plaintext ``payload`` encrypted as the schedule's job requires.
 
     Raises:
-        InvalidSchedule: an argument looks like a secret, and such are refused.
+        InvalidSchedule: an argument looks like a secret, and the settings reject those.
     """
     definition = registry.find(columns["job_name"])
     if definition is None:
@@ -55,7 +51,7 @@ def readable_payload(row: CronSchedule) -> Any:
 def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     """Return the names of the columns in which a row differs from ``columns``.
 
-    A payload that is to be encrypted and is not, or the other way round, differs too.
+    The payload also counts as changed if different arguments should now be encrypted.
     """
     written = encrypted_columns(columns, row.tenant_id)["payload"]
     is_stored_alike = encrypted_names(row.payload) == encrypted_names(written)
@@ -65,27 +61,27 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
 
 
 def shard_of_schedule(tenant: int, queue: str | None, job_name: str) -> str:
-    """Return the shard of a schedule: the one on which its jobs belong."""
+    """Return the shard that a schedule belongs on, which is the shard of its jobs."""
     definition = registry.find(job_name)
     return shard_for(tenant=tenant, queue=queue or (definition.queue if definition else None))
 
 
 def find_schedule(name: str, tenant: int) -> dict[str, CronSchedule]:
-    """Return a schedule by the alias of each shard on which it is in use.
+    """Return a schedule's row on each shard where it is in use, by alias.
 
     Raises:
-        ShardUnavailable: it may be on a shard that does not answer.
+        ShardUnavailable: a shard that may have the schedule is down.
     """
     found = ask_each(lambda: _in_use(name, tenant).first(), get_shards())
     return {alias: row for alias, row in found.items() if row is not None}
 
 
 def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> str:
-    """Return the shard to write a schedule to: where it is, for a second row would fire too.
+    """Return the shard to write a schedule to. An existing one stays put: a copy would fire too.
 
     Raises:
-        OperationError: with this queue or job it would belong on another shard than before.
-        ShardUnavailable: it may be on a shard that does not answer.
+        OperationError: the new queue or job would put the schedule on a different shard.
+        ShardUnavailable: a shard that may have the schedule is down.
     """
     home = shard_of_schedule(tenant, queue, job_name)
     if not get_settings().shards or _in_use(name, tenant).using(home).exists():
@@ -93,8 +89,8 @@ def route_schedule(name: str, tenant: int, queue: str | None, job_name: str) -> 
     for alias, row in find_schedule(name, tenant).items():
         if shard_of_schedule(tenant, row.queue_name, row.job_name) != home:
             raise OperationError(
-                f"The schedule {name!r} is on the shard {alias!r}, but its jobs would belong on "
-                f"{home!r}. Delete it, and make it anew."
+                f"Schedule {name!r} is on shard {alias!r}, but its jobs would now belong on "
+                f"{home!r}. Delete the schedule and create it again."
             )
         return alias
     return home

@@ -1,8 +1,4 @@
-"""Operations on schedules: pause, resume, run at once, create and change.
-
-An ``actor`` is a user of Django, whose permission is required; None stands for code that runs with
-the project's own rights.
-"""
+"""Operations on schedules: pause, resume, run now, create and update."""
 
 from __future__ import annotations
 
@@ -21,13 +17,14 @@ from ..definitions.schedules.declaration import ScheduleOptions, declared
 from ..definitions.schedules.slots import Defaults, firing_of
 from ..exceptions import OperationError, PermissionRequired, ScheduleNotFound
 from ..models import CronSchedule
+from ..producer.jobs import Job
 from ..producer.waking import wake_queues
 from ..schedule_policies import Overlap
 from ..shards import on_shard
 from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
 from ..store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
-from .actors import name_of, require
+from .actors import Actor, name_of, require
 from .all_shards import shard_of_row
 from .audit import record
 from .operations import KeyLocked, keys_unlocked
@@ -38,48 +35,39 @@ CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
 PAUSE_SCHEDULE: Final = "django_pgjobs.pause_schedule"
 RUN_SCHEDULE: Final = "django_pgjobs.run_schedule"
 
-#: Columns that decide when a schedule is due.
+#: The columns that determine when a schedule is due.
 TIMING: Final = frozenset({"cron_expression", "timezone", "enabled"})
 
 
 def restart() -> dict[str, Any]:
-    """Return the columns to write with a change of a column in ``TIMING``.
-
-    The schedule then fires no slot from before the change.
-    """
+    """Return the values to write when a ``TIMING`` column changes, so no earlier tick fires."""
     return {"active_since": Now(), "next_run_at": None, "queued_slot_at": None, "problem": ""}
 
 
-def pause_schedule(actor: Any, schedule_id: int, *, reason: str = "") -> bool:
-    """Stop a schedule. Return False if it was paused before.
+def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
+    """Pause a schedule. Return False if it was already paused.
 
-    Its unfinished jobs go on. Slots that are due while it is paused never fire.
+    Jobs that it already enqueued aren't affected. Ticks that pass during the pause never fire.
 
     Raises:
         PermissionRequired: the actor may not pause schedules.
-        ScheduleNotFound: there is no such schedule.
+        ScheduleNotFound: the schedule doesn't exist.
     """
     require(actor, PAUSE_SCHEDULE)
     with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
         _rows().filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
-        record(
-            actor,
-            "pause schedule",
-            schedule.name,
-            tenants=[schedule.tenant_id],
-            reason=reason,
-        )
+        record(actor, "pause schedule", schedule.name, tenants=[schedule.tenant_id], reason=reason)
     return True
 
 
-def resume_schedule(actor: Any, schedule_id: int) -> bool:
-    """Resume a schedule, with the first slot after now. Return False if it was not paused.
+def resume_schedule(actor: Actor, schedule_id: int) -> bool:
+    """Resume a schedule from its next scheduled time. Return False if it wasn't paused.
 
     Raises:
         PermissionRequired: the actor may not resume schedules.
-        ScheduleNotFound: there is no such schedule.
+        ScheduleNotFound: the schedule doesn't exist.
     """
     require(actor, PAUSE_SCHEDULE)
     with _locked(actor, schedule_id) as schedule:
@@ -90,16 +78,16 @@ def resume_schedule(actor: Any, schedule_id: int) -> bool:
     return True
 
 
-def run_schedule(actor: Any, schedule_id: int) -> JobId:
-    """Enqueue the job of a schedule at once, beside its slots. Return the job's id.
+def run_schedule(actor: Actor, schedule_id: int) -> JobId:
+    """Enqueue a schedule's job now, in addition to its scheduled times, and return the job id.
 
-    It also works while the schedule is paused.
+    This also works while the schedule is paused.
 
     Raises:
         PermissionRequired: the actor may not run schedules.
-        ScheduleNotFound: there is no such schedule.
-        OperationError: its last job is unfinished, and its jobs must not overlap; or the job is
-            unique, and there is one.
+        ScheduleNotFound: the schedule doesn't exist.
+        OperationError: its last job is unfinished and overlap isn't allowed, or the job is unique
+            and a duplicate is unfinished.
     """
     require(actor, RUN_SCHEDULE)
     conf = get_settings()
@@ -109,12 +97,12 @@ def run_schedule(actor: Any, schedule_id: int) -> JobId:
         if (
             last is not None
             and schedule.overlap != Overlap.ALLOW
-            # After the lock, and in a statement of its own, as in the scheduler.
+            # As in the scheduler: check after taking the lock, in a separate statement.
             and list_unfinished_jobs(connection, [JobId(last)])
         ):
             raise OperationError(
-                f"The last job of the schedule {schedule.name!r}, {last}, is unfinished, and its "
-                "jobs must not overlap. Wait for it, or cancel it."
+                f"Schedule {schedule.name!r} doesn't allow overlapping jobs, and its last job, "
+                f"#{last}, is unfinished. Wait for that job or cancel it."
             )
         definition = registry.find(schedule.job_name)
         payload = encode(schedule.payload)
@@ -123,15 +111,15 @@ def run_schedule(actor: Any, schedule_id: int) -> JobId:
         if held:
             raise OperationError(
                 f"{schedule.job_name} is unique, and job {held[0].job_id} is unfinished. Wait for "
-                "it, or cancel it."
+                "that job or cancel it."
             )
         try:
             with keys_unlocked():
                 (fired,) = fire_slots(connection, [firing])
         except KeyLocked:
             raise OperationError(
-                f"{schedule.job_name} is unique, and somebody is enqueueing it at this moment. "
-                "Try again."
+                f"{schedule.job_name} is unique, and another transaction is enqueueing it right "
+                "now. Try again."
             ) from None
         _rows().filter(pk=schedule_id).update(last_job_id=fired.job_id, last_run_at=Now())
         wake_queues(connection, {fired.queue_name: 1})
@@ -146,35 +134,33 @@ def run_schedule(actor: Any, schedule_id: int) -> JobId:
 
 
 def put_schedule(
-    actor: Any,
-    job: Any,
+    actor: Actor,
+    job: Job[..., Any] | str,
     *,
     name: str,
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> CronSchedule:
-    """Create or update a schedule that no code declares.
+    """Create or update a schedule that isn't declared in code.
 
-    For schedules that are data, such as one for each tenant in the tenant's time zone. Its name is
-    unique among those of its tenant. With a new expression or zone, it fires no slot from before.
+    Use this for schedules that are data, such as one per tenant in the tenant's time zone. After a
+    change to its cron expression or time zone, a schedule doesn't fire for earlier ticks.
 
     Args:
-        actor: a user, or None.
-        job: what ``@job`` returned, or the name of a job.
-        name: of the schedule.
-        arguments: of the handler, by name.
+        job: a function decorated with ``@job``, or a job name.
+        name: the schedule's name, which is unique within its tenant.
+        arguments: the handler's arguments by name.
         **options: the fields of :class:`ScheduleOptions`: cron, timezone, tenant and so on.
 
     Raises:
-        PermissionRequired: the actor may not change schedules, not run them, or not those of this
-            tenant.
-        UnknownJob: no job of that name is registered in this process.
+        PermissionRequired: the actor may not both change and run this tenant's schedules.
+        UnknownJob: no job with that name is registered in this process.
         InvalidSchedule: the schedule is invalid.
-        OperationError: code declares a schedule of that name, or it would change its shard.
-        ShardUnavailable: it may be on a shard that does not answer.
+        OperationError: the name is declared in code, or the schedule would change shards.
+        ShardUnavailable: a shard that may have the schedule is down.
     """
     require(actor, CHANGE_SCHEDULE)
-    # Whoever writes a schedule runs any job that he likes.
+    # A user who can write a schedule can run any job.
     require(actor, RUN_SCHEDULE)
     schedule = declared(
         registry.get(job if isinstance(job, str) else job.name),
@@ -185,7 +171,7 @@ def put_schedule(
     )
     if not is_own(actor, schedule.options.tenant):
         raise PermissionRequired(
-            f"{name_of(actor)} is limited to other tenants than {schedule.options.tenant}.",
+            f"{name_of(actor)} doesn't have access to tenant {schedule.options.tenant}.",
             permission=CHANGE_SCHEDULE,
         )
     columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
@@ -199,10 +185,10 @@ def put_schedule(
     ):
         row, is_new = _rows().select_for_update().get_or_create(**key, defaults=written)
         if is_new and _alias() != shard_of_schedule(*route):
-            raise OperationError(f"The schedule {name!r} was moved at this moment. Try again.")
+            raise OperationError(f"Schedule {name!r} was just moved to another shard. Try again.")
         if row.owner:
             raise OperationError(
-                f"The schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
+                f"Schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
             )
         changed = changed_columns(row, columns)
         if not is_new and changed:
@@ -221,13 +207,13 @@ def put_schedule(
 
 
 @contextmanager
-def _locked(actor: Any, schedule_id: int) -> Iterator[CronSchedule]:
+def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
     """Yield a schedule, locked in a transaction on its shard."""
     with on_shard(shard_of_row(CronSchedule, schedule_id)), transaction.atomic(using=_alias()):
         rows = within(_rows(), tenants_of(actor))
         row = rows.select_for_update().filter(pk=schedule_id).first()
         if row is None:
-            raise ScheduleNotFound(f"There is no schedule {schedule_id!r}.")
+            raise ScheduleNotFound(f"Schedule {schedule_id!r} doesn't exist.")
         yield row
 
 

@@ -1,7 +1,7 @@
-"""Mark and sweep: delete the files of large arguments that no job refers to.
+"""Garbage collection: delete the files of large arguments that no job refers to.
 
-A storage has no transactions, and rows go in many ways: by a rollback, a purge, a replacement, or
-with a whole partition. None of these has to think of files.
+File storage isn't transactional, and job rows disappear in many ways: a rollback, a purge, a
+replacement or a dropped partition. With mark and sweep, none of those has to deal with files.
 """
 
 from __future__ import annotations
@@ -20,38 +20,31 @@ from ..models import ActiveJob
 from ..store.administer import list_payload_files
 from .visibility import require_all_rows
 
-#: A younger file may be that of a job which is not committed yet.
+#: A newer file may belong to a job that isn't committed yet.
 _GRACE: Final = timedelta(days=1)
 
-#: Jobs of one statement: a long one would hold back vacuum.
+#: Jobs per statement. A long-running statement would hold back vacuum.
 _WINDOW: Final = 10_000
 
-#: A job that moves to a database which was read already is found in the second pass.
+#: The second pass finds a job that moved to a database that had already been read.
 _PASSES: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Sweep:
-    """What was found among the files from before yesterday.
-
-    Attributes:
-        used: files that a job refers to.
-        unused: the others.
-    """
+    """How many of the files written before yesterday are still used by a job, and how many not."""
 
     used: int
     unused: int
 
 
 def sweep(*, dry_run: bool = False) -> Sweep:
-    """Delete the files from before yesterday that no job refers to, in any of ``DATABASES``.
+    """Delete the files written before yesterday that no job in any of ``DATABASES`` refers to.
 
-    Args:
-        dry_run: only count them.
+    With ``dry_run``, only count them.
 
     Raises:
-        OperationError: the storage has failed; or not all jobs could be read, and nothing was
-            deleted.
+        OperationError: the storage failed, or some jobs couldn't be read and nothing was deleted.
     """
     try:
         old = list_files(before=(datetime.now(UTC) - _GRACE).date())
@@ -67,13 +60,13 @@ def sweep(*, dry_run: bool = False) -> Sweep:
 
 
 def _files_in(alias: str) -> Iterator[str]:
-    """Yield the names of the files that the jobs of a database refer to, if it has jobs."""
+    """Yield the names of the files that the jobs in a database refer to, if it has job tables."""
     connection = connections[alias]
     if connection.vendor != "postgresql":
         return
     try:
         has_jobs = ActiveJob._meta.db_table in connection.introspection.table_names()
-        # Where the tables must be, their absence is an error, and no proof that files are unused.
+        # On a shard, missing tables are an error. They don't prove that the files are unused.
         if not has_jobs and alias not in get_shards():
             return
         require_all_rows(alias)
@@ -84,6 +77,6 @@ def _files_in(alias: str) -> Iterator[str]:
             after = found.last_id
     except Error as error:
         raise OperationError(
-            f"No file was deleted: the database {alias!r} may have jobs that need them, and "
-            f"cannot be read. {error}"
+            f"No files were deleted, because database {alias!r} can't be read and may have jobs "
+            f"that need them. {error}"
         ) from error

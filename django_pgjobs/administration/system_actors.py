@@ -1,4 +1,4 @@
-"""Deputies: who acts with the project's rights, under the name of somebody else."""
+"""The identity that background actions and commands use in permission checks and the audit log."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class SystemActor:
-    """Maintenance that acts for a user, or a command that somebody runs.
+    """An actor with all permissions, whose actions are recorded under a person's name.
 
     Attributes:
-        name: of the person, for records.
-        tenants: to which he was limited when he asked for it; None for all.
-        entry_id: of what he asked for, in the audit log; None if it is done at once.
+        name: of the user who requested a bulk action, or of the account that runs a command.
+        tenants: the user's tenant scope at the time of the request; None for all tenants.
+        entry_id: the audit entry of the request; None if the action is performed immediately.
     """
 
     name: str
@@ -20,9 +20,9 @@ class SystemActor:
     entry_id: int | None = None
 
     def get_username(self) -> str:
-        """Return the name of the person."""
+        """Return the name to record in the audit log."""
         return self.name
 
     def has_perm(self, permission: str) -> bool:
-        """Return True: it was checked before, or there was nobody to check."""
+        """Return True: the permission was checked earlier, or there is no user to check."""
         return True

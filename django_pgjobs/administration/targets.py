@@ -1,9 +1,9 @@
-"""Targets of queues (SLOs): how long a job may be pending."""
+"""Wait time targets (SLOs) of queues: how long a job may stay pending."""
 
 from __future__ import annotations
 
 from datetime import timedelta
-from typing import Any, Final
+from typing import Final
 
 from django.db import transaction
 
@@ -11,25 +11,22 @@ from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..exceptions import OperationError
 from ..models import QueueConfig
-from .actors import require
+from .actors import Actor, require
 from .all_shards import on_all_shards
 from .audit import record
 
 CHANGE_QUEUE: Final = "django_pgjobs.change_queueconfig"
 
-#: Within the table's constraint.
+#: The allowed range, which satisfies the table's check constraint.
 SHORTEST: Final = timedelta(milliseconds=1)
 LONGEST: Final = timedelta(days=365_000)
 
 
 @on_all_shards
-def set_target(actor: Any, queue_name: str, target: timedelta | None) -> None:
-    """Set how long a job of a queue may be pending before that is a problem.
+def set_target(actor: Actor, queue_name: str, target: timedelta | None) -> None:
+    """Set how long a job may stay pending in a queue before it is reported as a problem.
 
-    Args:
-        actor: a user, or None.
-        queue_name: of the queue.
-        target: None for the usual five minutes.
+    A ``target`` of None restores the default of five minutes.
 
     Raises:
         PermissionRequired: the actor may not change queues.
@@ -40,7 +37,7 @@ def set_target(actor: Any, queue_name: str, target: timedelta | None) -> None:
         raise OperationError(problem)
     if target is not None and not SHORTEST <= target <= LONGEST:
         raise OperationError(
-            f"A target lies between a millisecond and a thousand years, and is not {target}."
+            f"The wait time target must be between 1 millisecond and 1,000 years, not {target}."
         )
     alias = get_settings().database
     with transaction.atomic(using=alias):

@@ -1,13 +1,13 @@
-"""Rebalancing: move the jobs of a tenant to another shard, by two-phase commit.
+"""Rebalancing: move a tenant's jobs to another shard with two-phase commit.
 
 ::
 
     source   lock, delete ... PREPARE                      COMMIT PREPARED
     target         insert ...          audit entry, COMMIT
 
-The commit of the target decides. Its entry in the audit log has the name of the prepared
-transaction, so whoever comes after a crash knows whether to commit that or to roll it back. Until
-then the rows on the source are locked, and no job can run on both.
+The target's commit decides the outcome. Its audit log entry has the name of the prepared
+transaction, so recovery after a crash knows whether to commit that or roll it back. Until then the
+rows on the source stay locked, so no job can run on both shards.
 """
 
 from __future__ import annotations
@@ -17,9 +17,10 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic, sleep
-from typing import Any, Final
+from typing import Final
 
 from django.db import DatabaseError, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
 
 from ..conf import get_shards
@@ -30,7 +31,7 @@ from ..store.administer import limit_lock_wait
 from ..store.maintenance.sequences import advance_sequence
 from ..store.shards import moves
 from ..store.shards.ids import find_known_ids
-from .actors import require
+from .actors import Actor, require
 from .audit import record
 from .operations.selection import BATCH, batched
 from .schedule_columns import shard_of_schedule
@@ -39,26 +40,26 @@ from .visibility import require_all_rows
 
 MOVE_TENANT: Final = "django_pgjobs.change_tenantconfig"
 
-#: How long to wait for running jobs and locked rows, unless the caller says.
+#: The default time to wait for running jobs and locked rows.
 PATIENCE: Final = timedelta(minutes=5)
 
-#: Shorter than PostgreSQL's deadlock_timeout: in a deadlock it is the move that gives way.
+#: Shorter than PostgreSQL's deadlock_timeout, so that in a deadlock it is the move that backs off.
 _LOCK_TIMEOUT: Final = "500ms"
 
-#: Seconds between two tries.
+#: Seconds between tries.
 _PAUSE: Final = 0.2
 
 
 @dataclass(slots=True)
 class Moved:
-    """The result of a move.
+    """The result of a tenant move.
 
     Attributes:
-        unfinished: jobs that were moved.
-        finished: jobs that were moved because they can be redriven, or others need them.
-        schedules: that were moved.
-        stayed: jobs that share a batch or a dependency with a job that does not move.
-        twins: moved jobs whose idempotency key a job on the target had too. Both will run.
+        unfinished: the number of unfinished jobs moved.
+        finished: the number of finished jobs moved, because they can be redriven or are needed.
+        schedules: the number of schedules moved.
+        stayed: jobs left behind because they share a batch or dependency with one that can't move.
+        twins: moved jobs with the same idempotency key as a job on the target. Both will run.
     """
 
     unfinished: int = 0
@@ -69,26 +70,24 @@ class Moved:
 
 
 class _Busy(Exception):
-    """Somebody uses a row that has to move. Nothing was changed."""
+    """Another transaction is using a row that has to move. Nothing was changed."""
 
 
 @dataclass(frozen=True, slots=True)
 class TenantMove:
-    """The move of one tenant. Each step may be repeated, after any failure.
+    """Moves one tenant between shards. Every step is safe to repeat after any failure.
 
     Args:
-        actor: a user, or None.
-        tenant: whose jobs.
-        source: alias of the shard that has them.
-        target: alias of the shard that gets them.
+        source: the alias of the shard that has the tenant's jobs.
+        target: the alias of the shard to move them to.
         patience: how long to wait for running jobs and locked rows.
 
     Raises:
         PermissionRequired: the actor may not change tenants.
-        OperationError: these are not two shards, or that is no tenant of the actor's.
+        OperationError: the aliases aren't two shards, or the tenant isn't in the actor's scope.
     """
 
-    actor: Any
+    actor: Actor
     tenant: int
     source: str = field(kw_only=True)
     target: str = field(kw_only=True)
@@ -98,58 +97,58 @@ class TenantMove:
         require(self.actor, MOVE_TENANT)
         is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
         if not (is_tenant and is_own(self.actor, self.tenant)):
-            raise OperationError(f"There is no tenant {self.tenant!r} that you could move.")
+            raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
         if len({self.source, self.target} & get_shards().keys()) != len(self._both):
             raise OperationError(
-                f"A move needs two different shards of {', '.join(get_shards())}, "
-                f"not {self.source!r} and {self.target!r}."
+                f"A move needs two different shards, not {self.source!r} and {self.target!r}. "
+                f"The shards are: {', '.join(get_shards())}."
             )
 
     def hold(self) -> None:
-        """Let no job of the tenant begin on either shard; return when none runs on the source.
+        """Stop the tenant's jobs from starting on either shard, and wait for those on the source.
 
         Raises:
-            OperationError: the move cannot be made; or jobs still run, and the hold stays.
+            OperationError: the move isn't possible, or jobs are still running (the hold stays).
         """
         self._settle_both()
         if not moves.can_prepare(connections[self.source]):
             raise OperationError(
-                f"The server of {self.source!r} does not allow two-phase commit, which a move "
-                "needs. Set max_prepared_transactions = 2 there, and restart it."
+                f"A move needs two-phase commit, which is disabled on the server of "
+                f"{self.source!r}. Set max_prepared_transactions = 2 there and restart it."
             )
         self._check_stops()
         for alias in self._both:
             self._hold_on(alias)
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
-        began = monotonic()
-        # A claim from before the hold does not obey it, and its jobs are not seen to run yet.
+        started = monotonic()
+        # A claim that started before the hold ignores it, and its jobs don't show as running yet.
         earlier = moves.list_claimers(connections[self.source])
         while earlier := earlier & moves.list_claimers(connections[self.source]):
-            self._pause(began, "A worker is still claiming jobs")
+            self._pause(started, "A worker is still claiming jobs")
         while ids := list(running.values_list("pk", flat=True)[:1]):
-            self._pause(began, f"Job {ids[0]} is still running")
+            self._pause(started, f"Job {ids[0]} is still running")
 
     def run(self) -> Moved:
-        """Hold the tenant, move all its jobs or none, and release it.
+        """Hold the tenant, move all of its jobs atomically, and release the hold.
 
         Raises:
-            OperationError: new jobs do not go to the target yet; or as for ``hold``.
+            OperationError: new jobs aren't routed to the target yet, or ``hold`` failed.
         """
         if (home := shard_of_tenant(self.tenant)) != self.target:
             raise OperationError(
-                f"New jobs of tenant {self.tenant} still go to {home!r}. First send them to "
-                f"{self.target!r} in all processes, by 'TENANTS' or PGJOBS['SHARD_OF_TENANT']."
+                f"New jobs of tenant {self.tenant} still go to {home!r}. First route them to "
+                f"{self.target!r} in all processes, with 'TENANTS' or PGJOBS['SHARD_OF_TENANT']."
             )
         self.hold()
-        began = monotonic()
+        started = monotonic()
         while (moved := self._try_transfer()) is None:
-            self._pause(began, "Another transaction still locks one of its rows")
+            self._pause(started, "Another transaction still locks one of the tenant's rows")
         self.release()
         return moved
 
     def release(self) -> None:
-        """Let the tenant's jobs run again, wherever they are."""
+        """Release the hold, so that the tenant's jobs run again on whichever shard has them."""
         self._settle_both()
         for alias in self._both:
             with on_shard(alias), transaction.atomic(using=alias):
@@ -165,25 +164,25 @@ class TenantMove:
         return f"{moves.MOVE} {self.tenant} to "
 
     def _check_stops(self) -> None:
-        """Refuse to move jobs that an operator has stopped to a shard where they would run."""
+        """Reject a move of jobs that an operator has stopped to a shard where they would run."""
         jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
         jobs = jobs.exclude(queue_name__in=_pinned_queues())
         stops = [
-            f"the queue {name!r} is paused"
+            f"queue {name!r} is paused"
             for name in sorted(_paused_queues(self.source) - _paused_queues(self.target))
             if jobs.filter(queue_name=name).exists()
         ]
-        opened_there = _opened_by_hand(self.target)
+        opened_there = _opened_manually(self.target)
         stops += [
-            f"the circuit breaker {name!r} was opened by hand"
-            for name, job_names in sorted(_opened_by_hand(self.source).items())
+            f"circuit breaker {name!r} was opened manually"
+            for name, job_names in sorted(_opened_manually(self.source).items())
             if name not in opened_there and jobs.filter(job_name__in=job_names).exists()
         ]
         if stops:
             raise OperationError(
-                f"Jobs of tenant {self.tenant} would run after the move: {' and '.join(stops)} on "
-                f"{self.source!r}, but not on {self.target!r}. Pause or open it again, which "
-                "reaches all shards, or end that on all of them."
+                f"Stopped jobs of tenant {self.tenant} would run after the move: "
+                f"{' and '.join(stops)} on {self.source!r}, but not on {self.target!r}. Pause or "
+                "open it again, which applies to all shards, or resume or close it on all of them."
             )
 
     def _hold_on(self, alias: str) -> None:
@@ -197,25 +196,23 @@ class TenantMove:
             if not _is_contention(error.__cause__):
                 raise
             raise OperationError(
-                f"Another transaction locks the settings of tenant {self.tenant} on {alias!r}, so "
-                "nothing was moved. End that and try again, or release the tenant."
+                f"Nothing was moved: another transaction locks the settings of tenant "
+                f"{self.tenant} on {alias!r}. End it and try again, or release the tenant."
             ) from error
 
-    def _pause(self, began: float, cause: str) -> None:
-        if monotonic() - began >= self.patience.total_seconds():
+    def _pause(self, started: float, cause: str) -> None:
+        if monotonic() - started >= self.patience.total_seconds():
             raise OperationError(
-                f"{cause}, so nothing of tenant {self.tenant} was moved. Its jobs are held: "
-                "try again, or release it."
+                f"{cause}, so tenant {self.tenant} was not moved. Its jobs are still on hold: "
+                "try again, or release the tenant."
             )
         sleep(_PAUSE)
 
     def _settle_both(self) -> None:
-        """Recovery: end the prepared transactions of this tenant as their targets have decided."""
+        """Recover: commit or roll back the tenant's prepared transactions, as the target did."""
         for alias in self._both:
             if not connections[alias].get_autocommit():
-                raise OperationError(
-                    "A move commits its own transactions: call it outside of any."
-                )
+                raise OperationError("A tenant move can't run inside a transaction.")
             with on_shard(alias):
                 require_all_rows()
         for alias in self._both:
@@ -252,22 +249,22 @@ class TenantMove:
             return None
         return moved
 
-    def _transfer(self, source: Any, target: Any) -> Moved:
-        # Schedules first: none may fire a job that would be left behind.
+    def _transfer(self, source: BaseDatabaseWrapper, target: BaseDatabaseWrapper) -> Moved:
+        # Lock the schedules first, so that none fires a job that would be left behind.
         rows = CronSchedule.objects.using(self.source).filter(tenant_id=self.tenant)
         schedule_ids = [
             row.pk
             for row in rows.select_for_update().order_by("pk")
             if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
         ]
-        # What is left there from an earlier stay would take their place, and never fire.
+        # Removed schedules from an earlier stay on the target would replace these and never fire.
         names = list(rows.filter(pk__in=schedule_ids).values_list("name", flat=True))
         rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
         ids, stayed = self._choose_jobs(source)
         moved = Moved(schedules=len(schedule_ids), stayed=stayed)
         for part in batched(ids, BATCH):
             jobs = moves.take_jobs(source, part)
-            # One has been claimed or redriven at the last moment.
+            # One of the jobs was claimed or redriven at the last moment.
             if find_known_ids(source, part):
                 raise _Busy
             moved.twins += moves.put_jobs(target, jobs)
@@ -280,11 +277,11 @@ class TenantMove:
         advance_sequence(target, "jobs_id", past=max(ids, default=0))
         return moved
 
-    def _choose_jobs(self, source: Any) -> tuple[list[int], list[int]]:
-        """Return the jobs and batches that move, and the tenant's jobs that cannot."""
+    def _choose_jobs(self, source: BaseDatabaseWrapper) -> tuple[list[int], list[int]]:
+        """Return the ids of the jobs and batches to move, and of the jobs that have to stay."""
         pinned = _pinned_queues()
         wanted = set(moves.lock_jobs_of_tenant(source, self.tenant, pinned))
-        # Breadth-first search for all that they are linked with.
+        # Breadth-first search for everything that they are linked to.
         reached, frontier, links = set(wanted), wanted, []
         while frontier:
             found = [
@@ -301,7 +298,7 @@ class TenantMove:
 
 def _settle(name: str, source: str, target: str) -> None:
     with transaction.atomic(using=target):
-        # Else the entry might be missing only because its transaction is still open.
+        # Without the lock, the entry might be missing only because its transaction is still open.
         moves.lock_arrivals(connections[target])
         has_arrived = AuditEntry.objects.using(target).filter(subject=name).exists()
         if moves.list_prepared(connections[source], name):
@@ -309,21 +306,21 @@ def _settle(name: str, source: str, target: str) -> None:
 
 
 def _anchored(links: list[moves.Link]) -> set[int]:
-    """Return all that is linked, over any number of steps, with a job that must stay."""
-    neighbours = defaultdict(set)
+    """Return everything that is linked, directly or indirectly, to a job that must stay."""
+    neighbors = defaultdict(set)
     for link in links:
-        neighbours[link.other_id].add(link.id)
+        neighbors[link.other_id].add(link.id)
     anchored: set[int] = set()
     frontier = {link.other_id for link in links if link.must_stay}
     while frontier:
         anchored |= frontier
-        frontier = {other for one in frontier for other in neighbours[one]} - anchored
+        frontier = {other for one in frontier for other in neighbors[one]} - anchored
     return anchored
 
 
 def _is_contention(error: BaseException | None) -> bool:
     if isinstance(error, UniqueViolation):
-        # A job with the key of a moved one was enqueued just now.
+        # A job with the same idempotency key as a moved job was just enqueued.
         return error.diag.constraint_name == "jobs_active_idempotency"
     return isinstance(error, LockNotAvailable | DeadlockDetected)
 
@@ -336,7 +333,7 @@ def _paused_queues(alias: str) -> set[str]:
     return set(QueueConfig.objects.using(alias).filter(paused=True).values_list("pk", flat=True))
 
 
-def _opened_by_hand(alias: str) -> dict[str, list[str]]:
-    """Return the declared breakers that only an operator can close, with their jobs."""
+def _opened_manually(alias: str) -> dict[str, list[str]]:
+    """Return the job names of each declared breaker that only an operator can close."""
     opened = Breaker.objects.using(alias).filter(state="open", retry_at=None, keyed_by=None)
     return dict(opened.values_list("name", "job_names"))

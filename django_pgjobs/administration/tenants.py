@@ -1,45 +1,43 @@
-"""Tenant scope: which tenants' jobs an operator may see and change.
+"""Tenant scope: which tenants' jobs an operator may view and change.
 
-``PGJOBS["OPERATOR_TENANTS"]`` names a function that takes a user and returns the ids of tenants,
-or None for all; 0 stands for jobs without a tenant. Where it is not set, nobody is limited.
+``PGJOBS["OPERATOR_TENANTS"]`` names a function that takes a user and returns tenant ids, or None
+for all tenants. The id 0 stands for jobs without a tenant. Without the setting, no one is limited.
 
-How a page obeys it:
+An admin page enforces the scope like this:
 
-- Rows come from ``page.get_queryset(request)``, never from ``Model.objects``.
-- A right is asked for by ``may(request.user, permission)`` (in ``actors``), never by ``has_perm``.
-  Whoever is limited has no right to what all tenants share: queues, workers, limits, breakers.
-- Figures of a statement take ``tenants=tenants_of(request.user)``. One that cannot be told by
-  tenant is left out where that is not None.
-- Acts go through ``administration``, which passes over jobs of others as if there were none.
+- It gets rows from ``page.get_queryset(request)``, never from ``Model.objects``.
+- It checks permissions with ``actors.may(request.user, permission)``, never with ``has_perm``.
+  A limited user has no access to what all tenants share: queues, workers, limits and breakers.
+- It passes ``tenants=tenants_of(request.user)`` to queries for statistics. A figure that can't be
+  broken down by tenant is hidden from limited users.
+- It changes jobs through ``administration``, which treats other tenants' jobs as nonexistent.
 
-``tests/admin/test_tenants.py`` opens every page of the admin with and without jobs of others, and
-compares.
+``tests/admin/test_tenants.py`` checks that other tenants' jobs make no difference to any page.
 """
 
 from __future__ import annotations
 
-from typing import Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from django.db import models
 
 from ..conf import find_function, get_settings
 from .system_actors import SystemActor
 
+if TYPE_CHECKING:
+    from .actors import Actor
+
 Rows = TypeVar("Rows", bound=models.QuerySet[Any])
 
-
-#: Kept with the user, as Django keeps permissions: a page asks many times.
+#: Cached on the user, as Django caches permissions, because one page checks many times.
 _CACHE: Final = "_pgjobs_tenants"
 
 
-def tenants_of(actor: Any) -> frozenset[int] | None:
-    """Return the tenants that a user is limited to; None for no limit.
-
-    Args:
-        actor: a user, or None for code that runs with the project's own rights.
+def tenants_of(actor: Actor) -> frozenset[int] | None:
+    """Return the tenants that the actor is limited to, or None if they can access all.
 
     Raises:
-        ImproperlyConfigured: the setting names no function.
+        ImproperlyConfigured: ``PGJOBS["OPERATOR_TENANTS"]`` doesn't name a function.
     """
     if isinstance(actor, SystemActor):
         return actor.tenants
@@ -53,12 +51,12 @@ def tenants_of(actor: Any) -> frozenset[int] | None:
     return tenants
 
 
-def is_own(actor: Any, tenant_id: int | None) -> bool:
-    """Return whether a user may change what belongs to a tenant; None: what all of them share."""
+def is_own(actor: Actor, tenant_id: int | None) -> bool:
+    """Return whether the actor may change a tenant's data. None means data shared by all."""
     tenants = tenants_of(actor)
     return tenants is None or tenant_id in tenants
 
 
 def within(rows: Rows, tenants: frozenset[int] | None) -> Rows:
-    """Return those of ``rows`` that belong to ``tenants``; all of them for None."""
+    """Filter ``rows`` by ``tenants``, unless that is None."""
     return rows if tenants is None else rows.filter(tenant_id__in=sorted(tenants))

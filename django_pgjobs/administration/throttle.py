@@ -17,19 +17,17 @@ def throttled(
     clock: Callable[[], float] = time.monotonic,
     wait: Callable[[float], None] = time.sleep,
 ) -> Iterator[Part]:
-    """Yield ``parts`` with pauses, so that their items come at ``rate``.
+    """Yield ``parts``, sleeping between them to stay under ``rate`` items per second.
 
     Args:
-        parts: made lazily, one when it is needed.
-        rate: items per second; None for no limit.
-        size: returns the number of items of a part.
-        clock: returns seconds; a fake one in tests.
-        wait: sleeps for so many seconds; a fake one in tests.
+        parts: produced lazily, one at a time.
+        rate: None for no limit.
+        size: returns the number of items in a part.
     """
-    began, done = clock(), 0
+    started, done = clock(), 0
     for part in parts:
         yield part
         done += size(part)
-        ahead = done / rate - (clock() - began) if rate else 0.0
+        ahead = done / rate - (clock() - started) if rate else 0.0
         if ahead > 0:
             wait(ahead)

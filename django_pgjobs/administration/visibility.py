@@ -1,4 +1,4 @@
-"""Row level security: refuse acts that would miss rows which a policy hides from this process."""
+"""Row-level security: reject operations that would miss rows hidden from this process."""
 
 from __future__ import annotations
 
@@ -12,24 +12,21 @@ from ..store.monitoring.server import list_hidden_tables
 
 
 def hidden_tables(connection: BaseDatabaseWrapper) -> list[str]:
-    """Return our tables of which a policy may hide rows from this process."""
+    """Return those of our tables in which a policy may hide rows from this process."""
     models = apps.get_app_config("django_pgjobs").get_models()
     return list_hidden_tables(connection, [model._meta.db_table for model in models])
 
 
 def require_all_rows(alias: str | None = None) -> None:
-    """Check that this process sees every row, before it says that nothing is left.
-
-    Args:
-        alias: of the database, if not that of the settings.
+    """Check that this process sees every row, before an operation reports that none are left.
 
     Raises:
-        OperationError: a policy may hide some.
+        OperationError: a row-level security policy may hide some rows.
     """
     hidden = hidden_tables(connections[alias or get_settings().database])
     if hidden:
         raise OperationError(
-            f"Row level security may hide rows of {', '.join(hidden)} from this process, so that "
-            "some would be left as they are. Use a role with a policy for all rows, such as that "
-            "of pgjobs_roles --admin."
+            f"Row-level security may hide rows of {', '.join(hidden)} from this process, so the "
+            "operation could miss some. Connect as a role whose policy allows all rows, such as "
+            "the one set up by pgjobs_roles --admin."
         )

@@ -1,12 +1,8 @@
-"""Operations on workers: drain, resume, and run the jobs of a silent one elsewhere.
-
-An ``actor`` is a user of Django, whose permission is required; None stands for code that runs with
-the project's own rights.
-"""
+"""Operations on workers: drain, resume, and requeue the jobs of an unresponsive worker."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from django.db import connections, transaction
 
@@ -15,7 +11,7 @@ from ..exceptions import OperationError
 from ..models import JobWorker
 from ..store.administer import expire_leases
 from ..store.execute import JobId
-from .actors import require
+from .actors import Actor, require
 from .all_shards import on_shards_that_know
 from .audit import record
 
@@ -23,43 +19,43 @@ MANAGE_WORKER: Final = "django_pgjobs.manage_worker"
 
 
 @on_shards_that_know
-def drain_worker(actor: Any, worker_id: str, *, reason: str = "") -> bool:
-    """Drain a worker: it finishes the jobs it has and claims nothing more.
+def drain_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
+    """Drain a worker: it finishes its in-flight jobs and claims no more.
 
-    It learns of it with its next heartbeat, and goes on living: stop it when it has no jobs, or
-    resume it. A new process that takes its place claims jobs again.
+    The worker finds out at its next heartbeat, and its process keeps running: stop it once it is
+    idle, or resume it. A new process that replaces it claims jobs again.
 
     Returns:
-        False if it was draining before.
+        False if the worker was already draining.
 
     Raises:
         PermissionRequired: the actor may not manage workers.
-        OperationError: there is no such worker.
+        OperationError: the worker doesn't exist.
     """
     return _set_draining(actor, worker_id, True, "drain worker", reason)
 
 
 @on_shards_that_know
-def resume_worker(actor: Any, worker_id: str) -> bool:
-    """Let a draining worker claim jobs again. Return False if it was not draining.
+def resume_worker(actor: Actor, worker_id: str) -> bool:
+    """Let a draining worker claim jobs again. Return False if it wasn't draining.
 
     Raises:
         PermissionRequired: the actor may not manage workers.
-        OperationError: there is no such worker.
+        OperationError: the worker doesn't exist.
     """
     return _set_draining(actor, worker_id, False, "resume worker")
 
 
 @on_shards_that_know
-def run_jobs_of(actor: Any, worker_id: str, *, reason: str = "") -> list[JobId]:
-    """End the leases of a silent worker, so that its jobs run again now and not in minutes.
+def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId]:
+    """Expire the leases of an unresponsive worker, so that its jobs run again without waiting.
 
-    Maintenance returns them within ``PGJOBS["REAPER_INTERVAL"]``. Nothing that the worker still
-    reports about them counts; but if its process lives, its handlers may run on beside the new
-    attempts until it learns that it has lost them. So make sure that it is dead.
+    The maintenance process requeues them within ``PGJOBS["REAPER_INTERVAL"]``, and anything that
+    the worker reports about them later is ignored. Make sure that the worker is dead first:
+    otherwise its handlers may run alongside the new attempts until it notices the lost leases.
 
     Returns:
-        The jobs. None of a worker that was heard of within two heartbeats.
+        The job ids. Empty if the worker was last seen within two heartbeats.
 
     Raises:
         PermissionRequired: the actor may not manage workers.
@@ -80,15 +76,15 @@ def run_jobs_of(actor: Any, worker_id: str, *, reason: str = "") -> list[JobId]:
 
 
 def _set_draining(
-    actor: Any, worker_id: str, is_draining: bool, act: str, reason: str = ""
+    actor: Actor, worker_id: str, is_draining: bool, action: str, reason: str = ""
 ) -> bool:
     require(actor, MANAGE_WORKER)
     alias = get_settings().database
     with transaction.atomic(using=alias):
         worker = JobWorker.objects.using(alias).filter(pk=worker_id)
         if worker.exclude(is_draining=is_draining).update(is_draining=is_draining):
-            record(actor, act, worker_id, reason=reason)
+            record(actor, action, worker_id, reason=reason)
             return True
         if not worker.exists():
-            raise OperationError(f"There is no worker {worker_id!r}. Has it ended meanwhile?")
+            raise OperationError(f"Worker {worker_id!r} doesn't exist. It may have exited.")
     return False

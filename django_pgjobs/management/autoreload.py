@@ -2,12 +2,11 @@
 
 ::
 
-    a file changes ──> a trial loads the project ──> the worker drains ──> exec
+    a file changes ──> a trial run loads the project ──> the worker drains ──> exec
                               │ fails
-                              └──> the old code goes on until the next change
+                              └──> the old code keeps running until the next change
 
-It watches the same files as ``runserver``, by the same means: Django's ``StatReloader`` polls the
-files of all modules that have been imported.
+Like ``runserver``, it uses Django's ``StatReloader`` to poll the files of all imported modules.
 """
 
 from __future__ import annotations
@@ -28,23 +27,23 @@ from .stop_signals import reset_stop_signals
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Environment variable of a trial: the command only checks whether it could start.
+#: Set in the environment of a trial run, in which the command only checks that it could start.
 _TRIAL: Final = "DJANGO_PGJOBS_TRIAL"
 
 #: A project that takes longer to load counts as hung.
 _TRIAL_TIMEOUT: Final = timedelta(minutes=1)
 
-#: Lines of a failed trial's output to log: the end of a traceback has the location and the error.
+#: How many lines of a failed trial run to log. A traceback ends with the location and the error.
 _LINES: Final = 4
 
 
 def is_trial() -> bool:
-    """Return whether this process is a trial, which returns instead of starting to work."""
+    """Return whether this process is a trial run, which exits instead of running jobs."""
     return _TRIAL in os.environ
 
 
 class Watch(StatReloader):
-    """Django's reloader, changed to collect the changed files and not to end the process."""
+    """Django's reloader, modified to collect the changed files instead of exiting."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -62,29 +61,25 @@ class Watch(StatReloader):
         return changed
 
     def changes(self) -> Iterator[list[str]]:
-        """Yield the changed files, about once a second; the first time, none."""
+        """Yield the changed files about once a second. The first list is empty."""
         autoreload_started.send(sender=self)
         while True:
             try:
                 for _ in self.tick():
                     yield self.take()
             except Exception:
-                # An error of a receiver, or one because modules are being imported.
-                logger.exception("The code could not be watched, will retry")
+                # A signal receiver raised, or modules were being imported during the scan.
+                logger.exception("Could not check the code for changes, will retry")
 
 
 class Reloader:
-    """Stops a worker when its code has changed, and restarts the same command.
-
-    Args:
-        stop: makes the worker drain.
-    """
+    """Drains a worker by calling ``stop`` when the code changes, then restarts the command."""
 
     def __init__(self, stop: Callable[[], None]) -> None:
         self._stop = stop
         self._changes = Watch().changes()
         self._is_due = False
-        # Relative paths in the command start here; a handler may change the working directory.
+        # The command may have relative paths, and a handler may change the working directory.
         self._folder = Path.cwd()
 
     def start(self) -> None:
@@ -92,10 +87,10 @@ class Reloader:
         Thread(target=self._watch, name="pgjobs-reloader", daemon=True).start()
 
     def restart(self, *, is_stopped: Callable[[], bool]) -> None:
-        """Replace this process by the same command, if the worker was stopped for that.
+        """Replace this process with the same command, if the worker was stopped for a reload.
 
-        Process id, environment and open terminal stay. Threads end where they are. Returns without
-        a restart when ``is_stopped`` becomes true.
+        The process id, environment and terminal are kept; threads end abruptly. Returns without
+        restarting as soon as ``is_stopped`` is true.
         """
         if not self._is_due:
             return
@@ -138,7 +133,7 @@ class Reloader:
                 check=False,
             )
         except (OSError, subprocess.TimeoutExpired) as error:
-            logger.error("The new code cannot be tried, waiting for the next change: %s", error)
+            logger.error("Could not test the new code, waiting for the next change: %s", error)
             return False
         if trial.returncode:
             logger.error(
@@ -149,7 +144,7 @@ class Reloader:
 
 
 def _command() -> list[str]:
-    """Return the command of this process, with the options of its interpreter."""
+    """Return this process's command line, including the interpreter options."""
     return [sys.executable, *sys.orig_argv[1:]]
 
 

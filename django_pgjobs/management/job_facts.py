@@ -1,19 +1,49 @@
-"""Facts about a job, as the commands print them."""
+"""Job fields and statuses as the commands print and accept them."""
 
 from __future__ import annotations
 
+from argparse import ArgumentParser
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Final, cast
 
-from ..models import CompletedJob
+from ..models import ActiveJob, CompletedJob
 from ..states import JobStatus
 
-#: Columns that are large, or may have personal data: only the page of one job reads them.
+#: Columns that are large or may contain personal data. They are read only to show a single job.
 LARGE: Final = ("payload", "meta", "result", "progress", "error_message")
 
+#: Text output uses these names for two stored statuses. JSON keeps the stored values.
+_SHOWN: Final = {JobStatus.FAILED.value: "retrying", JobStatus.RETRYABLE.value: "snoozed"}
+_STORED: Final = {shown: stored for stored, shown in _SHOWN.items()}
 
-def facts_of(job: Any) -> dict[str, Any]:
-    """Return what is known of a job without its arguments."""
+
+def shown_status(status: str) -> str:
+    """Return the name of a stored status in text output."""
+    return _SHOWN.get(status, status)
+
+
+def stored_status(status: str) -> str:
+    """Return the stored value for a status given by either name."""
+    return _STORED.get(status, status)
+
+
+def add_status_option(
+    parser: ArgumentParser, statuses: Iterable[JobStatus], note: str = ""
+) -> None:
+    """Add ``--status``, which accepts both names of a status."""
+    names = (name for status in statuses for name in (shown_status(status.value), status.value))
+    parser.add_argument(
+        "--status",
+        choices=list(dict.fromkeys(names)),
+        metavar="STATUS",
+        help="Only jobs with this status: %(choices)s. 'failed' is the stored value of "
+        f"'retrying', and 'retryable' that of 'snoozed'. {note}",
+    )
+
+
+def facts_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return a job's summary fields, without its arguments."""
     return {
         "id": job.pk,
         "status": str(job.status),
@@ -31,8 +61,8 @@ def facts_of(job: Any) -> dict[str, Any]:
     }
 
 
-def since(job: Any) -> datetime | None:
-    """Return when a job came into its status, or is due."""
+def since(job: ActiveJob | CompletedJob) -> datetime | None:
+    """Return when a job entered its current status, or when it is due."""
     if isinstance(job, CompletedJob):
         name = "completed_at"
     else:

@@ -1,30 +1,34 @@
-"""Base class of commands that select jobs by id or by a filter: cancel, redrive and purge."""
+"""Base class for the commands that select jobs by id or by filter: cancel, redrive and purge."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from collections.abc import Iterable
-from typing import Any, ClassVar
+from collections.abc import Iterable, Iterator
+from typing import Any, ClassVar, Generic, TypeVar
 
 from django.core.management.base import CommandError
 
-from ..administration.bulk import ALL_AT_ONCE, Pace, ask
+from ..administration.bulk import Pace, ask
 from ..administration.filters import JobFilter
 from ..administration.operations import count_matching
 from ..conf import get_settings
-from ..exceptions import OperationError
-from .answers import add_json_option, write_answer
+from .arguments import add_job_filter_options, add_reason_option
+from .job_facts import stored_status
+from .output import add_json_option, write_result
 from .preflight import require_schema
 from .shard_command import ShardCommand
 from .shell_user import shell_user
 
+Filter = TypeVar("Filter", bound=JobFilter)
+Result = TypeVar("Result")
 
-class MatchingCommand(ShardCommand):
-    """Acts on jobs given by id, or on all that match a filter.
+
+class MatchingCommand(ShardCommand, Generic[Filter, Result]):
+    """Applies an action to the jobs given by id, or to all jobs that match a filter.
 
     Attributes:
-        verb: for help texts, such as "cancel".
-        filters: options that form the filter.
+        verb: the name of the action, such as "cancel".
+        filters: the options that make up the filter.
     """
 
     verb: ClassVar[str]
@@ -32,16 +36,18 @@ class MatchingCommand(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
-            "id", type=int, nargs="*", help=f"Jobs to {self.verb}; or give a filter."
+            "id", type=int, nargs="*", help=f"Ids of the jobs to {self.verb}. Or use filters."
         )
-        parser.add_argument("--job", help="Those of this name.")
-        parser.add_argument("--queue", help="Those of this queue.")
-        parser.add_argument("--tenant", type=int, help="Those of this tenant.")
-        parser.add_argument("--all", action="store_true", help="All, if no filter is given.")
-        parser.add_argument("--dry-run", action="store_true", help="Only count them.")
-        parser.add_argument("--reason", default="", help="Why; kept in the audit log.")
+        add_job_filter_options(parser)
+        parser.add_argument("--all", action="store_true", help="Select jobs without a filter.")
         parser.add_argument(
-            "--background", action="store_true", help="Have maintenance do it, and exit."
+            "--dry-run", action="store_true", help="Count the matching jobs and change nothing."
+        )
+        add_reason_option(parser)
+        parser.add_argument(
+            "--background",
+            action="store_true",
+            help="Hand the work to the maintenance process as a bulk action, and exit.",
         )
         add_json_option(parser)
 
@@ -49,42 +55,59 @@ class MatchingCommand(ShardCommand):
         return self.divide_jobs(options) if options["id"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
+        options["status"] = options["status"] and stored_status(options["status"])
         filters = {name: options[name] for name in self.filters if options[name] is not None}
         if bool(options["id"]) + bool(filters) + options["all"] != 1:
-            raise CommandError("Give either ids of jobs, or a filter such as --job, or --all.")
+            raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
         require_schema(get_settings().database)
+        if options["id"]:
+            if options["dry_run"]:
+                raise CommandError("--dry-run works with filters or --all, not with job ids.")
+            self.report([self.apply(options["id"], options)], options)
+            return
+        wanted = self.make_filter(filters, options)
+        if options["dry_run"]:
+            total = count_matching(None, wanted)
+            self.write({"matching": total}, [f"would {self.verb}: {total}"], options)
+            return
+        self.confirm(wanted, options)
+        if options["background"]:
+            self._request_bulk_action(wanted, options)
+            return
+        done: list[Result] = []
         try:
-            if not options["id"]:
-                self.act_on_matching(filters, options)
-            elif options["dry_run"]:
-                raise CommandError("--dry-run counts what a filter finds; ids were given.")
-            else:
-                self.act_on(options["id"], options)
-        except OperationError as error:
-            raise CommandError(str(error)) from None
+            done.extend(self.apply_in_batches(wanted, options))
+        finally:
+            # Report the finished batches even after Ctrl-C.
+            self.report(done, options)
 
-    def count(self, wanted: JobFilter, options: dict[str, Any]) -> None:
-        """Print how many jobs match."""
-        total = count_matching(None, wanted)
-        self.answer({"matching": total}, [f"would {self.verb}: {total}"], options)
-
-    def ask(self, wanted: JobFilter, options: dict[str, Any], *, pace: Pace = ALL_AT_ONCE) -> None:
-        """Have maintenance act on the jobs that match."""
-        total = count_matching(None, wanted)
-        act = ask(
+    def _request_bulk_action(self, wanted: Filter, options: dict[str, Any]) -> None:
+        total, pace = count_matching(None, wanted), Pace(rate=options.get("rate"))
+        action = ask(
             shell_user(), self.verb, wanted, reason=options["reason"], pace=pace, total=total
         )
-        text = f"maintenance will {self.verb}: {total} (entry {act.pk} of the log)"
-        self.answer({"matching": total, "entry": act.pk}, [text], options)
+        text = f"maintenance will {self.verb}: {total} (audit log entry {action.pk})"
+        self.write({"matching": total, "entry": action.pk}, [text], options)
 
-    def answer(self, facts: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
-        """Print a result: lines for people, or facts as JSON."""
-        write_answer(self.stdout, facts, lines, options)
+    def write(self, data: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
+        """Print ``lines``, or with ``--json`` print ``data``."""
+        write_result(self.stdout, data, lines, options)
 
-    def act_on(self, ids: list[int], options: dict[str, Any]) -> None:
-        """Act on the jobs of these ids."""
+    def confirm(self, wanted: Filter, options: dict[str, Any]) -> None:
+        """Ask for confirmation before a filter is applied. By default, there is none."""
+
+    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> Filter:
+        """Return the filter for the given options."""
         raise NotImplementedError
 
-    def act_on_matching(self, filters: dict[str, Any], options: dict[str, Any]) -> None:
-        """Act on the jobs that match, or only count them."""
+    def apply(self, ids: list[int], options: dict[str, Any]) -> Result:
+        """Apply the action to the jobs with these ids."""
+        raise NotImplementedError
+
+    def apply_in_batches(self, wanted: Filter, options: dict[str, Any]) -> Iterator[Result]:
+        """Apply the action to the matching jobs, and yield the result of each batch."""
+        raise NotImplementedError
+
+    def report(self, results: list[Result], options: dict[str, Any]) -> None:
+        """Print the combined results."""
         raise NotImplementedError

@@ -1,8 +1,8 @@
-"""Liveness probe: show from outside that this process still runs Python.
+"""Liveness probe: show an outside observer that this process is still running Python code.
 
-A worker whose own thread dies or hangs ends by itself. What it cannot notice is that none of its
-threads runs any more: code in C keeps the interpreter lock for ever, or the process is suspended.
-Maintenance that hangs, in a receiver of the project's say, is noticed here.
+A worker exits by itself when one of its own threads dies or hangs. It can't notice when none of
+its threads run at all, because C code never releases the GIL or the process is suspended. This
+module also detects a maintenance loop that hangs, for example in one of the project's receivers.
 """
 
 from __future__ import annotations
@@ -27,43 +27,43 @@ from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
-#: A step of maintenance executes several statements. So many may take until their timeout.
+#: A maintenance step runs several statements. Allow this many of them to reach their timeout.
 _SLOW_STATEMENTS: Final = 10
 
-#: Loops without whose progress there is no sign of life.
+#: The loops that must make progress for the process to count as alive.
 _loops: Final[list[StallDetector]] = []
 
 
 def add_alive_file_option(parser: ArgumentParser) -> None:
-    """Let a command show that it lives."""
+    """Add ``--alive-file``."""
     parser.add_argument(
         "--alive-file",
         type=Path,
         metavar="FILE",
-        help="Touch this file every second, for a probe that looks at its time.",
+        help="Touch this file every second, for a liveness probe that checks its age.",
     )
 
 
 def start_liveness(file: Path | None = None) -> None:
-    """Give a sign of life every second: touch ``file``, and notify systemd if it asks for that.
+    """Report liveness every second: touch ``file``, and notify the systemd watchdog if enabled.
 
-    Whoever waits for the database is alive: a restart would not bring it back.
+    A process that is waiting for the database counts as alive, because a restart wouldn't help.
 
     Raises:
-        CommandError: the file cannot be written.
+        CommandError: the file isn't writable.
     """
     if file is not None:
         try:
             file.touch()
         except OSError as error:
-            raise CommandError(f"--alive-file cannot be written: {error}") from None
+            raise CommandError(f"Cannot write to --alive-file: {error}") from None
     signs = SignsOfLife(file=file, address=_watchdog_address())
     if signs.file is not None or signs.address is not None:
         Thread(target=signs.run, name="pgjobs-liveness", daemon=True).start()
 
 
 def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
-    """Run maintenance in this thread; while it hangs, this process gives no sign of life."""
+    """Run maintenance in this thread. While it hangs, the process stops reporting liveness."""
     limit = _SLOW_STATEMENTS * settings.statement_timeout * RESPONSE_FACTOR
     _loops.append(StallDetector(current_thread(), lambda: maintainer.progress, limit))
     maintainer.run()
@@ -71,11 +71,11 @@ def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
 
 @dataclass(slots=True, kw_only=True)
 class SignsOfLife:
-    """Signs of life for whoever would restart this process.
+    """Reports liveness to the process manager that would restart this process.
 
     Attributes:
-        file: to touch, if any.
-        address: socket of systemd, if it watches.
+        file: the file to touch, if any.
+        address: the socket of the systemd watchdog, if it is enabled.
     """
 
     file: Path | None
@@ -83,22 +83,22 @@ class SignsOfLife:
     _is_alive: bool = True
 
     def run(self) -> None:
-        """Give signs of life for as long as the process lives."""
+        """Report liveness for as long as the process runs."""
         while True:
             self.give()
             sleep(CHECK_EVERY)
 
     def give(self) -> None:
-        """Give one sign of life, unless a loop has stalled."""
+        """Report liveness once, unless a loop has stalled."""
         stalled = [loop.thread for loop in _loops if loop.has_stalled()]
         if stalled and self._is_alive:
             logger.critical(
-                "a thread hangs, so this process should be restarted: thread=%s. Its stack:\n%s",
+                "a thread is hung, so this process should be restarted: thread=%s. Its stack:\n%s",
                 stalled[0].name,
                 stack_of_thread(stalled[0].ident),
             )
         self._is_alive = not stalled
-        # Without a file or socket that works this looks dead, and a restart may help.
+        # If the file or socket is broken, the process looks dead, and a restart may well help.
         with suppress(OSError):
             if self._is_alive:
                 self._notify()
@@ -112,10 +112,10 @@ class SignsOfLife:
 
 
 def _watchdog_address() -> str | None:
-    """Return the socket on which systemd waits for this process; see sd_watchdog_enabled(3)."""
-    # Processes inherit the variables, but it listens to one of them only.
+    """Return the socket of the systemd watchdog for this process; see sd_watchdog_enabled(3)."""
+    # Child processes inherit the variables, but systemd listens to only one process.
     if os.environ.get("WATCHDOG_PID") != str(os.getpid()):
         return None
     address = os.environ.get("NOTIFY_SOCKET")
-    # It writes the first byte of an abstract address, a zero, as an at sign.
+    # systemd writes the leading zero byte of an abstract socket address as "@".
     return address.replace("@", "\0", 1) if address and address.startswith("@") else address

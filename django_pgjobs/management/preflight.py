@@ -1,4 +1,4 @@
-"""Preflight checks of the commands: migrations, connection limits, declared schedules."""
+"""Startup checks of the commands: migrations, connection limits and declared schedules."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from ..store.monitoring.server import read_backend, read_connection_limits
 
 logger = logging.getLogger("django_pgjobs")
 
-#: Seconds between two tries to reach the server, at first and at most.
+#: The initial and maximum backoff between tries to reach the server, in seconds.
 _FIRST_PAUSE: Final = 0.5
 _LONGEST_PAUSE: Final = 5.0
 
-#: Seconds to wait for a response of the server before the next try.
+#: Seconds to wait for the server to respond before trying again.
 _RESPONSE_TIMEOUT: Final = 60.0
 
-#: Seconds between two checks for a signal.
+#: Seconds between checks for a signal.
 _POLL_EVERY: Final = 0.2
 
 
@@ -40,7 +40,7 @@ def require_schema(alias: str) -> None:
     """Check that the tables exist and are up to date.
 
     Raises:
-        CommandError: they are not, or the server cannot be reached.
+        CommandError: they don't, or the server is unreachable.
     """
     try:
         missing = missing_migrations(alias)
@@ -49,13 +49,13 @@ def require_schema(alias: str) -> None:
             f"The database {alias!r} cannot be reached: {first_line(error)}"
         ) from None
     except ProgrammingError as error:
-        raise refusal_of(error) from error
+        raise command_error_for(error) from error
     if missing:
         raise CommandError(explain_missing(alias, missing))
 
 
 def require_usable_schema(alias: str) -> None:
-    """As ``require_schema``, for a process that has to see all rows."""
+    """Like ``require_schema``, but also check that this process sees all rows."""
     require_schema(alias)
     problem = explain_unusable(alias)
     if problem is not None:
@@ -65,10 +65,10 @@ def require_usable_schema(alias: str) -> None:
 def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
     """Wait until the server can be reached, then check the tables. Return early when stopped.
 
-    A server that neither answers nor refuses delays no stop, and is tried again.
+    An unresponsive server doesn't delay a shutdown, and is tried again after a timeout.
 
     Raises:
-        CommandError: the tables are missing or not up to date, or hide rows from this process.
+        CommandError: the tables are missing or outdated, or hide rows from this process.
     """
     pause = _FIRST_PAUSE
     while not is_stopped():
@@ -80,7 +80,7 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
             pause = min(pause * 2, _LONGEST_PAUSE)
             continue
         except ProgrammingError as error:
-            raise refusal_of(error) from error
+            raise command_error_for(error) from error
         if problem is not None:
             raise CommandError(problem)
         return
@@ -89,7 +89,7 @@ def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
 def wait_for_schemas(
     shards: list[PgJobsSettings], *, is_stopped: Callable[[], bool]
 ) -> list[PgJobsSettings]:
-    """As ``wait_for_schema``, until one of several databases is reached; return those that are.
+    """Like ``wait_for_schema``, but wait for any one shard. Return those that are reachable.
 
     A shard that is down must not keep a process from serving the others.
     """
@@ -97,7 +97,7 @@ def wait_for_schemas(
     wait_for = partial(wait_for_schema, is_stopped=lambda: is_over.is_set() or is_stopped())
     with ThreadPoolExecutor(len(shards), "pgjobs-preflight") as executor:
         checks = {executor.submit(wait_for, settings.database): settings for settings in shards}
-        # In short intervals, for signals.
+        # Wait in short intervals, so that signals are handled.
         while not wait(checks, _POLL_EVERY, FIRST_COMPLETED).done:
             pass
         reached = wait(checks, _LONGEST_PAUSE).done
@@ -108,14 +108,9 @@ def wait_for_schemas(
 
 
 def warn_of_connections(settings: PgJobsSettings, needed: int) -> None:
-    """Log a warning if a connection limit is too low for the worker, or if it meets a pooler.
-
-    Args:
-        settings: of the project.
-        needed: most connections of the worker.
-    """
+    """Warn if a pooler is in use, or a connection limit is below the worker's ``needed`` peak."""
     if not settings.keeps_state:
-        # Behind a pooler, whose limits the server does not know.
+        # The worker is behind a pooler, whose limits the server doesn't know.
         return
     options = SessionOptions.from_settings(settings)
     try:
@@ -125,22 +120,22 @@ def warn_of_connections(settings: PgJobsSettings, needed: int) -> None:
                 return
             limits = read_connection_limits(connection)
     except psycopg.Error as error:
-        logger.warning("The limits of connections could not be read: %s", first_line(error))
+        logger.warning("Could not read the connection limits: %s", first_line(error))
         return
     for sentence in explain_shortage(needed, limits):
         logger.warning(sentence)
 
 
 _POOLED: Final = (
-    "The database is reached through a pooler. That is fine in session mode. In transaction mode "
-    "a worker needs PGJOBS['LISTEN'] = False, or PGJOBS['LISTEN_DATABASE']."
+    "The database connection goes through a pooler. Session mode is fine. In transaction mode, "
+    "set PGJOBS['LISTEN'] = False or PGJOBS['LISTEN_DATABASE']."
 )
 
 
 def warn_of_other_schedules(alias: str, registry: Registry) -> None:
-    """Log the schedules whose declaration differs from the database.
+    """Warn about schedules whose declaration differs from the database.
 
-    Not those that only the database has: they may come from newer code.
+    Schedules that exist only in the database are ignored, because they may come from newer code.
     """
     if not registry.schedules:
         return
@@ -148,25 +143,25 @@ def warn_of_other_schedules(alias: str, registry: Registry) -> None:
         with on_shard(alias):
             changes = compare(registry)
     except DatabaseError as error:
-        logger.info("The schedules of the code were not compared: %s", first_line(error))
+        logger.info("Could not compare the schedules with the database: %s", first_line(error))
         return
     finally:
-        # The process does not use Django's connections otherwise.
+        # The process doesn't otherwise use Django's connections.
         connections[alias].close()
     names = [*changes.created, *changes.changed, *changes.restored, *changes.taken]
     if names:
         logger.warning(
-            "Schedules differ between the code and the database: %s. Run manage.py migrate or "
-            "pgjobs_schedules --sync, if this code is the newest.",
+            "Schedules differ between the code and the database: %s. If this is the latest code, "
+            "run manage.py migrate or pgjobs_schedules --sync.",
             ", ".join(names),
         )
 
 
 def _find_problem(alias: str, is_stopped: Callable[[], bool]) -> str | None:
-    """Return why the tables cannot be used; None also when stopped before.
+    """Return why the tables can't be used. Return None if they can, or if stopped first.
 
-    In a thread of its own, which is abandoned when no response comes: no signal interrupts a wait
-    for the server.
+    Signals don't interrupt a wait for the server, so the check runs in a separate thread, which is
+    abandoned if no response comes.
     """
     answer: Future[str | None] = Future()
 
@@ -184,27 +179,27 @@ def _find_problem(alias: str, is_stopped: Callable[[], bool]) -> str | None:
         if wait([answer], _POLL_EVERY).done:
             return answer.result()
         if monotonic() > deadline:
-            raise OperationalError(f"it has not answered for {_RESPONSE_TIMEOUT:.0f} s")
+            raise OperationalError(f"no response for {_RESPONSE_TIMEOUT:.0f} s")
     return None
 
 
 def _pause(seconds: float, is_stopped: Callable[[], bool]) -> None:
-    # In short intervals: a signal handler does not interrupt a wait.
+    # Wait in short intervals, because a signal handler doesn't interrupt a wait.
     deadline = monotonic() + seconds
     while monotonic() < deadline and not is_stopped():
         Event().wait(_POLL_EVERY)
 
 
-def refusal_of(error: Exception) -> CommandError:
-    """Return the error of a command for one of the database, with what to do."""
+def command_error_for(error: Exception) -> CommandError:
+    """Convert a database error to a CommandError that says what to do."""
     match error.__cause__ or error:
         case psycopg.errors.InsufficientPrivilege():
-            advice = "Use a role with the rights that manage.py pgjobs_roles prints."
+            advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
         case psycopg.errors.ReadOnlySqlTransaction():
             advice = "Connect to the primary."
         case _:
-            advice = "manage.py pgjobs_doctor examines it."
-    return CommandError(f"The database has refused: {first_line(error)}. {advice}")
+            advice = "Run manage.py pgjobs_doctor to check the database."
+    return CommandError(f"Database error: {first_line(error)}. {advice}")
 
 
 def first_line(error: Exception) -> str:

@@ -1,15 +1,16 @@
-"""Least privilege: the SQL script that gives each process what it needs, and row level security.
+"""Generate the SQL script that sets up least-privilege roles and row-level security.
 
-``grants.sql`` is derived from the statements themselves, by ``make grants``.
+``make grants`` derives ``grants.sql`` from the SQL statements that each process runs.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from importlib.resources import files
-from typing import Any, Final
+from typing import Final
 
 from django.core.management.base import CommandError
+from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
@@ -19,14 +20,14 @@ ROLES: Final = {
     "producer": "enqueues jobs",
     "worker": "runs jobs",
     "maintenance": "runs pgjobs_maintain, which creates and drops partitions",
-    "admin": "serves the admin and runs commands of operators",
-    "reader": "reads dashboards",
+    "admin": "serves the Django admin and runs operators' commands",
+    "reader": "has read-only access for dashboards",
 }
 
-#: Roles that see only the tenant that the transaction names, where row level security is on.
-_OF_A_TENANT: Final = ("producer", "reader")
+#: With row-level security, these roles see only the tenant that the transaction sets.
+_TENANT_ROLES: Final = ("producer", "reader")
 
-#: A server may have taken their execution from PUBLIC. They run with the rights of the caller.
+#: The server may have revoked EXECUTE from PUBLIC. These run with the caller's privileges.
 _FUNCTIONS: Final = (
     "check_job, end_of_job, enqueue_hook, pgjobs_enqueue, room_of_limit, room_under_cap, "
     "tenants_with_jobs, time_ago, pgjobs_lagging_sequences, pgjobs_sequence_lags, "
@@ -36,7 +37,7 @@ _FUNCTIONS: Final = (
 
 _TENANT: Final = "nullif(current_setting('app.tenant_id', true), '')::bigint"
 
-#: Which rows of a table those roles see.
+#: The policy expression for those roles, by table.
 _RULES: Final = {
     "admin_audit_log": f"tenants = ARRAY[{_TENANT}]",
     "bulk_acts": f"tenants = ARRAY[{_TENANT}]",
@@ -53,23 +54,24 @@ _RULES: Final = {
 }
 
 
-def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: bool) -> str:
-    """Return the script. It can be run again, and after each upgrade.
+def role_script(
+    connection: BaseDatabaseWrapper, names: Mapping[str, str], *, has_row_security: bool
+) -> str:
+    """Return the script, which is safe to run again and after each upgrade.
 
     Args:
-        connection: Django's, to the database of the jobs.
-        names: of existing roles, by what they do; see ``ROLES``.
-        has_row_security: add the policies of tenants.
+        names: the names of existing database roles, by their key in ``ROLES``.
+        has_row_security: whether to add the per-tenant policies.
 
     Raises:
-        CommandError: there are no tables, or a role would not be limited by it.
+        CommandError: the tables don't exist, or the script couldn't restrict one of the roles.
     """
     owner = read_schema_owner(connection)
     if owner is None:
         raise CommandError("The table jobs_active is missing, or not in the search_path.")
     _check_names(names, owner, has_row_security=has_row_security)
     quoted = {role: quote(name) for role, name in names.items()}
-    # Ours first. Workers also read django_migrations, which may be in another one.
+    # Our schema comes first. Workers also read django_migrations, which may be in another one.
     both = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
     schemas = ", ".join(map(quote, both))
     lines = ["BEGIN;", f"SET LOCAL search_path = {schemas};"]
@@ -84,27 +86,27 @@ def role_script(connection: Any, names: Mapping[str, str], *, has_row_security: 
 
 
 def quote(name: str) -> str:
-    """Return a name as PostgreSQL reads it back."""
+    """Quote an identifier for PostgreSQL."""
     return sql.Identifier(name).as_string(None)
 
 
 def _check_names(names: Mapping[str, str], owner: SchemaOwner, *, has_row_security: bool) -> None:
     if "maintenance" in names and owner.is_superuser:
         raise CommandError(
-            f"The tables belong to {owner.owner}, a superuser, and maintenance would become one. "
-            "Give them to a role that is none: ALTER TABLE … OWNER TO …"
+            f"The tables are owned by the superuser {owner.owner}, so the maintenance role would "
+            "become a superuser too. Transfer them to a regular role: ALTER TABLE … OWNER TO …"
         )
-    of_all_tenants = {name for role, name in names.items() if role not in _OF_A_TENANT}
+    unrestricted = {name for role, name in names.items() if role not in _TENANT_ROLES}
     for role, name in names.items():
         if name == "public":
             problem = "stands for every role"
         elif name == owner.owner:
-            problem = "owns the tables, and may do everything with them"
-        elif has_row_security and role in _OF_A_TENANT and name in of_all_tenants:
-            problem = "is also named for a process that sees every tenant"
+            problem = "owns the tables, so it can't be restricted"
+        elif has_row_security and role in _TENANT_ROLES and name in unrestricted:
+            problem = "is also used for a process that sees every tenant"
         else:
             continue
-        raise CommandError(f"--{role}: {name} {problem}. Create another role for it.")
+        raise CommandError(f"--{role}: {name} {problem}. Create a separate role.")
 
 
 def _grants(quoted: Mapping[str, str]) -> list[str]:
@@ -119,22 +121,22 @@ def _grants(quoted: Mapping[str, str]) -> list[str]:
 
 def _membership(owner: SchemaOwner, name: str) -> list[str]:
     return [
-        "-- It creates and drops partitions, which takes the rights of their owner.",
+        "-- Maintenance creates and drops partitions, which requires the owner's privileges.",
         f"GRANT {quote(owner.owner)} TO {name};",
     ]
 
 
 def _policies(quoted: Mapping[str, str]) -> list[str]:
-    """Return policies: all rows for those who serve every tenant, and one tenant's for others."""
+    """Return policies that show one tenant's rows to the tenant roles, and all rows to others."""
     lines = []
     for table, of_tenant in _RULES.items():
         lines.append(f"ALTER TABLE {table} ENABLE ROW LEVEL SECURITY;")
         for role, name in quoted.items():
             if role == "maintenance":
-                # As the owner, it is under no policy.
+                # It is a member of the owner role, to which no policy applies.
                 continue
             policy = quote(f"pgjobs_{role}")
-            rule = of_tenant if role in _OF_A_TENANT else "true"
+            rule = of_tenant if role in _TENANT_ROLES else "true"
             lines.append(f"DROP POLICY IF EXISTS {policy} ON {table};")
             lines.append(f"CREATE POLICY {policy} ON {table} TO {name} USING ({rule});")
     return lines

@@ -1,4 +1,4 @@
-"""Base classes of commands: broken pipes, errors of the database in words, a run on each shard."""
+"""Base classes for commands: broken pipes, readable errors, and running on each shard."""
 
 from __future__ import annotations
 
@@ -16,44 +16,42 @@ from django.core.management.base import BaseCommand, CommandError, CommandParser
 from django.db import DatabaseError, OperationalError
 
 from ..conf import get_settings, get_shards
-from ..exceptions import ShardUnavailable
+from ..exceptions import OperationError, ShardUnavailable
 from ..shards import noting_outage, on_shard, shard_of, shards_in_reach, split_by_shard
 from ..suggestions import suggest
-from .answers import as_json
-from .preflight import first_line, refusal_of
+from .output import as_json
+from .preflight import command_error_for, first_line
 
 #: The exit code that shells report for SIGPIPE.
 _BROKEN_PIPE: Final = 141
 
 
 def add_shard_option(parser: ArgumentParser) -> None:
-    """Let a command be limited to some shards."""
+    """Add ``--shard``."""
     parser.add_argument(
         "--shard",
         action="append",
         metavar="ALIAS",
-        help="Only this database of PGJOBS['SHARDS']; may be repeated. All unless given.",
+        help="Use only this database from PGJOBS['SHARDS']. Can be repeated. Defaults to all.",
     )
 
 
 def chosen_shards(options: dict[str, Any]) -> list[str]:
-    """Return the aliases of ``--shard``, or all.
+    """Return the aliases given with ``--shard``, or all of them.
 
     Raises:
-        CommandError: one is no shard.
+        CommandError: an alias isn't a shard.
     """
     given = options.get("shard") or shards_in_reach()
     aliases = [given] if isinstance(given, str) else list(dict.fromkeys(given))
     for alias in aliases:
         if alias not in get_shards():
-            raise CommandError(
-                f"There is no shard {alias!r}. {suggest(alias, list(get_shards()))}"
-            )
+            raise CommandError(f"Unknown shard {alias!r}. {suggest(alias, list(get_shards()))}")
     return aliases
 
 
 class PrintingCommand(BaseCommand):
-    """A command that ends quietly at a broken pipe, as when its output goes to ``head``."""
+    """A command that exits quietly on a broken pipe, as when its output is piped to ``head``."""
 
     def run_from_argv(self, argv: list[str]) -> None:
         try:
@@ -68,30 +66,30 @@ class PrintingCommand(BaseCommand):
 
 
 class DatabaseCommand(PrintingCommand):
-    """A command that tells errors of the database in a sentence, with what to do."""
+    """A command that reports operation and database errors as a message, not a traceback."""
 
     def execute(self, *args: Any, **options: Any) -> Any:
-        with _errors_in_words():
+        with _as_command_errors():
             return super().execute(*args, **options)
 
 
 @contextmanager
-def _errors_in_words() -> Iterator[None]:
+def _as_command_errors() -> Iterator[None]:
     try:
         yield
-    except ShardUnavailable as error:
+    except (OperationError, ShardUnavailable) as error:
         raise CommandError(str(error)) from None
     except (DatabaseError, psycopg.Error) as error:
-        raise refusal_of(error) from error
+        raise command_error_for(error) from error
     except UnicodeEncodeError as error:
-        raise CommandError(f"A text is not valid {error.encoding}: {error.reason}.") from None
+        raise CommandError(f"The input is not valid {error.encoding}: {error.reason}.") from None
 
 
 class ShardCommand(PrintingCommand):
-    """A command whose ``handle`` knows one database. With shards it is called for each.
+    """A command whose ``handle`` works on one database, and is called once for each shard.
 
-    Their answers follow one another under their aliases; in JSON they are one object by alias. A
-    shard that fails holds up no other, and the exit code is the worst.
+    Each shard's output is printed under its alias, or as one JSON object keyed by alias. A shard
+    that fails doesn't stop the others, and the exit code is the highest of all.
     """
 
     def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
@@ -100,11 +98,11 @@ class ShardCommand(PrintingCommand):
         return parser
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        """Return the options for each shard that has a part in the work; none to run just once."""
+        """Return the options for each shard that has work to do. Empty means: run just once."""
         return dict.fromkeys(chosen_shards(options), options)
 
     def divide_jobs(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        """Give each shard those of the argument ``id`` that it has."""
+        """Give each shard the ``id`` arguments of the jobs that it has."""
         if options["shard"]:
             return dict.fromkeys(chosen_shards(options), options)
         if isinstance(options["id"], int):
@@ -116,30 +114,30 @@ class ShardCommand(PrintingCommand):
     def divide_names(
         self, options: dict[str, Any], argument: str, find: Callable[[str], object]
     ) -> dict[str, dict[str, Any]]:
-        """Give each shard those names of an argument for which ``find`` does not fail there."""
+        """Give each shard the names in ``argument`` for which ``find`` succeeds there."""
         aliases = chosen_shards(options)
         parts: dict[str, list[str]] = {} if options[argument] else {alias: [] for alias in aliases}
         for name in options[argument]:
-            refusals = []
+            errors = []
             for alias in aliases:
                 try:
-                    # One that does not answer says so when it has its turn.
+                    # A shard that is down reports the error when the command runs on it.
                     with on_shard(alias), noting_outage(alias, {}):
                         find(name)
                     parts.setdefault(alias, []).append(name)
                 except CommandError as error:
-                    refusals.append(error)
-            if len(refusals) == len(aliases):
-                raise refusals[0]
+                    errors.append(error)
+            if len(errors) == len(aliases):
+                raise errors[0]
         return {alias: options | {argument: names} for alias, names in parts.items()}
 
     def execute(self, *args: Any, **options: Any) -> Any:
         if not options["skip_checks"]:
-            # Before the settings are read: the checks say in words what is wrong with them.
+            # Run the checks before reading the settings: they explain what is wrong with them.
             self.check()
         options |= {"skip_checks": True}
         chosen_shards(options)
-        with _errors_in_words():
+        with _as_command_errors():
             parts = self.divide(options) if get_settings().shards else {}
             return (
                 self._execute_each(parts, options) if parts else super().execute(*args, **options)
@@ -147,18 +145,18 @@ class ShardCommand(PrintingCommand):
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
         out, is_json = options.get("stdout") or sys.stdout, options.get("json")
-        answers: dict[str, Any] = {}
+        results: dict[str, Any] = {}
         failures: dict[str, CommandError] = {}
         for alias, own in parts.items():
-            answer = StringIO()
+            buffer = StringIO()
             if not is_json:
-                # A comment in SQL, which one of the commands prints.
+                # The heading is an SQL comment, because pgjobs_roles prints SQL.
                 out.write(f"-- {alias}\n")
-            if failure := self._execute_on(alias, own | {"stdout": answer if is_json else out}):
+            if failure := self._execute_on(alias, own | {"stdout": buffer if is_json else out}):
                 failures[alias] = failure
-            answers[alias] = json.loads(answer.getvalue() or "null")
+            results[alias] = json.loads(buffer.getvalue() or "null")
         if is_json:
-            out.write(as_json(answers) + "\n")
+            out.write(as_json(results) + "\n")
         if failures:
             raise CommandError(
                 "\n".join(f"{alias}: {failure}" for alias, failure in failures.items()),
@@ -171,10 +169,12 @@ class ShardCommand(PrintingCommand):
                 super().execute(**options)
         except CommandError as error:
             return error
+        except OperationError as error:
+            return CommandError(str(error))
         except (OperationalError, ShardUnavailable) as error:
             return CommandError(first_line(error))
         except (DatabaseError, psycopg.Error) as error:
-            return refusal_of(error)
+            return command_error_for(error)
         except SystemExit as end:
-            return CommandError("It has problems.", returncode=int(end.code)) if end.code else None
+            return CommandError("Problems found.", returncode=int(end.code)) if end.code else None
         return None

@@ -9,10 +9,10 @@ from ..administration.system_actors import SystemActor
 
 
 def shell_user() -> SystemActor:
-    """Return the user of the system, who may do everything."""
+    """Return the operating system's user as an actor with all permissions."""
     try:
         name = getpass.getuser()
     except (KeyError, OSError):
-        # A container may run as a number without a name.
+        # A container may run under a numeric user id that has no name.
         name = "somebody"
     return SystemActor(name=f"{name}@{socket.gethostname()}")

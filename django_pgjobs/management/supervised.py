@@ -1,4 +1,4 @@
-"""Entry point of a worker process that a supervisor has started."""
+"""The entry point of a worker process that a supervisor starts."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ def run_supervised(number: int, lifeline: int, maintains: int, text: str) -> NoR
     """Run one of a supervisor's workers. Called in a fresh interpreter.
 
     Args:
-        number: of the worker, from 1.
-        lifeline: descriptor that reads end of file when the worker should stop.
+        number: the worker's number, starting at 1.
+        lifeline: a file descriptor that reaches EOF when the worker should stop.
         maintains: 1 to run maintenance in this process too.
-        text: the options of the worker, encoded by ``supervise``.
+        text: the worker's options, encoded by ``supervise``.
     """
     django.setup()
-    # Not before the apps are ready: it imports the models.
+    # This imports the models, so it has to wait until the apps are ready.
     from .worker_process import options_of, run_worker  # noqa: PLC0415
 
     try:

@@ -31,34 +31,30 @@ from .liveness import run_maintenance
 from .preflight import wait_for_schemas, warn_of_connections
 from .stop_signals import exit_process, handle_stop_signals, run_in_thread
 
-#: Time beyond the shutdown timeout in which a worker writes its last outcomes.
+#: Extra time after the shutdown timeout for a worker to record its last outcomes.
 SLACK: Final = timedelta(seconds=15)
 
-#: Longest drain while the database does not respond: all waits together.
+#: The longest that a drain takes while the database is unresponsive, with all waits added up.
 LONGEST_DRAIN: Final = timedelta(seconds=30)
 
-#: Time in which maintenance in a worker's process ends its current step. If that is too short, its
-#: leadership expires by itself.
+#: How long maintenance in a worker process gets to finish its current step. If that isn't enough,
+#: its leadership simply expires.
 LAST_STEP: Final = timedelta(seconds=2)
 
 
 class Stopper:
-    """Stops a worker at a signal, or when its supervisor ends.
-
-    Args:
-        worker: to stop.
-    """
+    """Stops a worker on a signal, or when its supervisor exits."""
 
     def __init__(self, worker: Worker) -> None:
         self._worker = worker
         self.is_stopped = False
 
     def handle_signals(self) -> None:
-        """Drain at the first SIGTERM or SIGINT; exit at a later one."""
+        """Drain on the first stop signal, and exit on a later one."""
         handle_stop_signals(lambda number: self._stop())
 
     def watch_lifeline(self, descriptor: int) -> None:
-        """Drain when ``descriptor`` reads end of file."""
+        """Drain when ``descriptor`` reaches EOF."""
         os.set_inheritable(descriptor, False)
         Thread(
             target=self._wait_for_end, args=[descriptor], name="pgjobs-lifeline", daemon=True
@@ -81,17 +77,16 @@ def run_worker(
     lifeline: int | None = None,
     label: str = "",
 ) -> NoReturn:
-    """Run a worker, and end the process when it has stopped.
+    """Run a worker, and exit the process when it has stopped.
 
     Args:
-        options: of the worker.
         maintains: run maintenance in this process too.
-        reloads: when the code has changed, drain and restart.
-        lifeline: descriptor that reads end of file when the worker should stop.
-        label: put before each log line on the terminal.
+        reloads: drain and restart when the code changes.
+        lifeline: a file descriptor that reaches EOF when the worker should stop.
+        label: a prefix for each log line on the terminal.
 
     Raises:
-        CommandError: the tables are missing or not up to date.
+        CommandError: the tables are missing or outdated.
     """
     QueryMonitor(comments=options.settings.comment_queries).start()
     worker = Worker(options, registry)
@@ -109,7 +104,7 @@ def run_worker(
         exit_process(0)
     for settings in reached:
         warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
-    # What is loaded by now stays until the end: collections need not go through it.
+    # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
     with maintenance_threads(options.served if maintains else []):
         reason = run_in_thread(
@@ -119,14 +114,14 @@ def run_worker(
         )
     if reloader and reason is StopReason.ASKED:
         reloader.restart(is_stopped=lambda: stopper.is_stopped)
-    # At once if handlers still run: their jobs are released, and atexit functions may wait for
-    # them.
+    # Skip atexit functions if handlers are still running: they might wait for the handlers, whose
+    # jobs have already been requeued.
     exit_process(reason.value, at_once=worker.has_unfinished_handlers)
 
 
 @contextmanager
 def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
-    """Run maintenance of each database in a thread; at the end, resign the leaderships."""
+    """Run maintenance for each database in a thread, and resign leadership at the end."""
     maintainers = [Maintainer.from_settings(settings, registry) for settings in shards]
     threads = [
         VitalThread(run_maintenance, name="pgjobs-maintenance", args=args)
@@ -142,15 +137,12 @@ def maintenance_threads(shards: list[PgJobsSettings]) -> Iterator[None]:
 
 
 def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoReturn:
-    """Run several workers, each in a process of its own, and exit when they have stopped.
+    """Run ``count`` workers in separate processes, and exit when they have stopped.
 
-    Args:
-        count: of workers.
-        options: of each.
-        maintains: run maintenance in the first one too.
+    With ``maintains``, the first worker also runs maintenance.
 
     Raises:
-        CommandError: the tables are missing or not up to date.
+        CommandError: the tables are missing or outdated.
     """
     text = _to_text(options)
 
@@ -184,7 +176,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
         run_in_thread(
             supervisor.run,
             is_stopping=lambda: bool(received),
-            # The supervisor kills them before that.
+            # The supervisor kills the workers before this timeout.
             stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
         )
     )

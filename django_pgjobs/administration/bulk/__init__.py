@@ -1,8 +1,8 @@
-"""Acts on many jobs, which maintenance works through in batches.
+"""Bulk actions: operations on many jobs, which the maintenance process performs in batches.
 
-``ask`` writes a row of ``bulk_acts`` and an entry of the log. ``work_on`` does the next batch
-in one transaction with its count: whatever dies, the next one goes on where it was, and no job is
-dealt with twice.
+``ask`` writes a row to ``bulk_acts`` and an audit log entry. ``work_on`` processes the next batch
+and saves its progress in one transaction. After a crash the next process continues from there, and
+no job is processed twice.
 """
 
 from __future__ import annotations

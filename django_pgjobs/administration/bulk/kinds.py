@@ -1,4 +1,4 @@
-"""Kinds of bulk acts: the permission that each needs, and what it does to a batch of jobs."""
+"""The kinds of bulk actions: the permission each needs, and what it does to a batch of jobs."""
 
 from __future__ import annotations
 
@@ -10,21 +10,20 @@ from django.utils.dateparse import parse_datetime
 
 from ...store.execute import JobId
 from .. import operations
+from ..actors import Actor
 from ..rescheduling import RESCHEDULE_JOB, reschedule
 
-#: Takes an actor, ids, a reason and options; returns the ids of the jobs that it has changed.
-Apply = Callable[[Any, list[JobId], str, Mapping[str, Any]], list[JobId]]
+#: Takes an actor, job ids, a reason and options, and returns the ids of the jobs that it changed.
+Apply = Callable[[Actor, list[JobId], str, Mapping[str, Any]], list[JobId]]
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """An operation that can be done to many jobs.
+    """An operation that can be run as a bulk action.
 
     Attributes:
-        name: as in "redrive".
-        permission: that it needs.
-        apply: does it to a batch.
-        is_watched: whether the jobs run again, so that their ends decide how it goes on.
+        apply: performs the operation on one batch.
+        is_watched: whether the jobs run again, so that their outcomes decide if it continues.
     """
 
     name: str
@@ -33,23 +32,27 @@ class Kind:
     is_watched: bool = False
 
 
-def _cancel(actor: Any, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
+def _cancel(
+    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
+) -> list[JobId]:
     done = operations.cancel(actor, ids, reason=reason)
     return done.cancelled + done.requested
 
 
-def _redrive(actor: Any, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
+def _redrive(
+    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
+) -> list[JobId]:
     return operations.redrive(actor, ids, reason=reason).redriven
 
 
 def _reschedule(
-    actor: Any, ids: list[JobId], reason: str, options: Mapping[str, Any]
+    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
 ) -> list[JobId]:
     at = parse_datetime(options["at"]) if options.get("at") else None
     return reschedule(actor, ids, at=at, reason=reason).rescheduled
 
 
-def _purge(actor: Any, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
+def _purge(actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
     return operations.purge(actor, ids, reason=reason).purged
 
 

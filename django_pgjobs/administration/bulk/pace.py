@@ -1,4 +1,4 @@
-"""Pace of a bulk act: how many jobs come next, as a pure function."""
+"""The pace of a bulk action: a pure function that decides the size of the next batch."""
 
 from __future__ import annotations
 
@@ -9,21 +9,21 @@ from typing import Final
 from ...store.administer import Ends
 from ..operations.selection import BATCH
 
-#: Seconds for which a batch may make up: maintenance may have been busy, or down for an hour.
+#: A batch catches up on at most this many seconds. Maintenance may have been down for an hour.
 _BURST: Final = 2.0
 
-#: With fewer ends than this, one failure says nothing about the others.
-_ENDS_AT_LEAST: Final = 10
+#: The minimum number of outcomes from which a failure rate is meaningful.
+_MIN_OUTCOMES: Final = 10
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Pace:
-    """How fast a bulk act goes, and what stops it.
+    """How fast a bulk action runs, and when it stops early.
 
     Attributes:
-        rate: jobs a second; None for as fast as can be.
-        trial: so many first, and the others when those are completed; 0 for no trial.
-        tolerance: the share of redriven jobs that may fail again before it stops; None for any.
+        rate: jobs per second; None for no limit.
+        trial: process this many jobs first, and the rest once they have completed; 0 for no trial.
+        tolerance: stop when this fraction of the redriven jobs has failed again; None for never.
     """
 
     rate: float | None = None
@@ -36,12 +36,12 @@ ALL_AT_ONCE: Final = Pace()
 
 @dataclass(frozen=True, slots=True)
 class Batch:
-    """The next step: so many jobs, none for now, or nothing any more.
+    """The next step of a bulk action: process some jobs, wait, or stop.
 
     Attributes:
-        size: 0 for waiting.
-        credit: time that the next batch has already, because no batch has half a job.
-        stopped: the counts for which nothing more is done; empty unless it is so.
+        size: the number of jobs; 0 to wait.
+        credit: the time left over from rounding down to whole jobs, carried to the next batch.
+        stopped: the counts that made the action stop; empty if it continues.
     """
 
     size: int
@@ -50,24 +50,23 @@ class Batch:
 
 
 def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batch:
-    """Decide how many jobs come next.
+    """Decide how many jobs to process next.
 
     Args:
-        pace: that was asked for.
-        ends: how the last jobs have fared that it has redriven.
-        done: jobs dealt with so far.
-        elapsed: since the last batch.
+        ends: the outcomes of the most recently redriven jobs.
+        done: the number of jobs processed so far.
+        elapsed: the time since the last batch.
     """
     is_trial = 0 < done <= pace.trial
     if is_trial and ends.dead:
         return Batch(0, stopped={"dead": ends.dead, "of": done})
-    ended = ends.completed + ends.failed
+    outcomes = ends.completed + ends.failed
     if (
         pace.tolerance is not None
-        and ended >= _ENDS_AT_LEAST
-        and ends.failed >= pace.tolerance * ended
+        and outcomes >= _MIN_OUTCOMES
+        and ends.failed >= pace.tolerance * outcomes
     ):
-        return Batch(0, stopped={"failed": ends.failed, "of": ended})
+        return Batch(0, stopped={"failed": ends.failed, "of": outcomes})
     if is_trial and ends.unfinished:
         return Batch(0)
     if pace.trial and not done:
@@ -76,7 +75,7 @@ def next_batch(pace: Pace, ends: Ends, *, done: int, elapsed: timedelta) -> Batc
 
 
 def _throttled(rate: float | None, elapsed: timedelta) -> Batch:
-    """Token bucket: what has run into it since the last batch may come now."""
+    """Token bucket: allow one job for each token accumulated since the last batch."""
     if rate is None:
         return Batch(BATCH)
     tokens = min(elapsed.total_seconds() * rate, max(1.0, _BURST * rate), BATCH)

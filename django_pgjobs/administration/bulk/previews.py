@@ -1,4 +1,4 @@
-"""Preview of a bulk act: how many jobs it would reach, and which it would leave alone."""
+"""Preview a bulk action: how many jobs it would affect, and how many it would skip."""
 
 from __future__ import annotations
 
@@ -6,20 +6,21 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from functools import partial
 from time import monotonic
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.transactions import read_in_time
+from ..actors import Actor
 from ..filters import JobFilter, UnfinishedFilter, parameters_of, search
 from ..operations.selection import connection
 from ..tenants import tenants_of
 
-#: Jobs are counted no further, and no longer than so many seconds.
+#: Counting stops at this many jobs, or after this many seconds.
 COUNT_AT_MOST: Final = 100_000
 _SECONDS: Final = 1.0
 
-#: Timeout of the try to count unfinished jobs in one statement.
+#: The timeout for trying to count unfinished jobs in a single statement.
 _AT_ONCE: Final = "1s"
 
 _SAMPLES: Final = 5
@@ -27,15 +28,15 @@ _SAMPLES: Final = 5
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Preview:
-    """The jobs that match a filter now.
+    """A summary of the jobs that currently match a filter.
 
     Attributes:
-        count: how many were found.
-        is_complete: False if there may be more.
-        tenants: how many different ones they belong to.
-        exceptions: unfinished jobs that run, or finished ones whose idempotency key an unfinished
-            job holds.
-        samples: ids of the newest that were found.
+        count: the number of jobs found.
+        is_complete: False if counting stopped early, so there may be more.
+        tenants: the number of distinct tenants that they belong to.
+        exceptions: the number of unfinished jobs that are running, or of finished jobs whose
+            idempotency key an unfinished job holds.
+        samples: the ids of the newest jobs found.
     """
 
     count: int
@@ -46,7 +47,7 @@ class Preview:
 
     @classmethod
     def sum(cls, parts: Collection[Self]) -> Self:
-        """Return the preview of several shards together."""
+        """Combine the previews of several shards."""
         return cls(
             count=sum(part.count for part in parts),
             is_complete=all(part.is_complete for part in parts),
@@ -56,13 +57,8 @@ class Preview:
         )
 
 
-def preview(actor: Any, wanted: JobFilter) -> Preview:
-    """Count the jobs that an operation of ``actor`` would reach.
-
-    Args:
-        actor: a user, who may be limited to some tenants, or None.
-        wanted: selects the jobs.
-    """
+def preview(actor: Actor, wanted: JobFilter) -> Preview:
+    """Count the jobs in the actor's tenant scope that match a filter."""
     if not isinstance(wanted, UnfinishedFilter):
         return _walk(actor, wanted)
     values = parameters_of(wanted, tenants_of(actor))
@@ -81,16 +77,16 @@ def preview(actor: Any, wanted: JobFilter) -> Preview:
     )
 
 
-def _walk(actor: Any, wanted: JobFilter) -> Preview:
-    """Count batch by batch, as the act finds them: that has a result whenever it is stopped."""
+def _walk(actor: Actor, wanted: JobFilter) -> Preview:
+    """Count batch by batch, like the action itself, so that stopping early still gives a count."""
     count, exceptions = 0, 0
     tenants: set[int] = set()
     samples: list[JobId] = []
     is_complete = True
-    began = monotonic()
+    started = monotonic()
     for found in search(connection(), wanted, tenants=tenants_of(actor)):
-        # Not before the first is found: that would say that no job matches.
-        if count >= COUNT_AT_MOST or (count and monotonic() - began > _SECONDS):
+        # Don't time out before the first match: the preview would say that no job matches.
+        if count >= COUNT_AT_MOST or (count and monotonic() - started > _SECONDS):
             is_complete = False
             break
         count += len(found.ids)

@@ -1,4 +1,4 @@
-"""Ask for a bulk act, and stop one."""
+"""Request a bulk action, or stop one."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...shards import shards_in_reach
 from ...store.administer import read_last_id
-from ..actors import name_of, require
+from ..actors import Actor, name_of, require
 from ..all_shards import on_shards_that_know
 from ..audit import record
 from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
@@ -31,12 +31,12 @@ _FILTERS: Final = {
 }
 _TIMES: Final = ("since", "until")
 
-#: Ids that the log names.
+#: The number of job ids listed in the subject of the audit entry.
 _IDS: Final = 10
 
 
 def ask(
-    actor: Any,
+    actor: Actor,
     act: str,
     wanted: JobFilter,
     *,
@@ -45,28 +45,26 @@ def ask(
     pace: Pace = ALL_AT_ONCE,
     total: int,
 ) -> BulkAct:
-    """Have maintenance do something to all jobs that match now.
+    """Request that the maintenance process apply an action to all jobs that currently match.
 
-    Jobs that are enqueued later are left alone, and so are those that die later.
+    Jobs that are enqueued or die after the request aren't affected.
 
     Args:
-        actor: a user, or None.
-        act: the name of a kind, such as "redrive".
-        wanted: selects the jobs.
-        reason: kept in the audit log.
-        options: of the act: ``at`` for "reschedule", an instant in ISO 8601.
-        pace: how fast.
-        total: how many match, as ``preview`` has counted them.
+        act: "cancel", "redrive", "reschedule" or "purge".
+        options: for "reschedule", ``at``: the new time in ISO 8601 format.
+        total: the number of matching jobs, as counted by ``preview``.
 
     Raises:
-        PermissionRequired: the actor may not do that.
-        OperationError: the reason is no text.
+        PermissionRequired: the actor may not perform this action.
+        OperationError: the reason is invalid, or no single shard is selected.
     """
     kind = KINDS[act]
     require(actor, kind.permission)
     check_reason(reason)
     if len(shards_in_reach()) > 1:
-        raise OperationError("A bulk act is of one shard: ask for it in on_shard() or ask_each().")
+        raise OperationError(
+            "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."
+        )
     tenants = _tenants(actor, wanted)
     with transaction.atomic(using=connection().alias):
         entry = record(
@@ -94,18 +92,18 @@ def ask(
 
 
 @on_shards_that_know
-def stop(actor: Any, act_id: int) -> bool:
-    """Stop a bulk act after the batch under way. Return False if it has ended.
+def stop(actor: Actor, act_id: int) -> bool:
+    """Stop a bulk action after its current batch. Return False if it has already finished.
 
     Raises:
-        PermissionRequired: the actor may not do what it does.
-        OperationError: there is none of that id, or it is of other tenants.
+        PermissionRequired: the actor may not perform this kind of action.
+        OperationError: the bulk action doesn't exist, or belongs to other tenants.
     """
     acts = BulkAct.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
         act = acts.select_for_update().filter(pk=act_id).first()
         if act is None or not is_visible(actor, act):
-            raise OperationError(f"There is no bulk act {act_id!r}.")
+            raise OperationError(f"Bulk action {act_id!r} doesn't exist.")
         require(actor, KINDS[act.act].permission)
         if act.ended_at is not None:
             return False
@@ -115,22 +113,22 @@ def stop(actor: Any, act_id: int) -> bool:
     return True
 
 
-def _tenants(actor: Any, wanted: JobFilter) -> frozenset[int] | None:
-    """Return the tenants that a filter can reach; None for all."""
+def _tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None:
+    """Return the tenants whose jobs a filter can match; None for all."""
     allowed, tenant = tenants_of(actor), getattr(wanted, "tenant", None)
     if tenant is None:
         return allowed
     return frozenset({tenant}) if allowed is None else allowed & {tenant}
 
 
-def is_visible(actor: Any, act: BulkAct) -> bool:
-    """Return whether a bulk act concerns none but the tenants that a user is limited to."""
+def is_visible(actor: Actor, act: BulkAct) -> bool:
+    """Return whether a bulk action affects only tenants in the actor's scope."""
     tenants = tenants_of(actor)
     return tenants is None or (act.tenants is not None and tenants.issuperset(act.tenants))
 
 
 def describe(wanted: JobFilter) -> str:
-    """Return a filter in words, for the audit log."""
+    """Describe a filter for the audit log."""
     if isinstance(wanted, ChosenJobs):
         return ", ".join(map(str, wanted.ids[:_IDS])) + (" …" if len(wanted.ids) > _IDS else "")
     values = _values(wanted, timespec="seconds")
@@ -138,13 +136,13 @@ def describe(wanted: JobFilter) -> str:
 
 
 def to_json(wanted: JobFilter) -> dict[str, Any]:
-    """Return a filter as it is stored."""
+    """Serialize a filter for storage."""
     (name,) = (name for name, kind in _FILTERS.items() if type(wanted) is kind)
     return {"filter": name, **_values(wanted)}
 
 
 def from_json(stored: Mapping[str, Any]) -> JobFilter:
-    """Return a filter that was stored."""
+    """Deserialize a stored filter."""
     values = {name: value for name, value in stored.items() if name != "filter"}
     for name in _TIMES:
         if name in values:

@@ -1,10 +1,9 @@
-"""Work through bulk acts: the next batch, in one transaction with its count."""
+"""Process bulk actions: run the next batch and save the progress in one transaction."""
 
 from __future__ import annotations
 
 from dataclasses import replace
-from datetime import UTC
-from typing import Any
+from datetime import UTC, datetime
 
 from django.db import transaction
 from django.db.models.functions import Now
@@ -20,17 +19,17 @@ from .requests import from_json
 
 
 def work_on(act_id: int) -> int:
-    """Do the next batch of a bulk act, if it is due.
+    """Process the next batch of a bulk action, if it is due.
 
-    Of several processes only one does it: the others pass over the locked row.
+    If several processes try, only one does the work: the others skip the locked row.
 
     Returns:
-        The number of jobs that were dealt with or looked at; 0 where it has ended, or waits.
+        The number of jobs processed or examined; 0 if the action has finished or is waiting.
     """
     acts = BulkAct.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
         unfinished = acts.filter(pk=act_id, ended_at=None).annotate(now=Now())
-        act: Any = unfinished.select_for_update(skip_locked=True).first()
+        act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
             return 0
         ends = count_ends(connection(), act.watched, since=act.asked_at) if act.watched else Ends()
@@ -38,11 +37,11 @@ def work_on(act_id: int) -> int:
         batch = next_batch(pace, ends, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:
             acts.filter(pk=act_id).update(ended_at=Now(), stopped=batch.stopped)
-        return _do(act, batch) if batch.size else 0
+        return _process(act, batch, now=act.now) if batch.size else 0
 
 
-def _do(act: Any, batch: Batch) -> int:
-    """Do one batch, and write how far the act is."""
+def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
+    """Process one batch and save the progress."""
     found = _find(act)
     ids = found.ids[: batch.size]
     actor = SystemActor(
@@ -59,19 +58,19 @@ def _do(act: Any, batch: Batch) -> int:
         done=act.done + len(done),
         skipped=act.skipped + len(ids) - len(done),
         watched=[*act.watched, *done][-BATCH:] if kind.is_watched else [],
-        # After a batch in which nothing matched, the next comes at once.
-        stepped_at=act.now - batch.credit if ids else act.stepped_at,
-        ended_at=None if has_more else act.now,
+        # If nothing matched in this batch, the next one is due immediately.
+        stepped_at=now - batch.credit if ids else act.stepped_at,
+        ended_at=None if has_more else now,
     )
     return max(len(ids), found.examined)
 
 
-def _find(act: Any) -> FoundJobs:
-    """Return the next jobs that matched when the act was asked for."""
+def _find(act: BulkAct) -> FoundJobs:
+    """Return the next jobs that matched when the action was requested."""
     wanted = from_json(act.wanted)
     tenants = None if act.tenants is None else frozenset(act.tenants)
     if isinstance(wanted, UnsuccessfulFilter):
-        # A job that has died since then may have been redriven before.
+        # A job that died after the request may be one that this action has already redriven.
         asked_at = act.asked_at.astimezone(UTC)
         wanted = replace(wanted, until=min(asked_at, wanted.until or asked_at))
     return wanted.find(connection(), after_id=act.after_id, until_id=act.until_id, tenants=tenants)

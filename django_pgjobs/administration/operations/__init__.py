@@ -1,8 +1,7 @@
-"""Operations on jobs, queues and breakers: cancel, redrive, purge, pause, each with a permission.
+"""Operations on jobs, queues and circuit breakers: cancel, redrive, purge, pause and so on.
 
-The only way for screens and commands to change a job: check the permission, then act. An ``actor``
-is a user of Django; None stands for code that already runs with the project's own rights, such as
-a management command. A user who is limited to some tenants finds no jobs of others.
+Admin pages and commands change jobs only through these functions, each of which checks the actor's
+permission first. For a user who is limited to some tenants, other tenants' jobs don't exist.
 """
 
 from __future__ import annotations

@@ -1,11 +1,11 @@
-"""Cancel jobs: those that wait end at once, running ones are asked to stop."""
+"""Cancel jobs: waiting jobs are cancelled immediately, and running jobs are asked to stop."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from django.db import transaction
 
@@ -13,11 +13,11 @@ from ... import signals
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs
 from ...store.execute import JobId
-from ..actors import require
+from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnfinishedFilter
-from .reasons import as_reason, because
+from .reasons import as_reason, attribution
 from .results import IterableResult
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
@@ -26,12 +26,12 @@ CANCEL_JOB: Final = "django_pgjobs.cancel_job"
 
 @dataclass(frozen=True, slots=True)
 class Cancellation(IterableResult):
-    """The result of a request to cancel.
+    """The result of cancelling jobs, as lists of job ids.
 
     Attributes:
-        cancelled: jobs that are cancelled.
-        requested: running jobs whose cancellation was requested.
-        skipped: jobs that were finished, do not exist, or were locked at every try.
+        cancelled: jobs that are now cancelled.
+        requested: running jobs that were asked to stop.
+        skipped: jobs that had finished, don't exist, or were locked on every try.
     """
 
     cancelled: list[JobId]
@@ -40,7 +40,7 @@ class Cancellation(IterableResult):
 
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
-        """Return the result of all parts."""
+        """Combine the results of several batches."""
         total = cls([], [], [])
         for part in parts:
             total.cancelled.extend(part.cancelled)
@@ -50,22 +50,17 @@ class Cancellation(IterableResult):
 
 
 @on_shards_of_jobs
-def cancel(actor: Any, ids: Iterable[int], *, reason: str = "") -> Cancellation:
-    """Cancel unfinished jobs.
-
-    Args:
-        actor: a user, or None.
-        ids: of the jobs.
-        reason: kept with the job; truncated to 10,000 bytes.
+def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
+    """Cancel unfinished jobs. The reason is stored on each job, truncated to 10,000 bytes.
 
     Raises:
         PermissionRequired: the actor may not cancel jobs.
-        OperationError: an id is not a positive number, or the reason is no text.
+        OperationError: an id isn't a positive integer, or the reason is invalid.
     """
     require(actor, CANCEL_JOB)
     wanted = wanted_ids(ids)
     reason = as_reason(reason)
-    text = because("Cancelled", actor, reason)
+    text = attribution("Cancelled", actor, reason)
     answers = retry_locked(
         within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)
     )
@@ -82,8 +77,8 @@ def cancel(actor: Any, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     )
 
 
-def _cancel(actor: Any, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:
-    """Cancel those whose rows nobody locks. The locks end with the transaction of each try."""
+def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:
+    """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = cancel_jobs(connection(), ids, reason=text)
         if found:
@@ -97,10 +92,10 @@ def _cancel(actor: Any, ids: list[JobId], text: str, reason: str) -> list[Cancel
     return found
 
 
-def cancel_matching(actor: Any, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:
-    """Cancel the unfinished jobs that match. Jobs enqueued after the start are left alone.
+def cancel_matching(actor: Actor, wanted: UnfinishedFilter, *, reason: str = "") -> Cancellation:
+    """Cancel the unfinished jobs that match a filter, except those enqueued after the call starts.
 
-    Each batch is committed by itself, unless the caller has opened a transaction.
+    Each batch is committed separately, unless the caller has opened a transaction.
 
     Raises:
         PermissionRequired: the actor may not cancel jobs.
@@ -109,9 +104,9 @@ def cancel_matching(actor: Any, wanted: UnfinishedFilter, *, reason: str = "") -
 
 
 def iter_cancellations(
-    actor: Any, wanted: UnfinishedFilter, *, reason: str = ""
+    actor: Actor, wanted: UnfinishedFilter, *, reason: str = ""
 ) -> Iterator[Cancellation]:
-    """Do as ``cancel_matching`` does, one batch for each result that the caller takes.
+    """Like ``cancel_matching``, but lazy: each iteration cancels one batch.
 
     Raises:
         PermissionRequired: the actor may not cancel jobs.

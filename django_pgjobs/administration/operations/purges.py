@@ -1,16 +1,16 @@
-"""Purge jobs: delete them, with their attempts, for good."""
+"""Purge jobs: permanently delete them and their attempts."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, Self
+from typing import Final, Self
 
 from django.db import transaction
 
 from ...store.administer import PurgedJob, purge_jobs
 from ...store.execute import JobId
-from ..actors import require
+from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import JobFilter
@@ -22,11 +22,11 @@ PURGE_JOB: Final = "django_pgjobs.purge_job"
 
 @dataclass(frozen=True, slots=True)
 class Purge:
-    """The result of a request to purge.
+    """The result of purging jobs, as lists of job ids.
 
     Attributes:
-        purged: jobs that are gone.
-        skipped: jobs that run, do not exist, or were locked at every try.
+        purged: jobs that were deleted.
+        skipped: jobs that are running, don't exist, or were locked on every try.
     """
 
     purged: list[JobId]
@@ -34,7 +34,7 @@ class Purge:
 
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
-        """Return the result of all parts."""
+        """Combine the results of several batches."""
         total = cls([], [])
         for part in parts:
             total.purged.extend(part.purged)
@@ -43,19 +43,15 @@ class Purge:
 
 
 @on_shards_of_jobs
-def purge(actor: Any, ids: Iterable[int], *, reason: str = "") -> Purge:
-    """Delete jobs that do not run, unfinished or finished. Nothing brings them back.
+def purge(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Purge:
+    """Permanently delete jobs, finished or not. Running jobs are skipped.
 
-    What waits for one of them is not run, unless it has succeeded.
-
-    Args:
-        actor: a user, or None.
-        ids: of the jobs.
-        reason: for the audit log, where their ids stay.
+    A job that depends on a purged job won't run, unless the purged job had succeeded. The audit
+    log keeps the ids and the reason.
 
     Raises:
         PermissionRequired: the actor may not purge jobs.
-        OperationError: an id is not a positive number, or the reason is no text.
+        OperationError: an id isn't a positive integer, or the reason is invalid.
     """
     require(actor, PURGE_JOB)
     check_reason(reason)
@@ -68,8 +64,8 @@ def purge(actor: Any, ids: Iterable[int], *, reason: str = "") -> Purge:
     )
 
 
-def iter_purges(actor: Any, wanted: JobFilter, *, reason: str = "") -> Iterator[Purge]:
-    """Purge the jobs that match, one batch for each result that the caller takes.
+def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterator[Purge]:
+    """Purge the jobs that match a filter, lazily: each iteration purges one batch.
 
     Raises:
         PermissionRequired: the actor may not purge jobs.
@@ -78,8 +74,8 @@ def iter_purges(actor: Any, wanted: JobFilter, *, reason: str = "") -> Iterator[
     return (purge(actor, part, reason=reason) for part in find_batches(actor, wanted))
 
 
-def _purge(actor: Any, ids: list[JobId], reason: str) -> list[PurgedJob]:
-    """Delete those whose rows nobody locks. The locks end with the transaction of each try."""
+def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[PurgedJob]:
+    """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = purge_jobs(connection(), ids)
         if found:

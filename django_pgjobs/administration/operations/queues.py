@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Final
 
 from django.db import transaction
 from django.db.models.functions import Now
@@ -13,7 +13,7 @@ from ...definitions.definition import queue_problems
 from ...exceptions import OperationError
 from ...models import QueueConfig
 from ...producer.waking import wake_queues
-from ..actors import name_of, require
+from ..actors import Actor, name_of, require
 from ..all_shards import on_all_shards
 from ..audit import record
 from .reasons import check_reason
@@ -23,22 +23,27 @@ PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
 
 
 @on_all_shards
-def pause(actor: Any, queue_name: str, *, reason: str = "", until: datetime | None = None) -> bool:
-    """Stop claims of a queue; running jobs go on. Return False if it was paused before.
+def pause(
+    actor: Actor, queue_name: str, *, reason: str = "", until: datetime | None = None
+) -> bool:
+    """Pause a queue: no new jobs start, but running jobs continue.
 
     Args:
-        actor: a user, or None.
-        queue_name: need not be known yet.
-        reason: shown wherever the queue is, and kept in the audit log.
-        until: when maintenance resumes it, an aware datetime; None for until somebody does.
+        queue_name: the queue doesn't have to exist yet.
+        reason: shown next to the queue, and stored in the audit log.
+        until: an aware datetime at which the maintenance process resumes the queue. By default it
+            stays paused until it is resumed manually.
+
+    Returns:
+        False if the queue was already paused.
 
     Raises:
         PermissionRequired: the actor may not pause queues.
-        OperationError: the name is invalid, the reason is no text, or the time has passed.
+        OperationError: the name or the reason is invalid, or ``until`` is in the past.
     """
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
-    _check_end(until)
+    _check_until(until)
     queues = QueueConfig.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
         queue, _ = queues.select_for_update().get_or_create(queue_name=queue_name)
@@ -57,12 +62,12 @@ def pause(actor: Any, queue_name: str, *, reason: str = "", until: datetime | No
 
 
 @on_all_shards
-def resume(actor: Any, queue_name: str, *, reason: str = "") -> bool:
-    """Allow claims of a queue again. Return False if it was not paused.
+def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
+    """Resume a paused queue. Return False if it wasn't paused.
 
     Raises:
         PermissionRequired: the actor may not resume queues.
-        OperationError: the name is invalid, or the reason is no text.
+        OperationError: the name or the reason is invalid.
     """
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
@@ -77,11 +82,11 @@ def resume(actor: Any, queue_name: str, *, reason: str = "") -> bool:
     return True
 
 
-def _check_end(until: datetime | None) -> None:
+def _check_until(until: datetime | None) -> None:
     if until is not None and not timezone.is_aware(until):
         raise OperationError(f"until must be an aware datetime, not {until!r}.")
     if until is not None and until <= datetime.now(UTC):
-        raise OperationError(f"The pause would be over at once: {until} has passed.")
+        raise OperationError(f"The pause must end in the future, but {until} is in the past.")
 
 
 def _check(queue_name: str, reason: str) -> None:

@@ -1,18 +1,18 @@
-"""Reasons of operators: checked, and put into a sentence that is kept with what they changed."""
+"""Validate the reason that an operator gives, and format it for storage."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Final
 
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
-from ..actors import name_of
+from ..actors import Actor, name_of
 
 _REASON_BYTES: Final = 10_000
 
 
 def as_reason(value: object) -> str:
-    """Return any value, such as a lazy translation or an exception, as a reason that fits."""
+    """Convert any value, such as a lazy translation or an exception, to text that fits."""
     text = str(value or "")
     encoded = text.encode(errors="replace")
     return (
@@ -21,23 +21,23 @@ def as_reason(value: object) -> str:
 
 
 def check_reason(reason: str) -> None:
-    """Check that a reason can be kept.
+    """Check that a reason can be stored.
 
     Raises:
-        OperationError: it is no text, or too long.
+        OperationError: it isn't valid text, or it is too long.
     """
     if reason and not is_text(reason, _REASON_BYTES):
         raise OperationError(
-            f"A reason is text of at most {_REASON_BYTES:,} bytes without NUL, not "
-            f"{reason[:40]!r}."
+            f"The reason must be text of at most {_REASON_BYTES:,} bytes without NUL characters, "
+            f"not {reason[:40]!r}."
         )
 
 
-def because(act: str, actor: Any, reason: str) -> str:
-    """Return what is kept of an act: who did it, and why.
+def attribution(verb: str, actor: Actor, reason: str) -> str:
+    """Return who did something and why, as in "Cancelled by anna: duplicate order".
 
     Raises:
-        OperationError: the reason cannot be kept.
+        OperationError: the reason can't be stored.
     """
     check_reason(reason)
-    return f"{act} by {name_of(actor)}" + (f": {reason}" if reason else ".")
+    return f"{verb} by {name_of(actor)}" + (f": {reason}" if reason else ".")

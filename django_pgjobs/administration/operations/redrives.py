@@ -1,4 +1,4 @@
-"""Redrive jobs: make dead and cancelled ones pending again, and those that wait for them."""
+"""Redrive (manually retry) dead and cancelled jobs, along with the jobs that depend on them."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
 from ...store.execute import JobId
 from ...store.gates.admission import assign_positions, forget_positions
 from ...store.gates.dependencies import find_dependents, hold_cancellations, hold_jobs
-from ..actors import require
+from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnsuccessfulFilter
@@ -28,8 +28,8 @@ from .selection import BATCH, connection, find_batches, wanted_ids, within_reach
 
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
-#: Jobs behind those of a redrive that come back with them; others can be redriven themselves.
-DEPENDENTS_AT_MOST: Final = 10_000
+#: The maximum number of dependents that one redrive restores. The rest can be redriven directly.
+_MAX_DEPENDENTS: Final = 10_000
 
 #: How long a redrive waits for a transaction that is enqueueing a job with the same key.
 _LOCK_TIMEOUT: Final = "250ms"
@@ -37,13 +37,13 @@ _LOCK_TIMEOUT: Final = "250ms"
 
 @dataclass(frozen=True, slots=True, init=False)
 class Redrive(IterableResult):
-    """The result of a request to redrive.
+    """The result of redriving jobs, as lists of job ids.
 
     Attributes:
         redriven: jobs that are pending again.
-        dependents: jobs that were not run because of these, and wait for them again.
-        conflicting: jobs whose idempotency key an unfinished job holds; they stay as they are.
-        skipped: jobs that are neither dead nor cancelled, do not exist, or are locked.
+        dependents: jobs that never ran because they depend on these, and now wait for them again.
+        conflicting: jobs left unchanged because an unfinished job has the same idempotency key.
+        skipped: jobs that are neither dead nor cancelled, don't exist, or are locked.
     """
 
     redriven: list[JobId]
@@ -66,7 +66,7 @@ class Redrive(IterableResult):
     ) -> None: ...
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        # A default would not do: dependents is optional, but is not the last positional argument.
+        # dependents is optional but isn't the last positional argument, so a default won't work.
         names = [field.name for field in fields(self)]
         if len(args) + len(kwargs) < len(names):
             names.remove("dependents")
@@ -79,7 +79,7 @@ class Redrive(IterableResult):
 
     @classmethod
     def sum(cls, parts: Iterable[Self]) -> Self:
-        """Return the result of all parts."""
+        """Combine the results of several batches."""
         total = cls([], [], [], [])
         for part in parts:
             total.redriven.extend(part.redriven)
@@ -90,19 +90,14 @@ class Redrive(IterableResult):
 
 
 @on_shards_of_jobs
-def redrive(actor: Any, ids: Iterable[int], *, reason: str = "") -> Redrive:
-    """Make dead and cancelled jobs pending again, with all their attempts.
+def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
+    """Make dead and cancelled jobs pending again, with a full set of attempts.
 
-    Jobs that were not run because of them come back too, and wait for them.
-
-    Args:
-        actor: a user, or None.
-        ids: of the jobs.
-        reason: for the audit log.
+    Dependent jobs that never ran because of them are restored too, and wait for them again.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
-        OperationError: an id is not a positive number, or the reason is no text.
+        OperationError: an id isn't a positive integer, or the reason is invalid.
     """
     require(actor, REDRIVE_JOB)
     check_reason(reason)
@@ -131,12 +126,12 @@ def redrive(actor: Any, ids: Iterable[int], *, reason: str = "") -> Redrive:
 
 @contextmanager
 def keys_unlocked() -> Iterator[None]:
-    """Lock timeout: write jobs unless an open transaction holds one of their idempotency keys.
+    """Write jobs under a lock timeout, in case an open transaction holds an idempotency key.
 
-    It may stay open for hours, and an operator does not wait for it.
+    That transaction may stay open for hours, and an operator shouldn't have to wait for it.
 
     Raises:
-        KeyLocked: there is such a transaction. Nothing was written.
+        KeyLocked: another transaction holds one of the keys. Nothing was written.
     """
     try:
         with transaction.atomic(using=connection().alias):
@@ -150,7 +145,7 @@ def keys_unlocked() -> Iterator[None]:
 
 
 class KeyLocked(Exception):
-    """Somebody is enqueueing a job with the same idempotency key at this moment."""
+    """Another transaction is enqueueing a job with the same idempotency key."""
 
 
 def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
@@ -165,13 +160,13 @@ def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
 
 def _redrive_dependents(redriven: list[RedrivenJob]) -> list[RedrivenJob]:
     ids = [job.id for job in redriven]
-    behind = find_dependents(connection(), ids, limit=DEPENDENTS_AT_MOST) if ids else []
-    return [job for job in _redrive_unlocked(behind) if job.is_redriven] if behind else []
+    dependents = find_dependents(connection(), ids, limit=_MAX_DEPENDENTS) if ids else []
+    return [job for job in _redrive_unlocked(dependents) if job.is_redriven] if dependents else []
 
 
 @overload
 def redrive_matching(
-    actor: Any,
+    actor: Actor,
     wanted: UnsuccessfulFilter,
     *,
     rate: float | None = None,
@@ -182,7 +177,7 @@ def redrive_matching(
 
 @overload
 def redrive_matching(
-    actor: Any,
+    actor: Actor,
     wanted: UnsuccessfulFilter,
     *,
     rate: float | None = None,
@@ -192,22 +187,19 @@ def redrive_matching(
 
 
 def redrive_matching(
-    actor: Any,
+    actor: Actor,
     wanted: UnsuccessfulFilter,
     *,
     rate: float | None = None,
     reason: str = "",
     batch_size: int | None = None,
 ) -> Redrive | Iterator[Redrive]:
-    """Redrive the dead or cancelled jobs that match. One that fails again is not redriven twice.
+    """Redrive the dead or cancelled jobs that match a filter, each at most once.
 
     Args:
-        actor: a user, or None.
-        wanted: selects the jobs.
-        rate: jobs per second, to spare what they use; None for no limit.
-        reason: for the audit log.
-        batch_size: return an iterator instead, which redrives up to this many jobs (at most 1,000)
-            for each result that the caller takes. Nothing is redriven until then.
+        rate: the maximum number of jobs per second, to protect the services that they call.
+        batch_size: if given, return a lazy iterator instead. Each iteration redrives up to this
+            many jobs (at most 1,000), and nothing is redriven before the first one.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
@@ -217,14 +209,14 @@ def redrive_matching(
 
 
 def iter_redrives(
-    actor: Any,
+    actor: Actor,
     wanted: UnsuccessfulFilter,
     *,
     rate: float | None = None,
     reason: str = "",
     batch_size: int | None = None,
 ) -> Iterator[Redrive]:
-    """Do as ``redrive_matching`` does, one batch for each result that the caller takes.
+    """Like ``redrive_matching``, but lazy: each iteration redrives one batch.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.

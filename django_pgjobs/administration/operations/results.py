@@ -7,13 +7,13 @@ from typing import Self
 
 
 class IterableResult:
-    """A result that is its own only part.
+    """A result that, when iterated, yields itself once.
 
     For callers that treat ``cancel_matching`` and ``redrive_matching`` as generators, as in
     ``Cancellation.sum(cancel_matching(…))``.
     """
 
-    # Not a field of the dataclasses, which commands print as JSON.
+    # Not a dataclass field, because commands print the fields as JSON.
     __slots__ = ("_is_exhausted",)
 
     def __iter__(self) -> Iterator[Self]:

@@ -1,12 +1,13 @@
-"""Selection of the jobs of an operation: by ids or by a filter, in batches, around locked rows."""
+"""Select the jobs of an operation, by id or by filter, in batches, and retry locked rows."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
-from typing import Any, Final, TypeVar, overload
+from typing import Final, TypeVar, overload
 
 from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...conf import get_settings
 from ...exceptions import OperationError, ShardUnavailable
@@ -19,6 +20,7 @@ from ...store.administer import (
     find_chosen_jobs,
 )
 from ...store.execute import JobId
+from ..actors import Actor
 from ..all_shards import is_id, on_all_shards
 from ..filters import JobFilter, search
 from ..tenants import tenants_of
@@ -26,30 +28,30 @@ from ..tenants import tenants_of
 Id = TypeVar("Id", bound=int)
 Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJob)
 
-#: Jobs of one statement.
+#: The number of jobs per statement.
 BATCH: Final = 1_000
 
-#: Most tries to change jobs whose rows another session locks.
+#: The maximum number of tries to change jobs whose rows another session has locked.
 _TRIES: Final = 5
 
 
 def wanted_ids(ids: Iterable[int]) -> list[JobId]:
-    """Return each id once.
+    """Validate job ids and remove duplicates.
 
     Raises:
-        OperationError: one is not a positive number.
+        OperationError: an id isn't a positive integer.
     """
     wanted = list(dict.fromkeys(ids))
     for job_id in wanted:
         if not is_id(job_id):
-            raise OperationError(f"The id of a job is a whole number above zero, not {job_id!r}.")
+            raise OperationError(f"A job id must be a positive integer, not {job_id!r}.")
     return [JobId(job_id) for job_id in wanted]
 
 
-def within_reach(actor: Any, ids: list[JobId]) -> list[JobId]:
-    """Return the ids of jobs of the tenants that ``actor`` is limited to; all for no limit.
+def within_reach(actor: Actor, ids: list[JobId]) -> list[JobId]:
+    """Return the ids of the jobs that are in the actor's tenant scope.
 
-    The answer stays true: a job keeps its tenant.
+    The result can't go stale, because a job's tenant never changes.
     """
     tenants = tenants_of(actor)
     if tenants is None:
@@ -58,11 +60,11 @@ def within_reach(actor: Any, ids: list[JobId]) -> list[JobId]:
     return [job_id for job_id in ids if job_id in found]
 
 
-def find_batches(actor: Any, wanted: JobFilter, *, size: int = BATCH) -> Iterator[list[JobId]]:
-    """Yield the ids of the jobs that match, at most ``size`` at once, and none out of reach."""
+def find_batches(actor: Actor, wanted: JobFilter, *, size: int = BATCH) -> Iterator[list[JobId]]:
+    """Yield the ids of the matching jobs in the actor's tenant scope, up to ``size`` per batch."""
     aliases, errors = shards_in_reach(), dict[str, Exception]()
     for alias in aliases:
-        # The others first, where one of several does not answer.
+        # If one of several shards is down, process the others before raising.
         with noting_outage(alias, errors) if len(aliases) > 1 else nullcontext():
             for found in search(connections[alias], wanted, tenants=tenants_of(actor)):
                 yield from batched(found.ids, min(size, BATCH))
@@ -71,7 +73,7 @@ def find_batches(actor: Any, wanted: JobFilter, *, size: int = BATCH) -> Iterato
 
 
 @overload
-def count_matching(actor: Any, wanted: JobFilter) -> int: ...
+def count_matching(actor: Actor, wanted: JobFilter) -> int: ...
 
 
 @overload
@@ -79,10 +81,10 @@ def count_matching(wanted: JobFilter) -> int: ...
 
 
 @on_all_shards  # type: ignore[misc]
-def count_matching(actor: Any = None, wanted: JobFilter | None = None) -> int:
-    """Return the number of jobs that match now, among those of the actor's tenants.
+def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
+    """Return the number of jobs in the actor's tenant scope that match a filter.
 
-    Without an actor, as in ``count_matching(wanted)``, the jobs of all tenants count.
+    Without an actor, as in ``count_matching(wanted)``, count the jobs of all tenants.
     """
     if wanted is None:
         actor, wanted = None, actor
@@ -99,14 +101,13 @@ def batched(ids: list[Id], size: int) -> Iterator[list[Id]]:
 def retry_locked(
     ids: Sequence[JobId], change: Callable[[list[JobId]], Sequence[Answer]]
 ) -> dict[JobId, Answer]:
-    """Retry a change of jobs for those whose rows another session has locked.
+    """Apply a change to jobs, and retry it for those whose rows another session has locked.
 
     Args:
-        ids: of the jobs.
-        change: skips locked rows, and returns an answer for each of the others.
+        change: skips locked rows, and returns a result for each of the others.
 
     Returns:
-        The answers by id. Missing are jobs that do not exist, or were locked at every try.
+        The results by job id. Jobs that don't exist or were locked on every try are missing.
     """
     answers: dict[JobId, Answer] = {}
     for _ in range(_TRIES):
@@ -118,6 +119,6 @@ def retry_locked(
     return answers
 
 
-def connection() -> Any:
-    """Return Django's connection to the tables of jobs."""
+def connection() -> BaseDatabaseWrapper:
+    """Return Django's connection to the database that has the job tables."""
     return connections[get_settings().database]

@@ -1,7 +1,6 @@
 """``manage.py pgjobs_capacity``: estimate the writes, disk and workers that a load needs.
 
-The costs are those that ``python -m benchmarks capacity`` measures, rounded. See
-docs/explanation/capacity.md.
+The costs are rounded measurements from ``python -m benchmarks capacity``.
 """
 
 from __future__ import annotations
@@ -16,14 +15,14 @@ from typing import Any, Final
 from django.template.defaultfilters import filesizeformat
 
 from ...conf import get_settings
-from ..answers import add_json_option, write_answer
 from ..arguments import above_zero, positive, zero_or_more
+from ..output import add_json_option, write_result
 from ..shard_command import PrintingCommand
 
 
 @dataclass(frozen=True, slots=True)
 class Cost:
-    """Rows that are written, and bytes of WAL and of history."""
+    """The rows written, and the bytes of WAL and of history."""
 
     rows: int
     wal: float
@@ -35,7 +34,7 @@ _BYTE_OF_ARGUMENTS: Final = Cost(rows=0, wal=2.5, history=1.25)
 _RETRY: Final = Cost(rows=4, wal=3_100, history=1_800)
 _RENEWAL: Final = Cost(rows=1, wal=200, history=0)
 
-#: Share of the slots that is busy. With all of them busy, a backlog would never shrink.
+#: The target fraction of busy worker slots. If all were busy, a backlog would never shrink.
 _UTILIZATION: Final = 0.8
 
 _DAY: Final = timedelta(days=1).total_seconds()
@@ -43,7 +42,7 @@ _DAY: Final = timedelta(days=1).total_seconds()
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Estimate:
-    """What a load needs. ``history_bytes`` is None where the history is kept for ever."""
+    """The resources that a load needs. ``history_bytes`` is None if history is kept forever."""
 
     rows_per_second: float
     wal_bytes_per_second: float
@@ -54,13 +53,13 @@ class Estimate:
 
 
 def estimate(*, rate: float, seconds: float, size: int, retries: float) -> Estimate:
-    """Return what a load needs with the settings of the project.
+    """Estimate the resources that a load needs with the project's settings.
 
     Args:
-        rate: jobs a second.
-        seconds: that an attempt takes.
-        size: of the arguments of a job, in bytes.
-        retries: for each job.
+        rate: jobs per second.
+        seconds: the mean duration of an attempt.
+        size: the size of a job's arguments, in bytes.
+        retries: the mean number of retries per job.
     """
     settings = get_settings()
     # Little's law.
@@ -86,34 +85,31 @@ def estimate(*, rate: float, seconds: float, size: int, retries: float) -> Estim
 
 
 class Command(PrintingCommand):
-    """Print an estimate. It needs no database."""
-
-    help = "Estimate the writes, the WAL, the disk and the workers for so many jobs a second."
+    help = "Estimate the row writes, WAL, disk space and workers needed for a given throughput."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("rate", type=above_zero, help="Jobs a second.")
-        parser.add_argument(
-            "--seconds", type=above_zero, default=1.0, help="Mean time of an attempt; 1."
-        )
-        parser.add_argument(
-            "--size", type=positive, default=100, help="Bytes of a job's arguments; 100."
-        )
-        parser.add_argument(
-            "--retries", type=zero_or_more, default=0.0, help="For each job, such as 0.02; 0."
-        )
+        parser.add_argument("rate", type=above_zero, help="Throughput in jobs per second.")
+        for flag, kind, default, text in (
+            ("--seconds", above_zero, 1.0, "Mean duration of an attempt, in seconds"),
+            ("--size", positive, 100, "Size of a job's arguments, in bytes"),
+            ("--retries", zero_or_more, 0.0, "Mean number of retries per job, such as 0.02"),
+        ):
+            parser.add_argument(
+                flag, type=kind, default=default, help=f"{text}. Defaults to {default:g}."
+            )
         add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         load = {name: options[name] for name in ("rate", "seconds", "size", "retries")}
         needed = estimate(**load)
-        write_answer(self.stdout, needed, _lines_of(needed), options)
+        write_result(self.stdout, needed, _lines_of(needed), options)
 
 
 def _lines_of(needed: Estimate) -> Iterator[str]:
     wal, total = needed.wal_bytes_per_second, needed.history_bytes
-    kept = "kept for ever" if total is None else f"{filesizeformat(total)} in all"
-    yield f"rows written: {needed.rows_per_second:,.0f} a second"
-    yield f"WAL: {filesizeformat(wal)} a second, {filesizeformat(wal * _DAY)} a day"
-    yield f"history: {filesizeformat(needed.history_bytes_per_day)} a day, {kept}"
+    kept = "kept forever" if total is None else f"{filesizeformat(total)} in total"
+    yield f"rows written: {needed.rows_per_second:,.0f} per second"
+    yield f"WAL: {filesizeformat(wal)} per second, {filesizeformat(wal * _DAY)} per day"
+    yield f"history: {filesizeformat(needed.history_bytes_per_day)} per day, {kept}"
     yield f"slots: {needed.slots:,}"
-    yield f"workers of {get_settings().concurrency} threads: {needed.workers:,}"
+    yield f"workers with {get_settings().concurrency} threads: {needed.workers:,}"

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_doctor``: examine the database, and print what ends each finding."""
+"""``manage.py pgjobs_doctor``: check the database, and print how to fix each finding."""
 
 from __future__ import annotations
 
@@ -22,6 +22,7 @@ from ...store.maintenance.database_state import (
     inspect_server,
     inspect_tables,
 )
+from ..output import add_json_option
 from ..preflight import first_line, require_usable_schema
 from ..shard_command import ShardCommand
 
@@ -31,21 +32,19 @@ NOT_EXAMINED: Final = 2
 
 
 class Command(ShardCommand):
-    """Print the findings about the database."""
-
     help = (
-        "Examine the database, and say what to do about each finding. Exit with 1 if there are "
-        "any, and with 2 if it cannot be examined."
+        "Check the database for problems and explain how to fix them. Exits with 1 if there are "
+        "findings, and with 2 if the database can't be checked."
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--json", action="store_true", help="Print JSON, for programs.")
+        add_json_option(parser)
         parser.add_argument(
             "--skip",
             action="append",
             default=[],
             metavar="CHECK",
-            help="Leave out this check, by its id in brackets; may be given several times.",
+            help="Skip the check with this id, which is shown in brackets. Can be repeated.",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -54,7 +53,7 @@ class Command(ShardCommand):
         if unknown and checks[-1].id != INCOMPLETE:
             known = ", ".join(check.id for check in checks)
             raise CommandError(
-                f"There is no check {min(unknown)!r}, only {known}.", returncode=NOT_EXAMINED
+                f"Unknown check {min(unknown)!r}. Choose from: {known}.", returncode=NOT_EXAMINED
             )
         checks = [check for check in checks if check.id not in options["skip"]]
         if options["json"]:
@@ -66,7 +65,7 @@ class Command(ShardCommand):
 
     def _print(self, checks: list[Check]) -> None:
         for check in checks:
-            mark = self.style.ERROR("bad ") if check.findings else self.style.SUCCESS("well")
+            mark = self.style.ERROR("bad ") if check.findings else self.style.SUCCESS("ok  ")
             self.stdout.write(f"{mark} {check.name} [{check.id}]: {check.now}")
             for finding in check.findings:
                 self.stdout.write(indent(_text_of(finding), "     "))
@@ -78,17 +77,17 @@ def _examine(settings: PgJobsSettings) -> list[Check]:
         with connect(
             settings.database, "pgjobs doctor", SessionOptions.from_settings(settings)
         ) as connection:
-            return _look(connection, settings)
+            return _run_checks(connection, settings)
     except CommandError as error:
         raise CommandError(str(error), returncode=NOT_EXAMINED) from None
     except psycopg.Error as error:
         raise CommandError(
-            f"The database cannot be examined: {first_line(error)}", returncode=NOT_EXAMINED
+            f"The database cannot be checked: {first_line(error)}", returncode=NOT_EXAMINED
         ) from None
 
 
-def _look(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> list[Check]:
-    """Examine all that can be: the doctor is called when tables are locked or the disk is full."""
+def _run_checks(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> list[Check]:
+    """Run as many checks as possible: tables may be locked, or the disk may be full."""
     server = inspect_server(connection)
     try:
         tables = inspect_tables(connection, days_ahead=count_days_ahead(connection))

@@ -10,21 +10,19 @@ from django.core.management.base import CommandError
 from ...administration.reencryption import reencrypt
 from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
-from ...exceptions import OperationError
-from ..answers import add_json_option, write_answer
+from ..output import add_json_option, write_result
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    """Rotate the key of encrypted arguments."""
-
-    help = "Encrypt stored arguments with the first key, so that the others can be removed."
+    help = (
+        "Re-encrypt stored arguments with the first key in PGJOBS['ENCRYPTION_KEYS'], so that the "
+        "other keys can be removed."
+    )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument(
-            "--new-key", action="store_true", help="Only print a new key, for the settings."
-        )
+        parser.add_argument("--new-key", action="store_true", help="Print a new key and exit.")
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -37,21 +35,19 @@ class Command(ShardCommand):
         settings = get_settings()
         if not settings.encryption_keys:
             raise CommandError(
-                "PGJOBS['ENCRYPTION_KEYS'] is empty. pgjobs_encrypt --new-key prints a key."
+                "PGJOBS['ENCRYPTION_KEYS'] is empty. Generate a key with pgjobs_encrypt --new-key."
             )
         require_schema(settings.database)
-        try:
-            done = reencrypt()
-        except OperationError as error:
-            raise CommandError(str(error)) from None
-        write_answer(self.stdout, done, [f"encrypted anew: {done.changed}"], options)
+        done = reencrypt()
+        write_result(self.stdout, done, [f"re-encrypted: {done.changed}"], options)
         if done.unreadable:
             raise CommandError(
-                f"Other keys are still needed: {done.unreadable} jobs and schedules cannot be "
-                "decrypted with those in the settings. Put the old key behind the new one, and "
-                "run this again."
+                f"Other keys are still needed: {done.unreadable} jobs and schedules can't be "
+                "decrypted with the configured keys. Add the old key after the new one in "
+                "PGJOBS['ENCRYPTION_KEYS'], and run this command again."
             )
         if done.busy:
             raise CommandError(
-                f"Other keys are still needed: {done.busy} were busy. Run this again."
+                f"Other keys are still needed: {done.busy} jobs and schedules were locked or new. "
+                "Run this command again."
             )

@@ -12,19 +12,17 @@ from django.core.management.base import CommandError
 from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
 from ...store.connections.sessions import SessionOptions, connect
-from ..answers import add_json_option, write_answer
+from ..output import add_json_option, as_json
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    """Check the plan of each statement on this database."""
-
-    help = "Check that no statement reads or sorts a whole table on this database."
+    help = "Check the query plan of each SQL statement for scans or sorts of a whole table."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
-            "--queue", help="Plan for this queue; PGJOBS['DEFAULT_QUEUE'] unless given."
+            "--queue", help="The queue to plan for. Defaults to PGJOBS['DEFAULT_QUEUE']."
         )
         add_json_option(parser)
 
@@ -38,11 +36,14 @@ class Command(ShardCommand):
                 connection, queue=options["queue"] or settings.default_queue
             )
         bad = [verdict for verdict in verdicts if verdict.problems]
-        facts = [asdict(verdict) for verdict in verdicts]
-        write_answer(self.stdout, facts, self._lines_of(verdicts), options)
+        if options["json"]:
+            self.stdout.write(as_json([asdict(verdict) for verdict in verdicts]))
+        else:
+            # Not write_result(), which would escape the color codes.
+            self.stdout.write("\n".join(self._lines_of(verdicts)))
         if bad:
             raise CommandError(
-                f"{len(bad)} of {len(verdicts)} statements read more than they need. Compare the "
+                f"{len(bad)} of {len(verdicts)} statements read too many rows. Compare the "
                 "indexes with docs/reference/schema.md, run ANALYZE, and check planner settings."
             )
 

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_groups``: make groups of users with permissions for jobs."""
+"""``manage.py pgjobs_groups``: create auth groups with permissions for jobs."""
 
 from __future__ import annotations
 
@@ -6,14 +6,15 @@ from argparse import ArgumentParser
 from typing import Any
 
 from ...administration.groups import make_groups
-from ..answers import add_json_option, write_answer
+from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
 
 class Command(DatabaseCommand):
-    """Make the groups, or complete them after an upgrade."""
-
-    help = "Make the groups Job viewers, Job operators and Job administrators."
+    help = (
+        "Create the auth groups Job viewers, Job operators and Job administrators, or add their "
+        "missing permissions after an upgrade."
+    )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_json_option(parser)
@@ -21,4 +22,4 @@ class Command(DatabaseCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         added = make_groups()
         lines = (f"{name}: {permissions} permissions added" for name, permissions in added.items())
-        write_answer(self.stdout, added, lines, options)
+        write_result(self.stdout, added, lines, options)

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_health``: print the state of the site as JSON."""
+"""``manage.py pgjobs_health``: print the health of the deployment as JSON."""
 
 from __future__ import annotations
 
@@ -19,20 +19,16 @@ from ..shard_command import PrintingCommand, add_shard_option, chosen_shards
 
 
 class Command(PrintingCommand):
-    """Print the health check, as JSON."""
-
-    help = (
-        "Print the state of queues, workers and maintenance, as JSON; exit 1 if it has problems."
-    )
+    help = "Print the health of queues, workers and maintenance as JSON. Exits with 1 on problems."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_shard_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        answers = ask_each(_check, chosen_shards(options))
-        answer = _joined(answers) if get_settings().shards else answers[get_settings().database]
-        self.stdout.write(json.dumps(answer, indent=2))
-        sys.exit(0 if answer["is_healthy"] else 1)
+        shards = ask_each(_check, chosen_shards(options))
+        health = _joined(shards) if get_settings().shards else shards[get_settings().database]
+        self.stdout.write(json.dumps(health, indent=2))
+        sys.exit(0 if health["is_healthy"] else 1)
 
 
 def _check() -> dict[str, Any]:
@@ -46,12 +42,12 @@ def _check() -> dict[str, Any]:
     except CommandError as error:
         return {"is_healthy": False, "problems": [str(error)]}
     except psycopg.Error as error:
-        problem = f"The tables of jobs cannot be read: {first_line(error)}. Run pgjobs_doctor."
+        problem = f"The job tables cannot be read: {first_line(error)}. Run pgjobs_doctor."
         return {"is_healthy": False, "problems": [problem]}
 
 
 def _joined(shards: dict[str, dict[str, Any]]) -> dict[str, Any]:
-    """Return the health of all shards, with the keys at the top that a probe looks at."""
+    """Combine the health of all shards, with the keys that a probe checks at the top level."""
     return {
         "is_healthy": all(shard["is_healthy"] for shard in shards.values()),
         "problems": [f"{alias}: {text}" for alias in shards for text in shards[alias]["problems"]],

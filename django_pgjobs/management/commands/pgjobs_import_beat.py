@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_import_beat``: take over the periodic tasks of django-celery-beat."""
+"""``manage.py pgjobs_import_beat``: import the periodic tasks of django-celery-beat."""
 
 from __future__ import annotations
 
@@ -10,21 +10,19 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...celery.periodic_tasks import ImportedTask, import_periodic_tasks
-from ..answers import add_json_option, write_answer
+from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
 
 class Command(DatabaseCommand):
-    """Make schedules of the periodic tasks of django-celery-beat."""
-
-    help = "Make schedules of the periodic tasks of django-celery-beat, and disable these."
+    help = "Import django-celery-beat's periodic tasks as schedules, and disable them in beat."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--dry-run", action="store_true", help="Show it, and change nothing.")
+        parser.add_argument("--dry-run", action="store_true", help="Only show what would happen.")
         parser.add_argument(
             "--reverse-priorities",
             action="store_true",
-            help="For Redis, where priority 0 comes first.",
+            help="Use this if Celery's broker is Redis, where 0 is the highest priority.",
         )
         add_json_option(parser)
 
@@ -35,15 +33,15 @@ class Command(DatabaseCommand):
             )
         except LookupError:
             raise CommandError(
-                "There are no periodic tasks: 'django_celery_beat' is not in INSTALLED_APPS."
+                "There is nothing to import: 'django_celery_beat' is not in INSTALLED_APPS."
             ) from None
         facts = [asdict(task) for task in tasks]
-        write_answer(self.stdout, facts, _lines_of(tasks, options), options)
+        write_result(self.stdout, facts, _lines_of(tasks, options), options)
 
 
 def _lines_of(tasks: Sequence[ImportedTask], options: dict[str, Any]) -> Iterator[str]:
     for task in tasks:
-        yield f"{task.name}: {'' if task.is_taken else 'NOT TAKEN. '}{task.text}"
-    taken = sum(task.is_taken for task in tasks)
-    verb = "can be taken" if options["dry_run"] else "taken and disabled in beat"
-    yield f"{taken} of {len(tasks)} {verb}."
+        yield f"{task.name}: {'' if task.is_taken else 'NOT IMPORTED. '}{task.text}"
+    imported = sum(task.is_taken for task in tasks)
+    verb = "can be imported" if options["dry_run"] else "imported and disabled in beat"
+    yield f"{imported} of {len(tasks)} {verb}."

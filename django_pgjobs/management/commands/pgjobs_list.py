@@ -11,9 +11,9 @@ from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob
 from ...observability.durations import local_time
 from ...states import FINAL, JobStatus
-from ..answers import add_json_option, as_json, write_table
-from ..arguments import positive
-from ..job_facts import LARGE, facts_of, since
+from ..arguments import add_job_filter_options, positive
+from ..job_facts import LARGE, add_status_option, facts_of, shown_status, since, stored_status
+from ..output import add_json_option, as_json, write_table
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
@@ -26,20 +26,19 @@ _FILTERS: Final = {
 
 
 class Command(ShardCommand):
-    """Print jobs, the newest first."""
-
-    help = "List jobs, unfinished and finished, the newest first."
+    help = "List finished and unfinished jobs, newest first."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--status", choices=JobStatus.values, help="Those in this status.")
-        parser.add_argument("--queue", help="Those of this queue.")
-        parser.add_argument("--job", help="Those of this name.")
-        parser.add_argument("--tenant", type=int, help="Those of this tenant.")
-        parser.add_argument("--limit", type=positive, default=50, help="Most jobs to print.")
+        add_status_option(parser, JobStatus)
+        add_job_filter_options(parser)
+        parser.add_argument(
+            "--limit", type=positive, default=50, help="Maximum number of jobs. Defaults to 50."
+        )
         add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
+        options["status"] = options["status"] and stored_status(options["status"])
         jobs = _newest(options)
         if options["json"]:
             self.stdout.write(as_json([facts_of(job) for job in jobs]))
@@ -50,7 +49,7 @@ class Command(ShardCommand):
             (
                 (
                     job.pk,
-                    job.status,
+                    shown_status(job.status),
                     f"{local_time(since(job)):%Y-%m-%d %H:%M:%S}",
                     job.queue_name,
                     job.tenant_id or None,
@@ -61,7 +60,7 @@ class Command(ShardCommand):
         )
 
 
-def _newest(options: dict[str, Any]) -> list[Any]:
+def _newest(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
     wanted = {
         column: options[name] for name, column in _FILTERS.items() if options[name] is not None
     }

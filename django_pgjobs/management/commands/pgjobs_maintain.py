@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_maintain``: run maintenance."""
+"""``manage.py pgjobs_maintain``: run the maintenance process."""
 
 from __future__ import annotations
 
@@ -24,20 +24,21 @@ from ..preflight import (
 from ..shard_command import add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
 
-#: Time for the end of the current step, beyond the timeout of a statement.
+#: Extra time after the statement timeout for the current step to finish.
 SLACK: Final = timedelta(seconds=15)
 
 
 class Command(BaseCommand):
-    """Run maintenance until a signal stops it, or once."""
-
-    help = "Reap lost jobs, stage due ones, fire schedules, keep partitions."
+    help = (
+        "Run the maintenance process, which recovers jobs from lost workers, makes due jobs "
+        "pending, fires schedules and manages partitions."
+    )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
             "--once",
             action="store_true",
-            help="Run every service once and exit, for use from cron.",
+            help="Run each maintenance task once and exit, for example from cron.",
         )
         add_shard_option(parser)
         add_alive_file_option(parser)
@@ -64,7 +65,7 @@ def _run_once(settings: PgJobsSettings) -> None:
     failed = Maintainer.from_settings(settings, registry).run_once()
     if failed:
         errors = [f"{name}: {first_line(error)}" for name, error in failed.items()]
-        raise CommandError("Some of maintenance failed. " + "; ".join(errors))
+        raise CommandError("Some maintenance tasks failed. " + "; ".join(errors))
 
 
 def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
@@ -79,7 +80,7 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
         with ThreadPoolExecutor(len(shards), "pgjobs-maintenance") as executor:
             pairs = zip(maintainers, shards, strict=True)
             loops = [executor.submit(run_maintenance, *pair) for pair in pairs]
-            # One that dies ends the process, for its manager to start another.
+            # If one loop dies, exit, so that the process manager starts a new process.
             stop(wait(loops, return_when=FIRST_COMPLETED))
         for loop in loops:
             loop.result()

@@ -12,31 +12,31 @@ from django.db import Error
 
 from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
-from ..answers import add_json_option, write_answer
 from ..arguments import positive
+from ..output import add_json_option, write_result
 from ..preflight import first_line, require_usable_schema
 from ..shard_command import PrintingCommand
 from ..shell_user import shell_user
 
 
 class Command(PrintingCommand):
-    """Hold a tenant, move its jobs, release it."""
-
-    help = "Move the jobs and schedules of a tenant to the shard that gets its new jobs."
+    help = "Move a tenant's jobs and schedules to the shard that its new jobs are routed to."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("tenant", type=int, help="Its number.")
-        parser.add_argument("--from", required=True, metavar="ALIAS", help="Its old shard.")
-        parser.add_argument("--to", required=True, metavar="ALIAS", help="Its new shard.")
+        parser.add_argument("tenant", type=int, help="The tenant id.")
+        parser.add_argument("--from", required=True, metavar="ALIAS", help="The old shard.")
+        parser.add_argument("--to", required=True, metavar="ALIAS", help="The new shard.")
         only = parser.add_mutually_exclusive_group()
-        only.add_argument("--hold", action="store_true", help="Only stop its jobs on both.")
-        only.add_argument("--release", action="store_true", help="Only let them run again.")
+        only.add_argument(
+            "--hold", action="store_true", help="Don't move; only hold its jobs on both shards."
+        )
+        only.add_argument("--release", action="store_true", help="Don't move; only end the hold.")
         parser.add_argument(
             "--timeout",
             type=positive,
             default=PATIENCE.total_seconds(),
             metavar="SECONDS",
-            help="How long to wait for its running jobs.",
+            help="How long to wait for running jobs and locked rows. Defaults to %(default)d.",
         )
         add_json_option(parser)
 
@@ -47,8 +47,8 @@ class Command(PrintingCommand):
             raise CommandError(str(error)) from None
         except Error as error:
             raise CommandError(
-                f"The move was interrupted: {first_line(error)}. No job is lost, but the tenant "
-                "may be held. Run the same command again."
+                f"The move was interrupted: {first_line(error)}. No jobs were lost, but the "
+                "tenant may still be on hold. Run the same command again."
             ) from None
 
     def _move(self, options: dict[str, Any]) -> None:
@@ -63,13 +63,13 @@ class Command(PrintingCommand):
             require_usable_schema(alias)
         if options["hold"]:
             move.hold()
-            write_answer(self.stdout, {"is_held": True}, ["held; none of its jobs runs"], options)
+            write_result(self.stdout, {"is_held": True}, ["held; no jobs are running"], options)
         elif options["release"]:
             move.release()
-            write_answer(self.stdout, {"is_held": False}, ["released"], options)
+            write_result(self.stdout, {"is_held": False}, ["released"], options)
         else:
             moved = move.run()
-            write_answer(self.stdout, moved, _lines_of(moved), options)
+            write_result(self.stdout, moved, _lines_of(moved), options)
 
 
 def _lines_of(moved: Moved) -> Iterator[str]:
@@ -77,8 +77,8 @@ def _lines_of(moved: Moved) -> Iterator[str]:
     yield f"finished jobs moved: {moved.finished}"
     yield f"schedules moved: {moved.schedules}"
     for text, ids in (
-        ("stayed, linked with jobs that do not move", moved.stayed),
-        ("have the key of a job on the new shard, and both will run", moved.twins),
+        ("not moved (linked to jobs that can't move)", moved.stayed),
+        ("duplicates (same idempotency key as a job on the new shard; both run)", moved.twins),
     ):
         if ids:
             yield f"{text}: {', '.join(map(str, ids))}"

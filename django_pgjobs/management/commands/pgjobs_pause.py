@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_pause``: stop claims of queues."""
+"""``manage.py pgjobs_pause``: pause queues."""
 
 from __future__ import annotations
 
@@ -12,14 +12,13 @@ from ..shell_user import shell_user
 
 
 class Command(QueueCommand):
-    """Pause queues."""
-
-    help = "Let no job of these queues begin; running ones go on."
+    help = "Pause queues: no new jobs start, but running jobs continue."
     participle = "paused"
+    unchanged = "already paused"
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         super().add_arguments(parser)
-        parser.add_argument("--until", type=instant, help="When maintenance resumes them.")
+        parser.add_argument("--until", type=instant, help="Resume automatically at this time.")
 
-    def act_on(self, queue: str, options: dict[str, Any]) -> bool:
+    def apply(self, queue: str, options: dict[str, Any]) -> bool:
         return pause(shell_user(), queue, reason=options["reason"], until=options["until"])

@@ -1,8 +1,9 @@
-"""``manage.py pgjobs_purge``: delete jobs for good, by id or by filter."""
+"""``manage.py pgjobs_purge``: permanently delete jobs by id or by filter."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections.abc import Iterator
 from typing import Any
 
 from django.core.management.base import CommandError
@@ -11,68 +12,50 @@ from ...administration.filters import JobFilter, UnfinishedFilter, UnsuccessfulF
 from ...administration.operations import Purge, count_matching, iter_purges, purge
 from ...states import JobStatus
 from ..arguments import instant
+from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
 from ..shell_user import shell_user
 
 
-class Command(MatchingCommand):
-    """Delete jobs that do not run."""
-
-    help = "Delete jobs that do not run, with their attempts. Nothing brings them back."
+class Command(MatchingCommand[JobFilter, Purge]):
+    help = "Permanently delete jobs and their attempts. Running jobs are skipped."
     verb = "purge"
     filters = ("job", "queue", "tenant", "status", "since", "until")
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         super().add_arguments(parser)
-        statuses = [
-            status.value
-            for status in JobStatus
-            if status not in {JobStatus.RUNNING, JobStatus.COMPLETED}
-        ]
-        parser.add_argument(
-            "--status",
-            choices=statuses,
-            help="Those in this status; unfinished ones unless given.",
-        )
-        parser.add_argument("--since", type=instant, help="Those enqueued, or finished, since.")
-        parser.add_argument("--until", type=instant, help="Those enqueued, or finished, before.")
-        parser.add_argument(
-            "--no-input", action="store_true", help="Do not ask before a filter is applied."
-        )
+        excluded = {JobStatus.RUNNING, JobStatus.COMPLETED}
+        statuses = (status for status in JobStatus if status not in excluded)
+        add_status_option(parser, statuses, "Defaults to all unfinished jobs.")
+        jobs = "Only jobs enqueued (if dead or cancelled: finished)"
+        parser.add_argument("--since", type=instant, help=f"{jobs} since this time.")
+        parser.add_argument("--until", type=instant, help=f"{jobs} before this time.")
+        parser.add_argument("--no-input", action="store_true", help="Don't ask for confirmation.")
 
-    def act_on(self, ids: list[int], options: dict[str, Any]) -> None:
-        self._print(purge(shell_user(), ids, reason=options["reason"]), options)
-
-    def act_on_matching(self, filters: dict[str, Any], options: dict[str, Any]) -> None:
+    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> JobFilter:
         is_final = options["status"] in {JobStatus.DEAD, JobStatus.CANCELLED}
-        wanted: JobFilter = (UnsuccessfulFilter if is_final else UnfinishedFilter)(**filters)
-        if options["dry_run"]:
-            self.count(wanted, options)
-            return
-        if not options["no_input"]:
-            _confirm(count_matching(None, wanted))
-        if options["background"]:
-            self.ask(wanted, options)
-            return
-        done: list[Purge] = []
-        try:
-            done.extend(iter_purges(shell_user(), wanted, reason=options["reason"]))
-        finally:
-            # Also after Ctrl-C.
-            self._print(Purge.sum(done), options)
+        return (UnsuccessfulFilter if is_final else UnfinishedFilter)(**filters)
 
-    def _print(self, done: Purge, options: dict[str, Any]) -> None:
+    def confirm(self, wanted: JobFilter, options: dict[str, Any]) -> None:
+        if options["no_input"]:
+            return
+        total = count_matching(None, wanted)
+        try:
+            answer = input(f"Permanently delete {total} jobs? This can't be undone. [yes/no] ")
+        except EOFError:
+            raise CommandError("Can't ask for confirmation. Use --no-input to skip it.") from None
+        if answer != "yes":
+            raise CommandError("Nothing was deleted.")
+
+    def apply(self, ids: list[int], options: dict[str, Any]) -> Purge:
+        return purge(shell_user(), ids, reason=options["reason"])
+
+    def apply_in_batches(self, wanted: JobFilter, options: dict[str, Any]) -> Iterator[Purge]:
+        return iter_purges(shell_user(), wanted, reason=options["reason"])
+
+    def report(self, results: list[Purge], options: dict[str, Any]) -> None:
+        done = Purge.sum(results)
         lines = [f"purged: {len(done.purged)}"]
         if done.skipped:
-            lines.append(f"skipped (running, unknown or busy): {len(done.skipped)}")
-        self.answer(done, lines, options)
-
-
-def _confirm(total: int) -> None:
-    question = f"Delete {total} jobs for good? Nothing brings them back. [yes/no] "
-    try:
-        answer = input(question)
-    except EOFError:
-        raise CommandError("Nobody can be asked. Give --no-input to go ahead.") from None
-    if answer != "yes":
-        raise CommandError("Nothing was deleted.")
+            lines.append(f"skipped (running, not found or locked): {len(done.skipped)}")
+        self.write(done, lines, options)

@@ -1,31 +1,25 @@
-"""``manage.py pgjobs_reschedule``: give waiting jobs another time, or run them now."""
+"""``manage.py pgjobs_reschedule``: change when waiting jobs may start, or run them now."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from dataclasses import asdict
 from typing import Any
-
-from django.core.management.base import CommandError
 
 from ...administration.rescheduling import reschedule
 from ...conf import get_settings
-from ...exceptions import OperationError
-from ..answers import add_json_option, as_json
 from ..arguments import instant
+from ..output import add_json_option, write_result
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
 
 class Command(ShardCommand):
-    """Reschedule waiting jobs."""
-
-    help = "Give waiting jobs another time; without one, they may start at once."
+    help = "Change when waiting jobs may start. Without --at, they may start immediately."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("id", type=int, nargs="+", help="Jobs to reschedule.")
-        parser.add_argument("--at", type=instant, help="Earliest start.")
+        parser.add_argument("id", type=int, nargs="+", help="Ids of the jobs to reschedule.")
+        parser.add_argument("--at", type=instant, help="Earliest start, such as 2026-02-28T03:00.")
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -33,17 +27,12 @@ class Command(ShardCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
-        try:
-            done = reschedule(shell_user(), options["id"], at=options["at"])
-        except OperationError as error:
-            raise CommandError(str(error)) from None
-        if options["json"]:
-            self.stdout.write(as_json(asdict(done)))
-            return
-        self.stdout.write(f"rescheduled: {len(done.rescheduled)}")
-        for name, ids in (
+        done = reschedule(shell_user(), options["id"], at=options["at"])
+        lines = [f"rescheduled: {len(done.rescheduled)}"]
+        for label, ids in (
             ("would have expired by then", done.expiring),
-            ("skipped (running, finished, unknown or busy)", done.skipped),
+            ("skipped (running, finished, not found or locked)", done.skipped),
         ):
             if ids:
-                self.stdout.write(f"{name}: {len(ids)}: {', '.join(map(str, ids))}")
+                lines.append(f"{label}: {len(ids)}: {', '.join(map(str, ids))}")
+        write_result(self.stdout, done, lines, options)

@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_resume``: allow claims of queues again."""
+"""``manage.py pgjobs_resume``: resume paused queues."""
 
 from __future__ import annotations
 
@@ -10,10 +10,9 @@ from ..shell_user import shell_user
 
 
 class Command(QueueCommand):
-    """Resume queues."""
-
-    help = "Let jobs of these queues begin again."
+    help = "Resume paused queues, so that their jobs can start again."
     participle = "resumed"
+    unchanged = "was not paused"
 
-    def act_on(self, queue: str, options: dict[str, Any]) -> bool:
+    def apply(self, queue: str, options: dict[str, Any]) -> bool:
         return resume(shell_user(), queue, reason=options["reason"])

@@ -15,25 +15,25 @@ from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    """Print a script that limits each process to what it does."""
-
     help = (
-        "Print the GRANTs for existing database roles: manage.py pgjobs_roles --worker NAME | psql"
+        "Print an SQL script that grants existing database roles only the privileges they need. "
+        "Example: manage.py pgjobs_roles --worker NAME | psql"
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         for role, purpose in ROLES.items():
-            parser.add_argument(f"--{role}", metavar="NAME", help=f"Role that {purpose}.")
+            parser.add_argument(f"--{role}", metavar="NAME", help=f"The role that {purpose}.")
         parser.add_argument(
             "--row-security",
             action="store_true",
-            help="Let producer and reader see only rows of the tenant in app.tenant_id.",
+            help="Add row-level security policies that limit the producer and reader roles to the "
+            "tenant in app.tenant_id.",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
         names = {role: options[role] for role in ROLES if options[role]}
         if not names:
-            raise CommandError(f"Name a role for {', '.join(f'--{role}' for role in ROLES)}.")
+            raise CommandError(f"Specify at least one of {', '.join(f'--{r}' for r in ROLES)}.")
         settings = get_settings()
         require_schema(settings.database)
         connection = connections[settings.database]

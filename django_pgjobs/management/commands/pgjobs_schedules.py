@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_schedules``: show, pause, resume, run or synchronise schedules."""
+"""``manage.py pgjobs_schedules``: list, pause, resume, run or synchronize schedules."""
 
 from __future__ import annotations
 
@@ -11,36 +11,39 @@ from typing import Any
 from django.conf import settings
 from django.core.management.base import CommandError
 
+from ...administration.actors import Actor
 from ...administration.declared_schedules import compare, synchronise
 from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.previews import preview
-from ...exceptions import InvalidSchedule, OperationError
+from ...exceptions import InvalidSchedule
 from ...models import CronSchedule
-from ..answers import add_json_option, write_answer
+from ..output import add_json_option, write_result
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 
 
 class Command(ShardCommand):
-    """Show schedules with their next times, and act on them."""
-
-    help = "Show schedules and when they are due next; pause, resume, run or synchronise them."
+    help = "List schedules with their next scheduled times, or pause, resume, run or sync them."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("name", nargs="*", help="Schedules; all unless given.")
-        parser.add_argument("--tenant", type=int, help="Those of this tenant.")
-        parser.add_argument("--next", type=int, default=1, help="How many times to show.")
-        parser.add_argument("--cron", help="Show when this expression is due, and nothing else.")
-        parser.add_argument("--timezone", default=settings.TIME_ZONE, help="Of --cron.")
-        act = parser.add_mutually_exclusive_group()
-        act.add_argument("--pause", action="store_true", help="Pause the schedules named.")
-        act.add_argument("--resume", action="store_true", help="Resume the schedules named.")
-        act.add_argument("--run", action="store_true", help="Enqueue the jobs of those named.")
-        act.add_argument("--sync", action="store_true", help="Write what the code declares.")
-        act.add_argument("--diff", action="store_true", help="Show what --sync would write.")
+        parser.add_argument("name", nargs="*", help="Schedule names. Defaults to all schedules.")
+        parser.add_argument("--tenant", type=int, help="Only schedules of this tenant.")
+        parser.add_argument("--next", type=int, default=1, help="How many upcoming times to show.")
+        parser.add_argument("--cron", help="Only preview the next times of this cron expression.")
+        parser.add_argument(
+            "--timezone", default=settings.TIME_ZONE, help="For --cron. Defaults to TIME_ZONE."
+        )
+        only = parser.add_mutually_exclusive_group()
+        only.add_argument("--pause", action="store_true", help="Pause the named schedules.")
+        only.add_argument("--resume", action="store_true", help="Resume the named schedules.")
+        only.add_argument("--run", action="store_true", help="Run the named schedules now.")
+        only.add_argument(
+            "--sync", action="store_true", help="Write the declared schedules to the database."
+        )
+        only.add_argument("--diff", action="store_true", help="Show what --sync would change.")
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -53,34 +56,34 @@ class Command(ShardCommand):
     def handle(self, *args: Any, **options: Any) -> None:
         try:
             self._handle(options)
-        except (InvalidSchedule, OperationError) as error:
+        except InvalidSchedule as error:
             raise CommandError(str(error)) from None
 
     def _handle(self, options: dict[str, Any]) -> None:
         if options["cron"] is not None:
             times = _next_times(options["cron"], options["timezone"], options["next"])
-            write_answer(self.stdout, times, _lines_of_times(times), options)
+            write_result(self.stdout, times, _lines_of_times(times), options)
             return
         require_schema(get_settings().database)
         if options["sync"] or options["diff"]:
             changes = synchronise(registry) if options["sync"] else compare(registry)
-            write_answer(self.stdout, changes, [str(changes)], options)
+            write_result(self.stdout, changes, [str(changes)], options)
             return
-        acts: dict[str, Callable[[Any, int], Any]] = {
+        actions: dict[str, Callable[[Actor, int], object]] = {
             "pause": pause_schedule,
             "resume": resume_schedule,
             "run": run_schedule,
         }
-        chosen = [act for name, act in acts.items() if options[name]]
+        chosen = [action for name, action in actions.items() if options[name]]
         if chosen and not options["name"]:
-            raise CommandError("Name the schedules.")
+            raise CommandError("--pause, --resume and --run require at least one schedule name.")
         schedules = self._find(options)
         for schedule in schedules:
-            for act in chosen:
-                act(shell_user(), schedule.pk)
+            for action in chosen:
+                action(shell_user(), schedule.pk)
                 schedule.refresh_from_db()
         facts = [_facts_of(schedule, options["next"]) for schedule in schedules]
-        write_answer(self.stdout, facts, chain.from_iterable(map(_lines_of, facts)), options)
+        write_result(self.stdout, facts, chain.from_iterable(map(_lines_of, facts)), options)
 
     def _find(self, options: dict[str, Any]) -> list[CronSchedule]:
         found = CronSchedule.objects.order_by("name", "tenant_id")
@@ -91,12 +94,12 @@ class Command(ShardCommand):
         rows = list(found.filter(name__in=options["name"]))
         missing = set(options["name"]) - {row.name for row in rows}
         if missing:
-            raise CommandError(f"There is no schedule called {', '.join(sorted(missing))}.")
+            raise CommandError(f"No such schedule: {', '.join(sorted(missing))}.")
         return rows
 
 
 def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
-    """Return what is known of a schedule, with its next times if it is going to fire."""
+    """Return a schedule's fields, with its next scheduled times if it is going to fire."""
     fires = schedule.enabled and schedule.removed_at is None and not schedule.problem
     return {
         "name": schedule.name,
@@ -112,7 +115,7 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
 
 
 def _next_times(expression: str, timezone: str, count: int) -> list[dict[str, Any]]:
-    return [asdict(slot) for slot in preview(expression, timezone, count=count)]
+    return [asdict(tick) for tick in preview(expression, timezone, count=count)]
 
 
 def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
@@ -128,5 +131,5 @@ def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
 
 
 def _lines_of_times(times: list[dict[str, Any]]) -> Iterator[str]:
-    for slot in times:
-        yield f"  {slot['at']:%a %Y-%m-%d %H:%M:%S %Z %z}  {slot['note']}".rstrip()
+    for tick in times:
+        yield f"  {tick['at']:%a %Y-%m-%d %H:%M:%S %Z %z}  {tick['note']}".rstrip()

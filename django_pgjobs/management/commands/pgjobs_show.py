@@ -8,21 +8,19 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...conf import get_settings
-from ...models import ActiveJob, JobAttempt
-from ..answers import add_json_option, as_json, printable, write_table
+from ...models import ActiveJob, CompletedJob, JobAttempt
 from ..arguments import identifier
-from ..job_facts import facts_of
+from ..job_facts import facts_of, shown_status
+from ..output import add_json_option, as_json, printable, write_table
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    """Print a job and its attempts."""
-
-    help = "Show a job: its arguments, its attempts, its result or error."
+    help = "Show a job with its arguments, its attempts, and its result or error."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("id", type=identifier, help="Of the job.")
+        parser.add_argument("id", type=identifier, help="The job id.")
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -32,7 +30,9 @@ class Command(ShardCommand):
         require_schema(get_settings().database)
         history = ActiveJob.objects.history_of(options["id"])
         if history is None:
-            raise CommandError(f"There is no job {options['id']}, or its retention is over.")
+            raise CommandError(
+                f"Job {options['id']} doesn't exist. It may be past the retention period."
+            )
         facts = {} if history.job is None else facts_of(history.job) | _details_of(history.job)
         attempts = [_facts_of_attempt(attempt) for attempt in history.attempts]
         if options["json"]:
@@ -40,7 +40,8 @@ class Command(ShardCommand):
             return
         for name, value in facts.items():
             if value is not None:
-                self.stdout.write(f"{name}: {printable(_text_of(value))}")
+                text = shown_status(value) if name == "status" else _text_of(value)
+                self.stdout.write(f"{name}: {printable(text)}")
         if attempts:
             tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
             self.stdout.write("")
@@ -50,7 +51,7 @@ class Command(ShardCommand):
                 self.stdout.write(f"\n{printable(tracebacks[-1])}")
 
 
-def _details_of(job: Any) -> dict[str, Any]:
+def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
     return {name: getattr(job, name, None) for name in names}
 

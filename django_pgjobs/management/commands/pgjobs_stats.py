@@ -1,4 +1,4 @@
-"""``manage.py pgjobs_stats``: print what each queue has, and how fast it goes."""
+"""``manage.py pgjobs_stats``: print the backlog and throughput of each queue."""
 
 from __future__ import annotations
 
@@ -13,15 +13,13 @@ from ...observability.health import read_queue_states
 from ...observability.scaling import wanted_slots
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.statistics import read_statistics
-from ..answers import add_json_option, as_json, write_table
+from ..output import add_json_option, as_json, write_table
 from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 
 class Command(ShardCommand):
-    """Print figures of the queues."""
-
-    help = "Show what each queue has, how long jobs wait there, and how many it completes."
+    help = "Show the backlog, wait time, workers and throughput of each queue."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_json_option(parser)

@@ -20,81 +20,85 @@ from ..worker_process import run_worker, supervise
 
 
 class Command(BaseCommand):
-    """Run a worker until it is told to stop, or until nothing is left to run."""
-
-    help = "Run jobs until SIGTERM or SIGINT, then drain; a later signal exits at once."
+    help = (
+        "Run a worker. On SIGTERM or SIGINT it shuts down gracefully; on a second signal it exits "
+        "immediately."
+    )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
             "--queues",
             type=queues,
-            help="Queues to serve with their weights, as in critical=5,default=3,bulk. "
-            "Every queue there is unless given.",
+            help="Queues to process, with optional weights, as in critical=5,default=3,bulk. "
+            "Defaults to all queues.",
         )
         parser.add_argument(
             "--strict",
             action="store_true",
-            help="Serve the queues strictly in the order of --queues.",
+            help="Process the queues strictly in the order of --queues, ignoring weights.",
         )
         parser.add_argument(
-            "--concurrency", type=positive, help="Jobs to run at a time in threads."
+            "--concurrency",
+            type=positive,
+            help="Number of jobs to run concurrently in threads. Defaults to "
+            "PGJOBS['CONCURRENCY'].",
         )
         parser.add_argument(
             "--async-concurrency",
             type=positive,
-            help="Jobs defined with async def to run at a time in an event loop.",
+            help="Number of async jobs to run concurrently in the event loop. Defaults to "
+            "PGJOBS['ASYNC_CONCURRENCY'].",
         )
         parser.add_argument(
             "--pool",
             choices=[THREADS, PROCESSES],
             default=THREADS,
-            help="Where to run handlers that declare no pool: in threads, or in processes.",
+            help="Where to run sync handlers that don't declare a pool. Defaults to threads.",
         )
         parser.add_argument(
-            "--process-concurrency", type=positive, help="Jobs to run at a time in processes."
+            "--process-concurrency",
+            type=positive,
+            help="Number of jobs to run concurrently in the process pool. Defaults to "
+            "PGJOBS['PROCESS_CONCURRENCY'].",
         )
         parser.add_argument(
             "--processes",
             type=positive,
-            help="Run so many workers, each a process of its own, and restart those that end.",
+            help="Run this many worker processes under a supervisor that restarts any that exit.",
         )
         parser.add_argument(
             "--maintain",
             action="store_true",
-            help="Run maintenance in this process too, for small sites.",
+            help="Also run maintenance, so that small projects need no pgjobs_maintain process.",
         )
         parser.add_argument(
             "--reload",
             action="store_true",
-            help="Restart when the code changes, for development.",
+            help="Restart when the code changes. For development; requires DEBUG = True.",
         )
         parser.add_argument(
             "--until-empty",
             action="store_true",
-            help="Exit when no job is left that could run now, for scripts: with 0, or with 5 if "
-            "one has died.",
+            help="Exit when no more jobs are ready to run. The exit code is 5 if a job died, and "
+            "0 otherwise.",
         )
         add_shard_option(parser)
         parser.add_argument(
             "--steal",
             action="store_true",
-            help="Take jobs of the other shards too, while those of --shard have none.",
+            help="Also take jobs from the other shards while those given with --shard are idle.",
         )
         add_alive_file_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
         if options["reload"]:
-            _refuse_reload(options)
+            _check_reload(options)
         if options["until_empty"] and (options["processes"] is not None or options["reload"]):
-            raise CommandError(
-                "--until-empty is for one worker that ends. Leave out --processes and --reload."
-            )
+            raise CommandError("--until-empty can't be combined with --processes or --reload.")
         if options["alive_file"] and options["processes"] is not None:
-            raise CommandError("--alive-file is for one worker. Leave out --processes.")
+            raise CommandError("--alive-file can't be combined with --processes.")
         if options["strict"] and options["queues"] is None:
-            raise CommandError(
-                "--strict keeps to the order of --queues. Name them, most urgent first."
-            )
+            raise CommandError("--strict requires --queues. List the most urgent queue first.")
         settings = get_settings()
         worker_options = WorkerOptions(
             queues=options["queues"],
@@ -117,18 +121,18 @@ class Command(BaseCommand):
         supervise(options["processes"], worker_options, maintains=options["maintain"])
 
 
-def _refuse_reload(options: dict[str, Any]) -> None:
+def _check_reload(options: dict[str, Any]) -> None:
     if not django_settings.DEBUG:
         raise CommandError(
-            "--reload is for development, and settings.DEBUG is False. Where jobs matter, restart "
-            "the worker with each deploy."
+            "--reload is for development, but settings.DEBUG is False. In production, restart the "
+            "worker on each deploy."
         )
     if options["processes"] is not None:
-        raise CommandError("--reload is for one worker. Leave out --processes.")
+        raise CommandError("--reload can't be combined with --processes.")
 
 
 def queues(text: str) -> dict[str, int]:
-    """Return the weights of ``--queues``."""
+    """Parse ``--queues`` into weights by queue name."""
     try:
         return parse_queues(text)
     except ValueError as error:

@@ -1,4 +1,4 @@
-"""Django's ``sqlsequencereset``, extended to our sequences that belong to no auto field."""
+"""Django's ``sqlsequencereset``, extended to our sequences that don't belong to an auto field."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from django.core.management.commands import sqlsequencereset
 
 
 class Command(sqlsequencereset.Command):
-    """Print the SQL that resets sequences. Other apps get Django's own."""
+    """Print the SQL that resets sequences. The output for other apps is unchanged."""
 
     def handle_app_config(self, app_config: AppConfig, **options: Any) -> Any:
         statements = super().handle_app_config(app_config, **options)

@@ -1,4 +1,4 @@
-"""Answers of the commands: tables and lines for people, JSON for programs."""
+"""Command output: tables and lines for people, JSON for scripts."""
 
 from __future__ import annotations
 
@@ -12,31 +12,31 @@ from typing import Any, Final
 from django.core.management.base import OutputWrapper
 from django.core.serializers.json import DjangoJSONEncoder
 
-#: Control characters but newline and tab.
+#: Control characters other than newline and tab.
 _CONTROLS: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
 
 
 def add_json_option(parser: ArgumentParser) -> None:
-    """Let a command answer in JSON."""
-    parser.add_argument("--json", action="store_true", help="Print JSON, for programs.")
+    """Add ``--json``."""
+    parser.add_argument("--json", action="store_true", help="Print the result as JSON.")
 
 
-def as_json(facts: Any) -> str:
-    """Return JSON; times in ISO 8601, durations as there."""
-    return json.dumps(facts, indent=2, cls=DjangoJSONEncoder)
+def as_json(data: Any) -> str:
+    """Return indented JSON, with times and durations in ISO 8601 format."""
+    return json.dumps(data, indent=2, cls=DjangoJSONEncoder)
 
 
 def printable(value: object) -> str:
-    """Return text without escape sequences: an error may quote whatever a stranger has sent."""
+    """Escape terminal control characters, because an error may quote untrusted input."""
     return _CONTROLS.sub(lambda found: ascii(found[0])[1:-1], str(value))
 
 
-def write_answer(
-    out: OutputWrapper, facts: Any, lines: Iterable[str], options: dict[str, Any]
+def write_result(
+    out: OutputWrapper, data: Any, lines: Iterable[str], options: dict[str, Any]
 ) -> None:
-    """Print a result: lines for people, or with ``--json`` the facts, or those of a dataclass."""
+    """Print ``lines``, or with ``--json`` print ``data``: a dict, a list or a dataclass."""
     if options["json"]:
-        out.write(as_json(facts if isinstance(facts, dict | list) else asdict(facts)))
+        out.write(as_json(data if isinstance(data, dict | list) else asdict(data)))
         return
     for line in lines:
         out.write(printable(line))
