@@ -1,7 +1,7 @@
-"""Embedded worker: run jobs in threads of the web process, for small sites and for development.
+"""The embedded worker: runs jobs in threads of the web process, for small projects or development.
 
-Beside a web server with forked processes, each of them gets a worker with its first request: a
-thread that was started before the fork would not be there afterwards.
+The worker starts on a process's first request, because threads don't survive a fork. With a
+preforking web server, each process gets its own worker.
 """
 
 from __future__ import annotations
@@ -33,10 +33,10 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
 
-#: Pause before a worker that has failed is replaced.
+#: The pause before a failed worker is replaced.
 _RESTART_AFTER: Final = timedelta(seconds=5)
 
-#: Seconds for the last outcomes, beyond the shutdown timeout.
+#: Extra seconds after the shutdown timeout for recording the last outcomes.
 _SLACK: Final = 5.0
 
 _UID: Final = "django_pgjobs.embedded"
@@ -48,20 +48,21 @@ def run_worker_here(
     concurrency: int = 2,
     maintains: bool = True,
 ) -> None:
-    """Run jobs in threads of this process from its next request on.
+    """Run jobs in threads of this process, starting with its next request.
 
-    For ``wsgi.py`` or ``asgi.py``. When the process exits, the worker drains.
+    Call this in ``wsgi.py`` or ``asgi.py``. The worker shuts down gracefully when the process
+    exits.
 
     Args:
-        queues: to serve, with their weights; None for all.
-        concurrency: jobs to run at a time.
-        maintains: run maintenance here too: schedules, retries of lost jobs and so on.
+        queues: The queues to serve, with their weights. Defaults to all queues.
+        concurrency: How many jobs to run at once.
+        maintains: Whether to also run maintenance: cron schedules, retries of lost jobs and so on.
 
     Raises:
-        OperationError: the number makes no sense.
+        OperationError: ``concurrency`` is not a positive integer.
     """
     if type(concurrency) is not int or concurrency < 1:
-        raise OperationError(f"concurrency must be a whole number above 0, not {concurrency!r}.")
+        raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
     settings = get_settings()
     options = WorkerOptions(
         queues=queues,
@@ -77,12 +78,7 @@ def run_worker_here(
 
 @dataclass(slots=True)
 class EmbeddedWorker:
-    """A worker in threads of a process that does something else. Started once in each process.
-
-    Args:
-        options: of the worker.
-        maintains: run maintenance too.
-    """
+    """A worker, and optionally maintenance, in background threads. Starts once per process."""
 
     options: WorkerOptions
     maintains: bool
@@ -92,14 +88,14 @@ class EmbeddedWorker:
     _worker: Worker | None = None
 
     def ensure_started(self, **kwargs: Any) -> None:
-        """Start the worker, unless this process has done so."""
+        """Start the worker, unless it is already running in this process."""
         if self._pid == os.getpid():
             return
         with self._starting:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
-        # It needs the models, and wsgi.py imports this module before Django is set up.
+        # This imports the models, and wsgi.py imports this module before Django is set up.
         from .maintenance.maintainer import Maintainer  # noqa: PLC0415
 
         QueryMonitor(comments=self.options.settings.comment_queries).start()
@@ -119,10 +115,10 @@ class EmbeddedWorker:
 
     def _run_if_usable(self, run: Callable[[], object]) -> None:
         for settings in self.options.served:
-            # Worker and maintenance wait for the server themselves.
+            # If the database is down, the worker and maintenance wait for it themselves.
             with suppress(OperationalError):
                 if problem := explain_unusable(settings.database):
-                    logger.error("no jobs run in this process. %s", problem)
+                    logger.error("the embedded worker cannot run jobs. %s", problem)
                     return
         run()
 
@@ -131,7 +127,7 @@ class EmbeddedWorker:
             worker = self._worker = Worker(self.options, registry)
             if self._stopping.is_set() or worker.run() is StopReason.ASKED:
                 return
-            logger.error("the embedded worker has ended, another one follows")
+            logger.error("the embedded worker stopped unexpectedly and will be restarted")
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 
     def _stop(

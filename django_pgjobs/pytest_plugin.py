@@ -1,6 +1,6 @@
-"""The plugin of pytest, which installs itself with the package.
+"""The pytest plugin, which is registered automatically when the package is installed.
 
-pytest imports it before there are settings: so nothing here imports the package's models.
+pytest imports it before Django's settings are configured, so it must not import any models.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ import pytest
 
 @pytest.fixture
 def pgjobs(db: None) -> ModuleType:
-    """Return ``django_pgjobs.testing``, for a test that may use the database."""
+    """Return ``django_pgjobs.testing``, and give the test access to the database."""
     from . import testing  # noqa: PLC0415
 
     return testing

@@ -84,7 +84,7 @@ HOSTILE = {
 
 @contextmanager
 def hostile_log(error):
-    """Have the package's log raise ``error`` at each line."""
+    """Make the package's logger raise ``error`` on every record."""
 
     class Down(logging.Handler):
         def emit(self, record):

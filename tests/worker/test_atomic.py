@@ -81,7 +81,7 @@ def test_a_failure_leaves_no_effect(run, error):
 
 @pytest.mark.parametrize("error", [RuntimeError("no mail"), SystemExit(1)])
 def test_a_commit_hook_that_raises_leaves_the_job_completed(run, caplog, error):
-    """The success is on record by then: neither log nor signals may call it a failure."""
+    """The success is already committed, so neither log nor signals may report a failure."""
     reported = []
 
     def hook():
@@ -105,7 +105,7 @@ def test_a_commit_hook_that_raises_leaves_the_job_completed(run, caplog, error):
     assert reported == [Outcome.COMPLETED]
     hook_error, end = caplog.records
     assert (hook_error.levelname, hook_error.exc_info[1]) == ("ERROR", error)
-    assert hook_error.getMessage().startswith("An on_commit hook raised an error.")
+    assert "on_commit" in hook_error.getMessage()
     assert end.getMessage().startswith("job completed:")
 
 
@@ -124,7 +124,7 @@ def test_an_effect_is_rolled_back_when_the_lease_was_lost(run, connection):
 
 
 def test_a_job_cancelled_meanwhile_leaves_no_effect(run, connection):
-    """It ends as cancelled, and can be redriven: then the effect would be there twice."""
+    """A cancelled job can be redriven, which would otherwise apply its effect twice."""
 
     def handler():
         Group.objects.create(name="effect")
@@ -151,9 +151,9 @@ def test_a_broken_transaction_is_a_failure(run):
     assert Group.objects.count() == 0
 
 
-def test_an_atomic_coroutine_is_refused():
+def test_an_atomic_coroutine_is_rejected():
     async def handler():
         pass
 
-    with pytest.raises(InvalidHandler, match="atomic needs a handler defined with def"):
+    with pytest.raises(InvalidHandler, match=r"atomic.* def\b"):
         JobDefinition(name="tests.atomic", function=handler, atomic=True)

@@ -1,4 +1,4 @@
-"""Nothing of a handler is left on a thread's connections, whenever it connected."""
+"""A thread's connections are reset after each handler, whenever the thread connected."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ def in_new_thread(tables):
 
 
 def leave_transaction_open():
-    """Do as a handler does that begins a transaction and forgets about it."""
+    """Start a transaction and leave it open, as a careless handler would."""
     connection.set_autocommit(False)
     assert connection.in_atomic_block or not connection.autocommit
 
 
 def is_clean():
-    """Say whether the thread's connection is as a handler should find it."""
+    """Return whether the thread's connection is clean."""
     return connection.connection is None or connection.autocommit
 
 
-def test_a_thread_is_cleaned_that_connects_after_a_first_job_without(in_new_thread):
+def test_a_thread_that_first_connects_in_a_later_job_is_cleaned(in_new_thread):
     def run_two_jobs():
         clean_connections()
         leave_transaction_open()
@@ -41,7 +41,7 @@ def test_a_thread_is_cleaned_that_connects_after_a_first_job_without(in_new_thre
     assert in_new_thread(run_two_jobs)
 
 
-def test_a_thread_is_cleaned_that_connected_before_anybody_was_told(in_new_thread):
+def test_a_thread_that_connected_before_the_import_is_cleaned(in_new_thread):
     def run_a_job():
         with mute_signals(connection_created):
             leave_transaction_open()

@@ -1,4 +1,4 @@
-"""Each step of a job takes effect once, whatever becomes of its workers."""
+"""Each step of a job takes effect once, even if its workers crash."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ def effects() -> list[str]:
     return sorted(Group.objects.values_list("name", flat=True))
 
 
-def test_the_next_attempt_goes_on_from_the_last_step_that_was_committed(connection, worker):
+def test_the_next_attempt_resumes_from_the_last_committed_step(connection, worker):
     noop.enqueue()
     _, first = begin(worker)
     assert first.cursor is None
@@ -83,7 +83,7 @@ def test_an_attempt_that_has_lost_its_job_cannot_do_a_step(connection, worker):
     step(zombie, 0)
     lose(connection)
 
-    with pytest.raises(LeaseLost, match="goes on from what was committed"):
+    with pytest.raises(LeaseLost, match=str(zombie.id)):
         step(zombie, 1)
     job, owner = begin(worker)
     step(owner, owner.cursor)
@@ -130,7 +130,7 @@ def test_values_are_those_of_arguments(worker):
         context.save_cursor(object())
 
 
-def test_a_redriven_job_goes_on_where_it_died(connection, worker):
+def test_a_redriven_job_resumes_from_its_cursor(connection, worker):
     job = noop.enqueue()
     begun, context = begin(worker)
     step(context, 0)
@@ -142,7 +142,7 @@ def test_a_redriven_job_goes_on_where_it_died(connection, worker):
     assert begin(worker)[1].cursor == 1
 
 
-def test_a_cursor_goes_with_the_history_of_its_job(connection):
+def test_a_cursor_is_deleted_with_the_history_of_its_job(connection):
     then = factories.server_now() - timedelta(days=3)
     create_partition(
         connection, table="jobs_completed", day=then.date(), lock_timeout=timedelta(seconds=10)

@@ -22,7 +22,7 @@ def watch():
 
 
 def spin(rounds: int = 3_000_000_000) -> None:
-    """Be busy; for half a minute, on a fast machine, if nothing puts an end to it."""
+    """Spin until interrupted, or for about half a minute on a fast machine."""
     for _ in range(rounds):
         pass
 
@@ -53,7 +53,7 @@ def spinning_collector():
     gc.enable()
 
 
-def test_one_that_is_lost_in_a_destructor_is_raised_again(watch):
+def test_a_timeout_lost_in_a_destructor_is_raised_again(watch):
     def handler():
         Spinning()
         spin()
@@ -62,7 +62,7 @@ def test_one_that_is_lost_in_a_destructor_is_raised_again(watch):
         handler()
 
 
-def test_one_that_is_lost_in_the_garbage_collector_is_raised_again(watch, spinning_collector):
+def test_a_timeout_lost_in_the_garbage_collector_is_raised_again(watch, spinning_collector):
     def handler():
         gc.collect()
         spin()
@@ -101,7 +101,7 @@ def test_a_deadline_that_passes_at_the_last_moment_raises_inside_the_block(watch
     assert raised_inside or deadline.has_passed
 
 
-def test_what_has_ended_in_time_is_not_kept_until_its_deadline(watch):
+def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
     class Argument:
         pass
 
@@ -116,7 +116,7 @@ def test_what_has_ended_in_time_is_not_kept_until_its_deadline(watch):
     assert sum(reference() is not None for reference in kept) <= 1_001
 
 
-def test_a_deadline_among_many_that_have_ended_passes_all_the_same(watch):
+def test_a_deadline_survives_the_rebuild_of_the_heap(watch):
     def drop_many_and_spin():
         for _ in range(3_000):
             watch.drop(ended := Deadline(watch, 3600.0))

@@ -1,4 +1,4 @@
-"""Handlers in an event loop: many at once, none in the way of another."""
+"""The async pool: many handlers run concurrently without affecting each other."""
 
 from __future__ import annotations
 
@@ -19,6 +19,7 @@ from django.utils import timezone, translation
 
 from django_pgjobs import Cancel, JobContext, Retry, signals
 from django_pgjobs.definitions.arguments.payloads import encode_unkept
+from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
@@ -32,12 +33,12 @@ from django_pgjobs.worker.run.execution import AsyncExecution
 from tests.fix_workers import wait_until
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 
-#: Seconds that no test waits.
+#: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
 
 
 class Loop:
-    """A loop pool, and what came of its attempts."""
+    """A loop pool that records the outcomes of its attempts."""
 
     def __init__(self, size=100, *, threads=2, grace=PATIENCE, patience=PATIENCE):
         self.registry = Registry()
@@ -165,7 +166,7 @@ def test_hundreds_run_at_the_same_time(make_loop):
     assert outcomes == [Success(number, number + 100, None) for number in range(1, 501)]
 
 
-def test_no_more_run_at_a_time_than_there_are_places(make_loop):
+def test_concurrency_is_limited_to_the_number_of_slots(make_loop):
     loop = make_loop(size=7)
     now, most = 0, 0
     full = asyncio.Event()
@@ -185,7 +186,7 @@ def test_no_more_run_at_a_time_than_there_are_places(make_loop):
     assert most == 7
 
 
-def test_what_ends_together_is_finished_together(make_loop):
+def test_outcomes_of_one_loop_iteration_are_finished_together(make_loop):
     loop = make_loop(size=50)
 
     loop.run(crowd_of(50), 50)
@@ -214,7 +215,7 @@ def test_results_and_errors_are_those_of_threads(loop):
     assert (cancel.outcome, cancel.error_message) == (Outcome.CANCELLED, "not wanted any more")
 
 
-def test_an_unknown_job_goes_back(loop):
+def test_an_unknown_job_is_requeued(loop):
     attempt = loop.attempt(crowd_of(1))
     attempt.job = claimed(1, "unknown")
 
@@ -243,8 +244,8 @@ def test_at_its_timeout_a_handler_is_cancelled_where_it_waits(loop):
     assert "await asyncio.sleep(PATIENCE)" in ending.traceback
 
 
-def test_what_a_handler_has_started_ends_at_its_timeout_too(loop):
-    """It would not if JobTimeout were raised where the handler waits for the group."""
+def test_subtasks_are_cancelled_at_the_timeout_too(loop):
+    """They wouldn't be if JobTimeout were raised where the handler awaits the group."""
     ended = []
 
     async def child():
@@ -263,7 +264,7 @@ def test_what_a_handler_has_started_ends_at_its_timeout_too(loop):
     assert (ending.outcome, ended) == (Outcome.TIMEOUT, [True, True])
 
 
-def test_a_handler_that_makes_the_best_of_its_timeout_succeeds(loop):
+def test_a_handler_that_handles_its_timeout_succeeds(loop):
     async def handler():
         try:
             await asyncio.sleep(PATIENCE)
@@ -273,7 +274,7 @@ def test_a_handler_that_makes_the_best_of_its_timeout_succeeds(loop):
     assert loop.run(handler, timeout=timedelta(milliseconds=20))[0].result == '"as far as I came"'
 
 
-def test_a_handler_that_goes_on_after_its_timeout_is_overdue(make_loop):
+def test_a_handler_that_keeps_running_after_its_timeout_is_overdue(make_loop):
     loop = make_loop(size=1, grace=0.01)
     gate = asyncio.Event()
 
@@ -287,14 +288,14 @@ def test_a_handler_that_goes_on_after_its_timeout_is_overdue(make_loop):
     (attempt,) = loop.submit(handler, timeout=timedelta(milliseconds=20))
 
     assert loop.overdue.get(timeout=PATIENCE) is attempt
-    stack = loop.pool.write_off(attempt)
+    stack = loop.pool.abandon(attempt)
     assert "await gate.wait()" in stack
     assert loop.pool.stuck == 1
-    # Another takes its place, and nobody wants to know how it ends.
+    # Another task takes its slot, and its own outcome is ignored.
     assert len(loop.run(crowd_of(1))) == 1
     loop.pool.call(gate.set)
     wait_until(lambda: loop.pool.stuck == 0, "the handler ends")
-    assert loop.pool.write_off(attempt) is None
+    assert loop.pool.abandon(attempt) is None
 
 
 def test_an_interrupted_handler_is_cancelled_alone(loop):
@@ -312,7 +313,7 @@ def test_an_interrupted_handler_is_cancelled_alone(loop):
     attempts = loop.submit(handler, 3)
     wait_until(lambda: len(begun) == 3, "all have begun")
 
-    attempts[1].context.cancel()
+    mark_cancelled(attempts[1].context)
     loop.pool.interrupt(attempts[1])
     (ending,) = loop.outcomes(1)
 
@@ -335,22 +336,22 @@ def test_a_handler_is_interrupted_once_and_may_take_its_time(loop):
 
     (attempt,) = loop.submit(handler)
     assert begun.wait(PATIENCE)
-    attempt.context.cancel()
+    mark_cancelled(attempt.context)
     loop.pool.interrupt(attempt)
     assert cleaning.wait(PATIENCE)
 
-    # With each beat of the heart.
+    # The heartbeat repeats this.
     loop.pool.interrupt(attempt)
     loop.pool.call(gate.set)
 
     assert loop.outcomes(1)[0].outcome == Outcome.CANCELLED
 
 
-def test_an_attempt_that_is_interrupted_before_it_begins_has_an_outcome(make_loop):
+def test_an_attempt_interrupted_before_it_starts_has_an_outcome(make_loop):
     loop = make_loop(size=1)
     loop.run(crowd_of(1))
     attempt = loop.attempt(crowd_of(2), 2)
-    attempt.context.cancel()
+    mark_cancelled(attempt.context)
 
     # All in one turn of the loop, so that the task has not had its first step.
     def turn():
@@ -363,7 +364,7 @@ def test_an_attempt_that_is_interrupted_before_it_begins_has_an_outcome(make_loo
     assert loop.outcomes(1)[0].outcome == Outcome.CANCELLED
 
 
-def test_a_task_that_somebody_cancels_before_it_begins_is_given_back(make_loop):
+def test_a_task_cancelled_before_it_starts_is_requeued(make_loop):
     loop = make_loop(size=1)
     loop.run(crowd_of(1))
     attempt = loop.attempt(crowd_of(2), 2)
@@ -379,7 +380,7 @@ def test_a_task_that_somebody_cancels_before_it_begins_is_given_back(make_loop):
     assert loop.outcomes(1)[0].outcome == Outcome.RELEASED
 
 
-def test_a_cancellation_of_its_own_is_a_failure(loop):
+def test_a_handler_that_cancels_its_own_task_fails(loop):
     async def handler():
         asyncio.current_task().cancel()
         await asyncio.sleep(PATIENCE)
@@ -447,7 +448,7 @@ def test_a_receiver_that_raises_does_no_harm(loop, signal, error, is_async):
 
 
 @pytest.mark.parametrize("error", [RuntimeError, SystemExit])
-def test_neither_does_a_log_that_raises(loop, error):
+def test_a_log_that_raises_does_no_harm(loop, error):
     async def handler():
         return "done"
 
@@ -457,7 +458,7 @@ def test_neither_does_a_log_that_raises(loop, error):
     assert outcomes == [Success(1, 101, '"done"')]
 
 
-def test_neither_can_a_task_that_it_has_started(loop, caplog):
+def test_a_subtask_cannot_end_the_loop(loop, caplog):
     async def child():
         raise SystemExit(1)
 
@@ -469,7 +470,11 @@ def test_neither_can_a_task_that_it_has_started(loop, caplog):
     (success,) = loop.run(handler)
 
     assert success.result == '"went on"'
-    assert "A task raised an exception through the event loop" in caplog.text
+    assert [
+        one.exc_info[0]
+        for one in caplog.records
+        if one.name == "django_pgjobs.worker" and one.exc_info
+    ] == [SystemExit]
     assert len(loop.run(crowd_of(1))) == 1
 
 
@@ -500,11 +505,11 @@ def test_a_timeout_is_noticed_while_the_loop_is_blocked(make_loop):
     (attempt,) = loop.submit(handler, timeout=timedelta(milliseconds=20))
 
     assert loop.overdue.get(timeout=PATIENCE) is attempt
-    assert "gate.wait(PATIENCE)" in loop.pool.write_off(attempt)
+    assert "gate.wait(PATIENCE)" in loop.pool.abandon(attempt)
     gate.set()
 
 
-def test_a_loop_that_is_blocked_for_too_long_is_given_up(make_loop):
+def test_a_loop_that_is_blocked_for_too_long_is_reported_as_stuck(make_loop):
     loop = make_loop(patience=0.01)
     gate = threading.Event()
 
@@ -519,7 +524,7 @@ def test_a_loop_that_is_blocked_for_too_long_is_given_up(make_loop):
 
 @pytest.fixture
 def full(make_loop):
-    """Return a loop of two places, five attempts whose handlers wait, and their gate."""
+    """Return a loop with two slots, five attempts whose handlers wait, and their gate."""
     loop = make_loop(size=2)
     gate = asyncio.Event()
 
@@ -531,7 +536,7 @@ def full(make_loop):
     return loop, attempts, gate
 
 
-def test_what_has_no_place_can_be_taken_back(full):
+def test_a_drain_returns_the_attempts_without_a_slot(full):
     loop, attempts, gate = full
 
     assert loop.pool.begin_drain() == attempts[2:]
@@ -540,7 +545,7 @@ def test_what_has_no_place_can_be_taken_back(full):
     assert [outcome.id for outcome in loop.outcomes(2)] == [1, 2]
 
 
-def test_what_waits_for_too_long_can_be_taken_back(full):
+def test_stalled_attempts_can_be_removed(full):
     loop, attempts, gate = full
 
     assert loop.pool.remove_stalled(PATIENCE) == []
@@ -551,7 +556,7 @@ def test_what_waits_for_too_long_can_be_taken_back(full):
     assert loop.pool.remove_stalled(0) == []
 
 
-def test_handlers_are_cancelled_when_the_worker_stops_and_their_jobs_given_back(loop):
+def test_stopping_cancels_handlers_and_requeues_their_jobs(loop):
     begun, cleaned = threading.Event(), threading.Event()
 
     async def handler():
@@ -573,7 +578,7 @@ def test_handlers_are_cancelled_when_the_worker_stops_and_their_jobs_given_back(
 
 
 class TestIsolation:
-    """Nothing of a handler is left to another."""
+    """No state leaks from one handler to another."""
 
     def test_context_variables(self, make_loop):
         loop = make_loop(size=1)
@@ -645,7 +650,7 @@ class TestDatabase:
 
         wait_until(lambda: others(connection) == 0, "the connections are closed")
 
-    def test_neither_is_one_of_another_thread(self, loop, connection):
+    def test_connections_of_to_thread_are_closed(self, loop, connection):
         async def handler():
             await asyncio.to_thread(Group.objects.count)
             return await sync_to_async(Group.objects.count, thread_sensitive=False)()
@@ -654,7 +659,7 @@ class TestDatabase:
 
         wait_until(lambda: others(connection) == 0, "the connections are closed")
 
-    def test_a_transaction_left_open_is_undone(self, make_loop, connection):
+    def test_a_transaction_left_open_is_rolled_back(self, make_loop, connection):
         loop = make_loop(size=1, threads=1)
 
         def leave_open():
@@ -691,7 +696,7 @@ class TestDatabase:
 
         assert heard == [(1, 0)] * 6
 
-    def test_so_may_those_of_failures_alone(self, loop):
+    def test_job_failed_receivers_may_use_it(self, loop):
         heard = []
 
         async def receiver(sender, error, **kwargs):

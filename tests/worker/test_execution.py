@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import json
 import logging
+import re
 import threading
 from contextvars import ContextVar
 from datetime import timedelta
@@ -29,13 +30,13 @@ from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.execution import Execution
 from tests.worker.hostile import HOSTILE, NoText, hostile_log
 
-#: Seconds that no test waits.
+#: A time limit, in seconds, that no test reaches.
 PATIENCE = 60.0
 
 
 @pytest.fixture
 def run():
-    """Return a function that carries one attempt of a handler to its outcome."""
+    """Return a function that runs one attempt of a handler and returns its outcome."""
     watch = DeadlineWatch()
 
     def run(function, payload="{}", *, claims=1, attempt=1, version=1, **options):
@@ -235,7 +236,7 @@ def test_a_coroutine_in_a_thread_that_runs_too_long_is_cancelled(run):
 
     assert (ending.outcome, cleaned) == (Outcome.TIMEOUT, [True])
     assert ending.error_class == "django_pgjobs.exceptions.JobTimeout"
-    # Where it was when its time was up.
+    # The traceback shows where it was at the timeout.
     assert "await asyncio.sleep(PATIENCE)" in ending.traceback
 
 
@@ -252,7 +253,7 @@ def test_a_timeout_of_the_handlers_own_is_a_failure(run):
 @pytest.mark.parametrize(
     "payload", ["[]", '{"x":{"$unknown":1}}', '{"x":{"$date":"never"}}', "not json"]
 )
-def test_what_cannot_be_decoded_is_not_tried_again(run, payload):
+def test_undecodable_arguments_are_not_retried(run, payload):
     def handler(x):
         raise AssertionError("must not run")
 
@@ -262,18 +263,15 @@ def test_what_cannot_be_decoded_is_not_tried_again(run, payload):
     assert ending.error_class == "django_pgjobs.exceptions.UndecodablePayload"
 
 
-def test_a_job_with_other_arguments_goes_back_for_newer_code(run, caplog):
+def test_a_job_with_mismatched_arguments_is_requeued_for_newer_code(run, caplog):
     def handler(order_id):
         raise AssertionError("must not run")
 
     ending = run(handler, '{"user_id":1}')
 
     assert (ending.outcome, ending.delay) == (Outcome.RELEASED, timedelta(seconds=15))
-    assert (
-        "The arguments do not fit tests.job(order_id): there is no argument 'user_id'"
-        in ending.error_message
-    )
-    assert "released for newer code" in caplog.text
+    assert re.search(r"tests\.job\(order_id\).*'user_id'", ending.error_message)
+    assert f"{ending.error_message} " in caplog.text
 
 
 def test_a_type_error_of_the_handler_itself_is_a_failure(run):
@@ -285,16 +283,15 @@ def test_a_type_error_of_the_handler_itself_is_a_failure(run):
     assert (ending.outcome, ending.error_class) == (Outcome.FAILED, "builtins.TypeError")
 
 
-def test_a_job_with_newer_arguments_goes_back_unspent(run):
+def test_a_job_with_newer_arguments_is_requeued_uncounted(run):
     def handler(amount):
         raise AssertionError("must not run: the amount may have another unit now")
 
     ending = run(handler, '{"amount":1}', version=3, payload_version=2, upcast=in_cents)
 
     assert (ending.outcome, ending.delay) == (Outcome.RELEASED, timedelta(seconds=15))
-    assert ending.error_message == (
-        "The arguments of tests.job have version 3, and this process knows 2."
-    )
+    assert ending.error_class == "django_pgjobs.exceptions.NewerPayload"
+    assert re.search(r"tests\.job.* 3\b.* 2\b", ending.error_message)
 
 
 def in_cents(arguments, version):
@@ -302,7 +299,7 @@ def in_cents(arguments, version):
     return {"amount": arguments["euros"] * 100}
 
 
-def test_older_arguments_are_brought_to_the_present_version(run):
+def test_older_arguments_are_upcast_to_the_current_version(run):
     def handler(context: JobContext, amount):
         return [context.arguments, amount]
 
@@ -316,19 +313,18 @@ def test_an_upcast_that_returns_nothing_is_named(run):
     ending = run(lambda_free_return, payload_version=2, upcast=lambda arguments, version: None)
 
     assert (ending.outcome, ending.may_retry) == (Outcome.FAILED, False)
-    assert ending.error_message == (
-        "upcast of 'tests.job' must return the arguments, a dict, not None."
-    )
+    assert re.search(r"upcast.*'tests\.job'.*None", ending.error_message)
 
 
-def test_an_unknown_job_goes_back_for_a_newer_worker(run, caplog):
+def test_an_unknown_job_is_requeued_for_a_newer_worker(run, caplog):
     ending = run(None)
 
     assert (ending.outcome, ending.delay) == (Outcome.RELEASED, timedelta(seconds=15))
-    assert "No job named 'tests.job' is registered." in caplog.text
+    assert ending.error_class == "django_pgjobs.exceptions.UnknownJob"
+    assert "'tests.job'" in caplog.text
 
 
-def test_an_unknown_job_comes_back_less_and_less_often(run):
+def test_an_unknown_job_is_requeued_with_a_growing_delay(run):
     assert run(None, claims=2).delay == timedelta(seconds=30)
     assert run(None, claims=10_000).delay == timedelta(minutes=10)
 
@@ -336,30 +332,29 @@ def test_an_unknown_job_comes_back_less_and_less_often(run):
 @pytest.mark.parametrize(
     ("result", "reason"),
     [
-        ({1, 2}, "The result is a set, which cannot be stored. Pass a sorted list."),
-        ({"a": float("nan")}, "The result['a'] is nan, which JSON does not have."),
-        ("\x00", "The result contains a NUL character, which PostgreSQL cannot store."),
-        ("\ud800", "The result contains a lone surrogate, which is no valid Unicode text."),
-        ("x" * 2000, "The result takes 2002 bytes, more than the 1000 that "),
-        (object(), "The result is a object, which cannot be stored."),
+        ({1, 2}, r"\bset\b"),
+        ({"a": float("nan")}, r"\['a'\].* nan"),
+        ("\x00", "NUL"),
+        ("\ud800", "surrogate"),
+        ("x" * 2000, "2,?002 .* 1,?000"),
+        (object(), r"\bobject\b"),
     ],
     ids=["set", "nan", "NUL", "surrogate", "too long", "object"],
 )
-def test_a_result_that_cannot_be_kept_leaves_the_reason_and_the_success(
-    run, result, reason, caplog
-):
+def test_an_unstorable_result_stores_the_reason_and_still_succeeds(run, result, reason, caplog):
     def handler():
         return result
 
     with caplog.at_level(logging.ERROR):
         outcome = run(handler)
 
-    assert unkept_reason(json.loads(outcome.result)).startswith(reason)
+    stored_reason = unkept_reason(json.loads(outcome.result))
+    assert re.search(reason, stored_reason)
     assert decode_value(outcome.result) is None
-    assert f"The result was not kept: {reason}" in caplog.text
+    assert stored_reason in caplog.text
 
 
-def test_an_error_that_cannot_be_shown_ends_its_attempt_all_the_same(run):
+def test_an_unprintable_error_still_ends_its_attempt(run):
     class Hostile(Exception):
         def __str__(self):
             raise RuntimeError("no")
@@ -367,10 +362,10 @@ def test_an_error_that_cannot_be_shown_ends_its_attempt_all_the_same(run):
     ending = run(raises(Hostile()))
 
     assert ending.outcome == Outcome.FAILED
-    assert ending.error_message == "<str() of this Hostile raised RuntimeError>"
+    assert re.search(r"Hostile.*RuntimeError", ending.error_message)
 
 
-def test_neither_does_one_whose_methods_exit(run):
+def test_a_result_whose_methods_exit_does_not_undo_the_success(run):
     def handler():
         return NoText()
 
@@ -386,7 +381,7 @@ def test_an_error_that_cannot_be_examined_is_a_failure_like_any_other(run, kind)
 
 
 @pytest.mark.parametrize("kind", HOSTILE)
-def test_it_does_no_harm_where_reporters_of_errors_listen(run, kind):
+def test_an_uninspectable_error_does_no_harm_with_job_failed_receivers(run, kind):
     def receiver(**kwargs):
         pass
 
@@ -399,7 +394,7 @@ def test_it_does_no_harm_where_reporters_of_errors_listen(run, kind):
     assert ending.outcome == Outcome.FAILED
 
 
-def test_a_retry_that_does_not_say_when_comes_back_as_usual(run):
+def test_a_retry_without_a_delay_uses_the_backoff(run):
     class ForgetfulRetry(Retry):
         def __init__(self):
             pass
@@ -439,21 +434,26 @@ def test_a_log_that_raises_does_no_harm(run, function, error):
     assert isinstance(outcome, Success)
 
 
-def test_nor_does_it_to_an_unknown_job(run):
+def test_a_log_that_raises_does_not_affect_an_unknown_job(run):
     with hostile_log(SystemExit):
         ending = run(None)
 
     assert ending.outcome == Outcome.RELEASED
 
 
-def test_nor_to_a_thread_that_is_cleaned_in_vain(monkeypatch):
+def test_a_log_that_raises_does_not_affect_a_failed_cleanup(monkeypatch):
+    calls = []
+
     def fail(**kwargs):
+        calls.append(kwargs)
         raise RuntimeError("no")
 
     monkeypatch.setattr(connection_cleanup.connections, "all", fail)
 
     with hostile_log(SystemExit):
         connection_cleanup.close_connections()
+
+    assert len(calls) == 1
 
 
 def test_a_receiver_that_hangs_makes_its_attempt_overdue():
@@ -484,11 +484,11 @@ def test_a_receiver_that_hangs_makes_its_attempt_overdue():
         watch.stop()
 
     assert overdue.is_set()
-    # Whose attempt it is by then, the worker decides.
+    # The worker decides who owns the attempt by then.
     assert isinstance(outcome, Success)
 
 
-def test_receivers_hear_of_the_error(run):
+def test_receivers_get_the_error(run):
     heard = []
 
     def receiver(sender, outcome, error, **kwargs):
@@ -508,7 +508,7 @@ def test_receivers_hear_of_the_error(run):
     ("error", "attempt", "will_retry"),
     [(ValueError("no"), 1, True), (ValueError("no"), 3, False), (InvalidPayload("no"), 1, False)],
 )
-def test_reporters_of_errors_hear_of_failures(run, error, attempt, will_retry):
+def test_job_failed_is_sent_for_failures(run, error, attempt, will_retry):
     heard = []
 
     def receiver(sender, context, outcome, error, will_retry, **kwargs):
@@ -551,7 +551,7 @@ def test_receivers_know_whether_another_attempt_follows(run, error, attempt, wil
 
 
 @pytest.mark.parametrize("error", [Snooze(timedelta(0)), Cancel("no")])
-def test_reporters_of_errors_do_not_hear_of_what_is_no_failure(run, error):
+def test_job_failed_is_not_sent_for_other_outcomes(run, error):
     heard = []
 
     def receiver(**kwargs):
@@ -605,7 +605,7 @@ def leave_a_closed_block(connection):
 
 
 @pytest.mark.parametrize("leave_open", [leave_autocommit_off, leave_a_block])
-def test_a_transaction_left_open_is_undone(run, tables, leave_open):
+def test_a_transaction_left_open_is_rolled_back(run, tables, leave_open):
     def handler():
         leave_open(connections["default"])
         with connections["default"].cursor() as cursor:
@@ -622,7 +622,7 @@ def test_a_transaction_left_open_is_undone(run, tables, leave_open):
         pass
 
 
-def test_a_connection_closed_in_a_transaction_is_made_anew(run, tables):
+def test_a_connection_closed_in_a_transaction_is_reopened(run, tables):
     def leave():
         leave_a_closed_block(connections["default"])
 
@@ -637,7 +637,7 @@ def test_a_connection_closed_in_a_transaction_is_made_anew(run, tables):
 
 
 def test_a_handler_without_queries_needs_no_connection(run, tables):
-    """Also where an earlier one in its thread had one, which was closed after it."""
+    """Even if an earlier handler in its thread used a connection, which was closed."""
     connections["default"].close()
 
     run(lambda_free_return)

@@ -51,9 +51,9 @@ ENDING = Ending(
         Done(ENDING, 1, False),
     ],
 )
-def test_a_message_survives_the_way(message):
+def test_a_message_survives_a_round_trip(message):
     assert decode(encode(message)) == message
 
 
-def test_an_outcome_is_one_again():
+def test_an_outcome_is_decoded_as_the_enum():
     assert decode(encode(Done(ENDING, 1, False))).outcome.outcome is Outcome.FAILED

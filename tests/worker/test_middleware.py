@@ -66,7 +66,7 @@ def handler_of(result, *, is_async):
 
 
 def marking(mark, *, decorate=sync_and_async_middleware, seen=None):
-    """Return middleware that adds marks before and after the result, in its own colour."""
+    """Return sync or async middleware that adds marks before and after the result."""
 
     def factory(get_result):
         async def async_middleware(context):
@@ -93,26 +93,26 @@ def test_the_first_is_the_outermost(run):
     assert run("x", marking("a"), marking("b")) == "a(b(x))"
 
 
-def test_that_of_both_colours_takes_the_colour_of_the_handler(run):
+def test_hybrid_middleware_takes_the_mode_of_the_handler(run):
     seen = []
 
     run("x", marking("a", seen=seen), marking("b", seen=seen))
 
-    colour = "async" if run.is_async else "sync"
-    assert seen == [("a", colour), ("b", colour)]
+    mode = "async" if run.is_async else "sync"
+    assert seen == [("a", mode), ("b", mode)]
 
 
-def test_that_of_one_colour_is_adapted(run):
+def test_sync_only_and_async_only_middleware_is_adapted(run):
     seen = []
     decorators = (sync_only_middleware, async_only_middleware, lambda factory: factory)
 
     result = run("x", *(marking(f"m{n}", decorate=d, seen=seen) for n, d in enumerate(decorators)))
 
     assert result == "m0(m1(m2(x)))"
-    assert [colour for _, colour in seen] == ["sync", "async", "sync"]
+    assert [mode for _, mode in seen] == ["sync", "async", "sync"]
 
 
-def test_the_worker_warns_of_what_keeps_the_event_loop_waiting(run, caplog):
+def test_the_worker_warns_of_sync_middleware_in_the_event_loop(run, caplog):
     run("x", marking("a", decorate=async_only_middleware), marking("b"))
     assert caplog.text == ""
 
@@ -121,14 +121,14 @@ def test_the_worker_warns_of_what_keeps_the_event_loop_waiting(run, caplog):
     assert ("is synchronous" in caplog.text) is run.is_async
 
 
-def test_it_may_answer_instead_of_the_handler(run):
+def test_middleware_may_return_without_calling_the_handler(run):
     def factory(get_result):
         return lambda context: "cached"
 
     assert run(AssertionError("must not run"), factory) == "cached"
 
 
-def test_it_may_change_the_arguments(run):
+def test_middleware_may_change_the_arguments(run):
     def factory(get_result):
         def middleware(context):
             context.arguments["number"] += 1
@@ -140,7 +140,7 @@ def test_it_may_change_the_arguments(run):
 
 
 @pytest.mark.parametrize("error", [Retry("later"), Snooze(timedelta(hours=1)), ValueError("no")])
-def test_what_the_handler_raises_goes_through_it(run, error):
+def test_exceptions_of_the_handler_pass_through_middleware(run, error):
     seen = []
 
     def factory(get_result):
@@ -160,7 +160,7 @@ def test_what_the_handler_raises_goes_through_it(run, error):
     assert seen == [error]
 
 
-def test_it_may_make_a_success_of_an_error(run):
+def test_middleware_may_turn_an_error_into_a_success(run):
     def factory(get_result):
         def middleware(context):
             try:
@@ -173,7 +173,7 @@ def test_it_may_make_a_success_of_an_error(run):
     assert run(ValueError("no"), factory) == "never mind"
 
 
-def test_it_may_raise_itself(run):
+def test_middleware_may_raise(run):
     def factory(get_result):
         def middleware(context):
             raise Snooze(timedelta(hours=1))
@@ -184,7 +184,7 @@ def test_it_may_raise_itself(run):
         run("x", factory)
 
 
-def test_it_sees_the_timeout_of_a_coroutine(run):
+def test_middleware_sees_the_timeout_of_a_coroutine(run):
     seen = []
 
     @async_only_middleware
@@ -223,39 +223,39 @@ def test_a_context_variable_reaches_the_handler(run):
         return middleware
 
     assert run(lambda context: variable.get(), factory) == "set"
-    # The loop of a test has a context of its own; that of a thread is seen to in Execution.
+    # The test's loop has its own context. For a thread, Execution takes care of that.
     variable.set("unset")
 
 
-def test_one_that_is_not_used_is_left_out(run):
+def test_middleware_not_used_is_skipped(run):
     def unused(get_result):
         raise MiddlewareNotUsed("not here")
 
     assert run("x", marking("a"), unused, marking("b")) == "a(b(x))"
 
 
-def test_one_that_makes_nothing_is_an_error(run):
+def test_a_factory_that_returns_none_is_an_error(run):
     def forgetful(get_result):
         pass
 
-    with pytest.raises(ImproperlyConfigured, match="returned None when it was given get_result"):
+    with pytest.raises(ImproperlyConfigured, match="returned None"):
         run("x", forgetful)
 
 
-def no_colour(get_result):
+def no_mode(get_result):
     return get_result
 
 
-no_colour.sync_capable = no_colour.async_capable = False
+no_mode.sync_capable = no_mode.async_capable = False
 
 
 @pytest.mark.parametrize(
     ("path", "problem"),
     [
-        ("nowhere.at_all", "names 'nowhere.at_all', which cannot be imported: No module named"),
+        ("nowhere.at_all", "'nowhere.at_all'.*No module named"),
         ("tests.worker.test_middleware.absent", 'does not define a "absent"'),
-        ("tests.worker.test_middleware.MODULE", "and not callable"),
-        ("tests.worker.test_middleware.no_colour", "both sync_capable and async_capable"),
+        ("tests.worker.test_middleware.MODULE", "MODULE.*callable"),
+        ("tests.worker.test_middleware.no_mode", "sync_capable.*async_capable"),
     ],
 )
 def test_a_path_that_leads_to_no_middleware_is_an_error(path, problem):

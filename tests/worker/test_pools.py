@@ -1,4 +1,4 @@
-"""The promises of all pools."""
+"""The guarantees that all pools give."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.pool import PoolGroup
 from django_pgjobs.worker.pools.threads import ThreadPool
@@ -49,7 +50,7 @@ def attempts(gates):
     return [SimpleNamespace(number=number, ended=threading.Event()) for number in (1, 2)]
 
 
-def test_what_has_not_begun_can_be_taken_back(pool, attempts, gates):
+def test_a_drain_returns_the_unstarted_attempts(pool, attempts, gates):
     pool.submit(attempts)
     assert pool.begun.acquire(timeout=PATIENCE)
 
@@ -60,11 +61,11 @@ def test_what_has_not_begun_can_be_taken_back(pool, attempts, gates):
     assert attempts[0].ended.wait(PATIENCE)
 
 
-def test_what_waits_for_too_long_can_be_taken_back(pool, attempts, gates):
+def test_stalled_attempts_can_be_removed(pool, attempts, gates):
     pool.submit(attempts)
     assert pool.begun.acquire(timeout=PATIENCE)
 
-    # One has begun just now.
+    # One has just started.
     assert pool.remove_stalled(PATIENCE) == []
     assert pool.remove_stalled(0) == [attempts[1]]
     assert pool.remove_stalled(0) == []
@@ -73,10 +74,10 @@ def test_what_waits_for_too_long_can_be_taken_back(pool, attempts, gates):
     assert attempts[0].ended.wait(PATIENCE)
 
 
-def test_what_has_a_place_is_not_taken_back(pool, attempts, gates):
+def test_attempts_with_a_free_slot_are_not_removed(pool, attempts, gates):
     pool.submit(attempts[:1])
     assert pool.begun.acquire(timeout=PATIENCE)
-    pool.write_off(attempts[0])
+    pool.abandon(attempts[0])
 
     pool.submit(attempts[1:])
 
@@ -86,11 +87,11 @@ def test_what_has_a_place_is_not_taken_back(pool, attempts, gates):
     assert attempts[1].ended.wait(PATIENCE)
 
 
-def test_the_place_of_a_thread_that_is_written_off_is_filled(pool, attempts, gates):
+def test_an_abandoned_thread_is_replaced(pool, attempts, gates):
     pool.submit(attempts)
     assert pool.begun.acquire(timeout=PATIENCE)
 
-    stack = pool.write_off(attempts[0])
+    stack = pool.abandon(attempts[0])
 
     assert "gates[attempt.number].wait" in stack
     assert pool.begun.acquire(timeout=PATIENCE)
@@ -100,10 +101,10 @@ def test_the_place_of_a_thread_that_is_written_off_is_filled(pool, attempts, gat
     assert pool.stuck == 1
 
 
-def test_a_thread_that_was_written_off_takes_nothing_more(pool, attempts, gates):
+def test_an_abandoned_thread_takes_no_more_attempts(pool, attempts, gates):
     pool.submit(attempts[:1])
     assert pool.begun.acquire(timeout=PATIENCE)
-    pool.write_off(attempts[0])
+    pool.abandon(attempts[0])
 
     gates[1].set()
     assert attempts[0].ended.wait(PATIENCE)
@@ -114,7 +115,7 @@ def test_a_thread_that_was_written_off_takes_nothing_more(pool, attempts, gates)
     assert pool.stuck == 0
 
 
-def test_an_attempt_that_has_ended_cannot_be_written_off(pool, attempts, gates):
+def test_a_finished_attempt_cannot_be_abandoned(pool, attempts, gates):
     gates[1].set()
     pool.submit(attempts[:1])
     assert attempts[0].ended.wait(PATIENCE)
@@ -122,7 +123,7 @@ def test_an_attempt_that_has_ended_cannot_be_written_off(pool, attempts, gates):
     assert pool.begun.acquire(timeout=PATIENCE)
     assert pool.begun.acquire(timeout=PATIENCE)
 
-    assert pool.write_off(attempts[0]) is None
+    assert pool.abandon(attempts[0]) is None
     assert pool.stuck == 0
 
 
@@ -140,7 +141,7 @@ class TestPoolGroup:
         assert two.waiting == [attempts[0], attempts[2]]
         assert group.begin_drain() == [attempts[1], attempts[0], attempts[2]]
 
-    def test_only_the_pool_of_an_attempt_is_told_that_it_is_unwanted(self):
+    def test_an_interrupt_goes_only_to_the_pool_of_the_attempt(self):
         one, two = Recorder(), Recorder()
         attempt = attempt_in("two")
 
@@ -148,18 +149,18 @@ class TestPoolGroup:
 
         assert (one.interrupted, two.interrupted) == ([], [attempt])
 
-    def test_a_chunk_goes_on_until_none_of_its_jobs_is_wanted(self):
+    def test_a_chunk_is_interrupted_only_when_all_its_jobs_are_cancelled(self):
         pool = Recorder()
         group = PoolGroup({"one": pool}, DeadlineWatch())
         first, second = chunk = [attempt_in("one"), attempt_in("one")]
         first.chunk = second.chunk = chunk
         group.submit([first])
 
-        second.context.cancel()
+        mark_cancelled(second.context)
         group.interrupt(second)
         assert pool.interrupted == []
 
-        first.context.cancel()
+        mark_cancelled(first.context)
         group.interrupt(second)
         assert pool.interrupted == [first]
         assert group.begin_drain() == chunk

@@ -12,6 +12,7 @@ from random import Random
 import pytest
 
 from django_pgjobs import JobContext
+from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.definitions.pools import PROCESSES
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.states import Outcome
@@ -135,13 +136,13 @@ def test_a_process_that_has_died_while_idle_costs_no_attempt(pool, outcomes):
     assert pid_of(pool, outcomes, number=2) != before
 
 
-def test_what_has_not_begun_is_taken_back(pool, outcomes, tmp_path):
+def test_a_drain_returns_the_unstarted_attempts(pool, outcomes, tmp_path):
     gate = tmp_path / "gate"
     payload = f'{{"gate":"{gate}"}}'
     running, waiting = (attempt_of(gated_apart, payload, number=number) for number in (1, 2))
     pool.submit([running, waiting])
 
-    # The first one may not have begun either.
+    # The first one may not have started either.
     taken = pool.begin_drain()
     gate.touch()
     pool.stop()
@@ -152,7 +153,7 @@ def test_what_has_not_begun_is_taken_back(pool, outcomes, tmp_path):
     assert not pool.is_busy
 
 
-def test_what_waits_for_too_long_is_taken_back(pool, outcomes, tmp_path):
+def test_stalled_attempts_can_be_removed(pool, outcomes, tmp_path):
     gate = tmp_path / "gate"
     payload = f'{{"gate":"{gate}"}}'
     attempts = [attempt_of(gated_apart, payload, number=number) for number in (1, 2, 3)]
@@ -170,9 +171,9 @@ def test_what_waits_for_too_long_is_taken_back(pool, outcomes, tmp_path):
     assert outcomes.get(timeout=PATIENCE)[0] is attempts[0]
 
 
-def test_a_job_that_was_cancelled_while_it_waited_does_not_begin(pool, outcomes):
+def test_a_job_that_was_cancelled_while_it_waited_does_not_start(pool, outcomes):
     attempt = attempt_of(grow, '{"size":1}')
-    attempt.context.cancel()
+    mark_cancelled(attempt.context)
 
     pool.submit([attempt])
 
@@ -180,7 +181,7 @@ def test_a_job_that_was_cancelled_while_it_waited_does_not_begin(pool, outcomes)
     assert outcome.outcome is Outcome.RELEASED
 
 
-def test_a_place_for_which_there_is_no_thread_does_not_keep_the_pool_from_stopping():
+def test_a_thread_that_fails_to_start_does_not_keep_the_pool_from_stopping():
     run_without_threads("pool")
 
 

@@ -16,8 +16,8 @@ from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, leaves_sta
 
 @pytest.fixture
 def kept(tables):
-    """Return Django's connection, which is kept after each job, and which nobody watches yet."""
-    # A worker that was tried in this process may have begun to.
+    """Return Django's connection, persistent across jobs and not yet monitored."""
+    # A worker in an earlier test may have started the monitor.
     connection_created.disconnect(dispatch_uid="pgjobs-query-monitor")
     connection.execute_wrappers.clear()
     connection.close()
@@ -29,7 +29,7 @@ def kept(tables):
 
 @pytest.fixture
 def pooled(tables):
-    """Have Django lend its connections from a pool of one."""
+    """Make Django use a connection pool of size one."""
     pytest.importorskip("psycopg_pool")
     connection.close()
     options = connection.settings_dict["OPTIONS"]
@@ -68,17 +68,17 @@ def as_handler(kept):
 OWN_QUERY = "SELECT query FROM pg_stat_activity WHERE pid = pg_backend_pid()"
 
 
-def test_a_query_says_for_which_job_it_is(as_handler):
+def test_a_query_has_a_comment_with_the_job_id(as_handler):
     assert as_handler(OWN_QUERY) == (f"/* pgjobs job=42 */ {OWN_QUERY}",)
 
 
-def test_a_query_outside_of_a_job_says_nothing(as_handler, kept):
+def test_a_query_outside_of_a_job_has_no_comment(as_handler, kept):
     with kept.cursor() as cursor:
         cursor.execute(OWN_QUERY)
         assert cursor.fetchone() == (OWN_QUERY,)
 
 
-def test_without_the_setting_nothing_is_said(kept):
+def test_comments_can_be_disabled(kept):
     watch = QueryMonitor(comments=False)
     context = {"connection": kept}
 
@@ -122,7 +122,7 @@ def test_a_connection_is_watched_once(kept):
         "LISTEN orders",
     ],
 )
-def test_what_a_handler_leaves_in_its_session_does_not_reach_the_next_job(as_handler, query):
+def test_session_state_does_not_leak_into_the_next_job(as_handler, query):
     pid = "SELECT pg_backend_pid()"
     before = as_handler(pid)
 
@@ -134,7 +134,7 @@ def test_what_a_handler_leaves_in_its_session_does_not_reach_the_next_job(as_han
 @pytest.mark.parametrize(
     "clean", [connection_cleanup.clean_connections, connection_cleanup.close_connections]
 )
-def test_neither_does_it_through_a_pool_of_connections(pooled, clean):
+def test_session_state_does_not_leak_through_a_connection_pool(pooled, clean):
     def run(query):
         def handle():
             set_running_job(JobContext(id=42, name="n"))
@@ -169,20 +169,18 @@ def test_neither_does_it_through_a_pool_of_connections(pooled, clean):
         "SELECT 'reset' AS word",
     ],
 )
-def test_what_ends_with_the_transaction_is_no_reason_to_connect_anew(query):
+def test_transaction_scoped_state_causes_no_reconnect(query):
     assert not leaves_state(query)
 
 
-def test_a_connection_on_which_nothing_was_left_is_kept(as_handler):
+def test_a_clean_connection_is_kept(as_handler):
     assert as_handler("SELECT pg_backend_pid()") == as_handler("SELECT pg_backend_pid()")
 
 
-def test_the_schema_that_django_tenants_sets_is_no_reason_to_connect_anew(
-    as_handler, kept, monkeypatch
-):
+def test_the_search_path_of_django_tenants_causes_no_reconnect(as_handler, kept, monkeypatch):
     pid = "SELECT pg_backend_pid()"
     before = as_handler(pid)
-    # Its backend notes so that the next query is its own.
+    # Its backend sets this to mark the next query as its own.
     monkeypatch.setattr(kept, "_setting_search_path", True, raising=False)
 
     as_handler("SET search_path = public")

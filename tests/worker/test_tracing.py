@@ -26,7 +26,7 @@ pytestmark = pytest.mark.django_db
 
 @pytest.fixture
 def spans(monkeypatch, settings):
-    """Trace jobs; return a function that returns the finished spans and forgets them."""
+    """Trace jobs. Return a function that returns and clears the finished spans."""
     exporter = InMemorySpanExporter()
     provider = TracerProvider()
     provider.add_span_processor(SimpleSpanProcessor(exporter))

@@ -1,14 +1,14 @@
-"""Child process of the process pool, and its messages: JSON text, never pickles.
+"""The code that runs in a child process of the process pool, and the messages it exchanges.
 
-It runs one job at a time, in its main thread.
+A child runs one job at a time, in its main thread. Messages are JSON, never pickles.
 
 ::
 
     worker   -> process   a ClaimedJob
-    process  -> worker    Ready, then for each job ProgressMessage, any number of times, and Done
+    process  -> worker    Ready, then for each job any number of ProgressMessage, and Done
 
-A second, one-way pipe carries the worker's commands, which must not wait for a handler: cancel the
-job, the worker stops. End of file there means that the worker is dead.
+A second, one-way pipe carries the commands that can't wait for the handler: "cancel this job" and
+"the worker is stopping". End of file on that pipe means that the worker has died.
 """
 
 from __future__ import annotations
@@ -24,11 +24,13 @@ import threading
 from datetime import timedelta
 from multiprocessing.connection import Connection
 from time import sleep
+from types import FrameType
 from typing import Any, Final
 
 import django
 
 from ...conf import PgJobsSettings, get_settings
+from ...definitions.attempts.context import mark_cancelled, reported_progress
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
 from ...states import Outcome
@@ -44,29 +46,28 @@ from ..run.execution import Execution
 from ..run.log_capture import LogCapture
 from ..watchdog import resident_bytes
 
-#: Commands of the worker.
+#: Commands from the worker.
 STOPPING: Final = b"stopping"
 CANCEL: Final = b"cancel "
 
 _PR_SET_PDEATHSIG: Final = 1
 
-#: Seconds between two checks for progress of the handler.
+#: Seconds between checks for new progress from the handler.
 _REPORT_EVERY: Final = 0.2
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Ready:
-    """The process has loaded the project and waits for its first job."""
+    """The process has loaded the project and is waiting for its first job."""
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Done:
-    """A job has ended.
+    """An attempt has finished.
 
     Attributes:
-        outcome: of the attempt.
-        memory: resident bytes of the process.
-        lacks_memory: the handler has ended with a MemoryError.
+        memory: The resident size of the process, in bytes.
+        lacks_memory: The handler raised MemoryError.
     """
 
     outcome: AttemptOutcome
@@ -119,50 +120,42 @@ def _decode(values: dict[str, Any]) -> Any:
     return _CLASSES[kind](**values)
 
 
-def main(jobs: int, commands: int, last_words: int, parent: int, worker_id: str) -> None:
-    """Load the project and run jobs until there are no more.
+def main(jobs: int, commands: int, crash_stack: int, parent: int, worker_id: str) -> None:
+    """Load the project and run jobs until the worker closes the socket.
 
     Args:
-        jobs: descriptor of the socket for jobs and their outcomes.
-        commands: descriptor of the pipe of commands.
-        last_words: descriptor of the pipe to which a crash writes its stack.
-        parent: the worker's process id.
-        worker_id: of the worker.
+        jobs: The file descriptor of the socket for jobs and their outcomes.
+        commands: The file descriptor of the command pipe.
+        crash_stack: The file descriptor of the pipe for the stack of a crashed or hung handler.
+        parent: The worker's process id.
     """
     _ignore_stop_signals()
     _die_with(parent)
-    faulthandler.enable(file=last_words, all_threads=False)
-    child = Child(_own(jobs), _own(commands), WorkerId(worker_id), last_words)
+    faulthandler.enable(file=crash_stack, all_threads=False)
+    child = Child(_own(jobs), _own(commands), WorkerId(worker_id), crash_stack)
     child.start_commands()
     django.setup()
     log_to_stderr()
     read_statements()
     child.serve(registry, get_settings())
-    # Not os._exit(): the project may have registered functions with atexit.
+    # os._exit() would skip the project's atexit functions.
     sys.exit(0)
 
 
 class Child:
-    """One process of the pool.
-
-    Args:
-        jobs: receives jobs, sends outcomes.
-        commands: receives what must not wait for the handler.
-        worker_id: of the worker.
-        last_words: descriptor of the pipe for the stack of a hung handler.
-    """
+    """One process of the pool, seen from the inside. ``main`` describes the arguments."""
 
     def __init__(
-        self, jobs: Connection, commands: Connection, worker_id: WorkerId, last_words: int
+        self, jobs: Connection, commands: Connection, worker_id: WorkerId, crash_stack: int
     ) -> None:
         self._jobs = jobs
         self._commands = commands
         self._worker_id = worker_id
-        self._last_words = last_words
+        self._crash_stack = crash_stack
         self._stopping = threading.Event()
         self._attempt: Attempt | None = None
         self._sending = threading.Lock()
-        self._unwanted: FenceToken | None = None
+        self._cancelled_token: FenceToken | None = None
 
     def start_commands(self) -> None:
         """Start the thread that receives commands."""
@@ -177,7 +170,7 @@ class Child:
             registry=definitions,
             run_time=RunTime(),
             watch=DeadlineWatch(),
-            # The worker kills this process, also when it cannot react any more.
+            # Nothing to do here: the worker kills this process, even if it is unresponsive.
             on_overdue=lambda attempt: None,
             worker_id=self._worker_id,
         )
@@ -188,15 +181,15 @@ class Child:
         while (job := self._next_job()) is not None:
             definition = definitions.load(job.job_name)
             if definition is not None and definition.timeout is not None:
-                # Written by a thread that needs no lock of the interpreter, just before the
+                # faulthandler's thread doesn't need the GIL. It writes the stack just before the
                 # worker kills this process.
                 seconds = (definition.timeout + settings.timeout_grace).total_seconds()
-                faulthandler.dump_traceback_later(seconds, file=self._last_words)
+                faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
-            attempt = self._begin(job, is_chunked=is_chunked)
+            attempt = self._start(job, is_chunked=is_chunked)
             outcome = execution.run(attempt)
             faulthandler.cancel_dump_traceback_later()
-            # A timer that the handler has left would go off in the next job.
+            # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
             self._send(Done(outcome, resident_bytes(), attempt.lacks_memory))
@@ -212,7 +205,7 @@ class Child:
             attempt = self._attempt
             message = _progress_of(attempt) if attempt is not None else None
             with self._sending:
-                # Never after the end of its job.
+                # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
                     self._jobs.send_bytes(encode(message))
                     sent = attempt, message
@@ -224,12 +217,12 @@ class Child:
             return None
         return job
 
-    def _begin(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
+    def _start(self, job: ClaimedJob, *, is_chunked: bool) -> Attempt:
         context = context_of(job, self._worker_id, self._stopping, is_chunked=is_chunked)
         self._attempt = attempt = Attempt(job, context, PROCESSES)
-        # The command may have come before the job.
-        if self._unwanted == job.fence_token:
-            context.cancel()
+        # The cancel command may have arrived before the job.
+        if self._cancelled_token == job.fence_token:
+            mark_cancelled(context)
         return attempt
 
     def _receive_commands(self) -> None:
@@ -237,19 +230,19 @@ class Child:
             try:
                 command = self._commands.recv_bytes()
             except (EOFError, OSError):
-                # The worker is dead. Its jobs will run elsewhere.
+                # The worker has died. Its jobs will be retried elsewhere.
                 os._exit(1)
             if command == STOPPING:
                 self._stopping.set()
             elif command.startswith(CANCEL):
-                self._unwanted = FenceToken(int(command.removeprefix(CANCEL)))
+                self._cancelled_token = FenceToken(int(command.removeprefix(CANCEL)))
                 attempt = self._attempt
-                if attempt is not None and attempt.job.fence_token == self._unwanted:
-                    attempt.context.cancel()
+                if attempt is not None and attempt.job.fence_token == self._cancelled_token:
+                    mark_cancelled(attempt.context)
 
 
 def _progress_of(attempt: Attempt) -> ProgressMessage | None:
-    progress = attempt.context.last_progress
+    progress = reported_progress(attempt.context)
     current, total, message = (None, None, "") if progress is None else progress.latest
     return None if current is None else ProgressMessage(current, total, message)
 
@@ -257,26 +250,25 @@ def _progress_of(attempt: Attempt) -> ProgressMessage | None:
 def _ignore_stop_signals() -> None:
     """Ignore SIGTERM and SIGINT: the worker decides when this process stops.
 
-    Ctrl-C and many process managers send their signal to every process, but a running job may go
-    on until the worker ends it.
+    Ctrl-C and many process managers signal every process, but a running job must be able to finish
+    during a graceful shutdown.
     """
     for number in (signal.SIGTERM, signal.SIGINT):
-        # Not SIG_IGN: that would be inherited by programs that a handler starts.
+        # SIG_IGN would be inherited by the programs that a handler starts.
         signal.signal(number, _ignore)
         signal.siginterrupt(number, False)
-    # The worker's thread has blocked them until here.
+    # They have been blocked until now: see block_signals() in process_runner.py.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM, signal.SIGINT})
 
 
-def _ignore(number: int, frame: Any) -> None:
+def _ignore(number: int, frame: FrameType | None) -> None:
     """Do nothing."""
 
 
 def _die_with(parent: int) -> None:
-    """Have the kernel kill this process when its worker dies, also while it runs C code.
+    """Ask the kernel to kill this process when its worker dies, even while it runs C code.
 
-    Linux only. Elsewhere the thread that listens for commands ends the process as soon as the
-    interpreter lets it run.
+    Linux only. Elsewhere, the command thread exits the process as soon as it gets the GIL.
     """
     if sys.platform == "linux":
         ctypes.CDLL(None, use_errno=True).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL, 0, 0, 0)
@@ -285,7 +277,7 @@ def _die_with(parent: int) -> None:
 
 
 def _own(descriptor: int) -> Connection:
-    """Close a descriptor in children of this process: an open copy would hide its death."""
+    """Wrap a descriptor and close it in our children, whose copy would hide our death."""
     os.set_inheritable(descriptor, False)
     connection = Connection(descriptor)
     os.register_at_fork(after_in_child=connection.close)

@@ -1,4 +1,4 @@
-"""Build the pools of a worker: threads, event loop and processes."""
+"""Build a worker's pools: threads, processes and the event loop."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from ..attempts import Attempt
 from ..capacity import Load
 from ..feed import Finishers
 from ..finish.finisher import Finisher
-from ..run.deadlines import DeadlineWatch, Unkillable, WriteOffs
+from ..run.deadlines import DeadlineWatch
 from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain
@@ -25,6 +25,7 @@ from .loop import LoopPool
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions
 from .processes import ProcessPool
+from .stuck_handlers import StuckHandlers, Unkillable
 from .threads import ThreadPool
 
 
@@ -33,15 +34,12 @@ class PoolDependencies:
     """The parts of a worker that its pools use.
 
     Attributes:
-        settings: of the project.
-        registry: of definitions.
-        worker_id: of the worker.
-        stopping: set when the worker stops; then no handler begins.
-        finisher: takes the outcomes.
-        own_outcome: returns how the handler of a chunk has ended a job so far, if it has.
-        random: source of jitter.
-        on_stuck: called when a pool is stuck for good.
-        on_exhaustion: called when a handler has found no memory in the worker's own process.
+        stopping: Set when the worker is stopping. No handler starts after that.
+        finisher: Records the outcomes.
+        own_outcome: Returns the outcome that a chunk handler has already set for a job, if any.
+        random: The source of jitter.
+        on_stuck: Called when a pool is permanently stuck.
+        on_exhaustion: Called when a handler in the worker's own process raises MemoryError.
     """
 
     settings: PgJobsSettings
@@ -56,25 +54,20 @@ class PoolDependencies:
 
 
 def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup:
-    """Return the pools of a worker.
-
-    Args:
-        loads: of each pool to build, by name; only the event loop may be missing.
-        needs: their dependencies.
-    """
+    """Build a pool for each of ``loads``, by pool name. Only the async pool is optional."""
     watch = DeadlineWatch()
     unkillable: dict[str, Unkillable] = {}
-    write_offs = WriteOffs(
+    stuck = StuckHandlers(
         needs.registry,
         unkillable,
         finish=lambda one, ending: needs.finisher.submit(one, needs.own_outcome(one) or ending),
         on_stuck=needs.on_stuck,
     )
     pools: dict[str, Pool] = {}
-    pools[THREADS] = unkillable[THREADS] = _threads(loads[THREADS], needs, watch, write_offs)
+    pools[THREADS] = unkillable[THREADS] = _threads(loads[THREADS], needs, watch, stuck)
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
     if ASYNC in loads:
-        pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, write_offs)
+        pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)
     return PoolGroup(pools, watch)
 
 
@@ -84,7 +77,7 @@ def new_execution(
     watch: DeadlineWatch,
     on_overdue: Callable[[Attempt], None],
 ) -> Execution:
-    """Return what executes the attempts of a pool of threads."""
+    """Create the execution for a thread pool."""
     return Execution.from_settings(
         needs.settings,
         registry=needs.registry,
@@ -96,7 +89,7 @@ def new_execution(
 
 
 def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
-    """Return what executes the attempts of an event loop."""
+    """Create the execution for an event loop."""
     return AsyncExecution(
         registry=needs.registry,
         run_time=load.run_time,
@@ -106,9 +99,9 @@ def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
 
 
 def _threads(
-    load: Load, needs: PoolDependencies, watch: DeadlineWatch, write_offs: WriteOffs
+    load: Load, needs: PoolDependencies, watch: DeadlineWatch, stuck: StuckHandlers
 ) -> ThreadPool:
-    execution = new_execution(load, needs, watch, write_offs.note_overdue)
+    execution = new_execution(load, needs, watch, stuck.abandon)
     finisher, stopping = needs.finisher, needs.stopping
 
     def work(attempt: Attempt) -> None:
@@ -142,7 +135,7 @@ def _processes(load: Load, needs: PoolDependencies, watch: DeadlineWatch) -> Pro
     )
 
 
-def _loop(load: Load, needs: PoolDependencies, write_offs: WriteOffs) -> LoopPool:
+def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool:
     execution = new_async_execution(load, needs)
     finisher, stopping = needs.finisher, needs.stopping
 
@@ -155,7 +148,7 @@ def _loop(load: Load, needs: PoolDependencies, write_offs: WriteOffs) -> LoopPoo
             ended = [(attempt, await execution.run(attempt))]
         if attempt.lacks_memory:
             needs.on_exhaustion()
-        # The pool knows the first of a chunk only, whose place it frees.
+        # The pool only tracks a chunk's first attempt, so the others are submitted here.
         if len(ended) > 1:
             finisher.submit_all(ended[1:])
         return ended[0][1]
@@ -166,8 +159,8 @@ def _loop(load: Load, needs: PoolDependencies, write_offs: WriteOffs) -> LoopPoo
         needs.finisher.submit_all,
         threads=needs.settings.async_threads,
         grace=needs.settings.timeout_grace,
-        # No longer than the jobs of a dead worker would wait.
+        # The same time that the jobs of a dead worker would have to wait.
         longest_block=needs.settings.lease_duration,
-        on_overdue=write_offs.note_overdue,
-        on_stuck=write_offs.note_stuck_loop,
+        on_overdue=stuck.abandon,
+        on_stuck=stuck.note_stuck_loop,
     )

@@ -1,10 +1,10 @@
-"""ORM threads for async handlers, each with its own database connections.
+"""Lanes: the threads in which async handlers use the ORM, each with its own connections.
 
-Django's connections belong to threads, so its async methods run in a thread that asgiref chooses:
-by default one for the whole process, in which all queries wait for each other; in a
-``ThreadSensitiveContext`` one of its own, with connections of its own. A context for each job
-would open and close a connection for each job, as many at a time as there are jobs. Here a few
-contexts live as long as the worker, and jobs share them.
+Django's connections belong to threads, so its async methods run in a thread that asgiref chooses.
+By default that is one thread per process, where all queries wait for each other. Each
+``ThreadSensitiveContext`` gets its own thread, but one per job would open and close a connection
+for every job, with as many open as there are running jobs. So the jobs share a few contexts that
+live as long as the worker.
 See https://docs.djangoproject.com/en/stable/topics/async/#async-safety
 """
 
@@ -25,27 +25,27 @@ from ..run.connection_cleanup import clean_connections, close_connections, needs
 
 
 class Lane:
-    """A thread for the ORM calls of some jobs, and the context that selects it.
+    """A thread for ORM calls, and the context that selects it. Use only from the event loop.
 
-    Calls of the handlers that share a lane interleave: a transaction must begin and end within one
-    call. For the event loop only.
+    The calls of handlers that share a lane interleave, so a transaction must start and finish
+    within one call.
     """
 
     def __init__(self) -> None:
         self._context = Context()
-        # It has no type annotations.
+        # asgiref doesn't annotate this class.
         self._sensitive: Any = ThreadSensitiveContext()
         self._connections: list[BaseDatabaseWrapper] = []
         self._cleaning: asyncio.Task[None] | None = None
 
     async def open(self) -> None:
-        """Start the thread. Connects to nothing."""
+        """Start the thread, without connecting to a database."""
         await _run_in(self._context, self._sensitive.__aenter__())
-        # Those of the lane's thread, so that the loop can check their state.
+        # Keep references to the thread's connections, so that the loop can check their state.
         self._connections = await self._call(_all_connections)
 
     def context_of_job(self) -> Context:
-        """Return a new context in which only the thread is set."""
+        """Return a fresh context whose only variable selects this lane's thread."""
         return self._context.copy()
 
     def clean_if_needed(self) -> None:
@@ -54,9 +54,9 @@ class Lane:
             self._cleaning = asyncio.ensure_future(self._clean())
 
     async def close(self) -> None:
-        """Close the connections and end the thread.
+        """Close the connections and stop the thread.
 
-        In a process that is exiting, the thread has ended already, and takes no more calls.
+        If the process is exiting, the thread is already gone and calls raise RuntimeError.
         """
         with suppress(RuntimeError):
             await self._call(close_connections)
@@ -73,7 +73,7 @@ class Lane:
 
 
 class ClosingExecutor(ThreadPoolExecutor):
-    """Executor of ``asyncio.to_thread`` that closes a thread's connections after each call."""
+    """The executor for ``asyncio.to_thread``. Closes the thread's connections after each call."""
 
     def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Any:
         """Run ``function`` in a thread."""

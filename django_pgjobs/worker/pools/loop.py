@@ -1,4 +1,4 @@
-"""Event loop pool: run ``async def`` handlers as tasks of one loop, in a thread of its own."""
+"""The async pool: runs ``async def`` handlers as tasks of one event loop, in its own thread."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from time import monotonic
+from types import FrameType
 from typing import Any, Final
 
 from ...store.finish import AttemptOutcome
@@ -22,10 +23,10 @@ from .lanes import ClosingExecutor, Lane
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds in which cancelled handlers may end when the worker stops.
-_LAST_MOMENT: Final = 2.0
+#: Seconds that cancelled handlers get to clean up when the worker stops.
+_CLEANUP_SECONDS: Final = 2.0
 
-#: Seconds between two checks of the watchdog, and so after which a block is detected.
+#: Seconds between watchdog checks, and so how long it takes to detect a blocked loop.
 _CHECK_EVERY: Final = 1.0
 
 Work = Callable[[Attempt], Coroutine[Any, Any, AttemptOutcome]]
@@ -33,22 +34,21 @@ FinishAll = Callable[[Sequence[tuple[Attempt, AttemptOutcome]]], None]
 
 
 class LoopPool:
-    """Runs each attempt in a task of its own, up to ``size`` at a time.
+    """Runs each attempt in its own task, up to ``size`` concurrently. See ``Pool``.
 
-    The thread is a daemon: a handler that blocks it for ever cannot keep the process alive. Costs
-    are shared between jobs: one wake-up for all that are submitted together, one call of
-    ``finish_all`` for all that end in one turn of the loop.
+    The thread is a daemon, so a handler that blocks it forever can't keep the process alive.
+    Overhead is batched: attempts submitted together share one wake-up, and attempts that finish in
+    one iteration of the loop share one call of ``finish_all``.
 
     Args:
-        size: tasks at a time.
-        work: executes an attempt and returns its outcome. Must not raise.
-        finish_all: takes outcomes, in the loop's thread.
-        threads: how many threads the handlers share for Django's ORM.
-        grace: how long a handler may go on after its timeout.
-        longest_block: how long a handler may block the loop.
-        on_overdue: called with an attempt whose handler has not ended after its grace.
-        on_stuck: called when the loop was blocked for too long, with the attempt whose handler
-            blocks it if that is known; or with None when the loop has ended.
+        work: Runs an attempt and returns its outcome. Must not raise.
+        finish_all: Receives outcomes, in the loop's thread.
+        threads: How many threads the handlers share for Django's ORM.
+        grace: How long a handler may keep running after its timeout.
+        longest_block: How long a handler may block the loop.
+        on_overdue: Called with an attempt whose handler is still running after the grace period.
+        on_stuck: Called once when the loop has been blocked for too long, with the attempt that
+            blocks it, if known. Also called, with None, if the loop dies.
     """
 
     def __init__(
@@ -70,13 +70,12 @@ class LoopPool:
         self._lanes = [Lane() for _ in range(threads)]
         self._turns: Iterator[Lane] | None = None
         self._waiting: deque[Attempt] = deque()
-        # When attempts last came or began.
-        self._moved_at = 0.0
-        # Changed in the loop's thread and by write_off. pop() decides which of them ends an
-        # attempt.
+        # When an attempt was last submitted or started.
+        self._last_activity = 0.0
+        # Both the loop's thread and abandon() remove entries. Whichever pops one ends the attempt.
         self._running: dict[Attempt, tuple[asyncio.Task[None], Lane]] = {}
         self._interrupted: set[Attempt] = set()
-        self._written_off: set[Attempt] = set()
+        self._abandoned: set[Attempt] = set()
         self._outcomes: list[tuple[Attempt, AttemptOutcome]] = []
         self._is_ending = False
         self._loop: asyncio.AbstractEventLoop
@@ -92,13 +91,13 @@ class LoopPool:
 
     @property
     def is_busy(self) -> bool:
-        """True while a handler runs, or when one keeps the loop's thread from ending."""
+        """Whether a handler is running, or is keeping the loop's thread from exiting."""
         return bool(self._running) or (self._is_ending and self._thread.is_alive())
 
     @property
     def stuck(self) -> int:
-        """Handlers that were written off and have not ended."""
-        return len(self._written_off)
+        """The number of abandoned handlers that are still running."""
+        return len(self._abandoned)
 
     def start(self) -> None:
         """Start the threads."""
@@ -107,15 +106,15 @@ class LoopPool:
         self._watch.start()
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts, in this order, as capacity becomes free."""
-        self._moved_at = monotonic()
+        """Run attempts in this order, as slots become free."""
+        self._last_activity = monotonic()
         self._waiting.extend(attempts)
         self.call(self._fill)
 
     def begin_drain(self) -> list[Attempt]:
-        """Remove and return the attempts that have no task.
+        """Remove and return the attempts that don't have a task yet.
 
-        What gets one at this moment is released: see factory.py.
+        If one gets a task at the same moment, ``work`` requeues it: see factory.py.
         """
         return self._take_waiting()
 
@@ -127,44 +126,39 @@ class LoopPool:
         return taken
 
     def remove_stalled(self, after: float) -> list[Attempt]:
-        """Remove and return attempts that wait behind handlers that take long.
+        """Remove and return the attempts that are waiting behind slow handlers.
 
-        None while there is free capacity: then a handler blocks the loop, which the loop's
-        watchdog handles.
+        If attempts wait although a slot is free, the loop is blocked. LoopWatch handles that.
         """
         is_free = len(self._running) < self.size
-        if is_free or monotonic() - self._moved_at < after:
+        if is_free or monotonic() - self._last_activity < after:
             return []
         return self._take_waiting()
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Cancel the task of an attempt, once: its handler may take its time to clean up."""
+        """Cancel the attempt's task, but only once, so that its handler can clean up."""
         self.call(self._interrupt, attempt)
 
-    def write_off(self, attempt: Attempt) -> str | None:
-        """Stop counting the task that runs ``attempt``, so that another may start.
-
-        Returns:
-            Its stack, as text; None if it does not run any more.
-        """
+    def abandon(self, attempt: Attempt) -> str | None:
+        """Free the attempt's slot. Return its task's stack, or None if it has finished."""
         task, _ = self._running.pop(attempt, (None, None))
         if task is None:
             return None
-        self._written_off.add(attempt)
+        self._abandoned.add(attempt)
         self.call(self._fill)
         return self.stack_of(task)
 
     def stop(self) -> None:
-        """Cancel running handlers and end the loop. Waits a moment for them to clean up."""
+        """Cancel running handlers and stop the loop. Waits briefly for them to clean up."""
         self._is_ending = True
         self._watch.stop()
-        self.call(self._begin_end)
-        self._thread.join(_LAST_MOMENT)
+        self.call(self._shut_down)
+        self._thread.join(_CLEANUP_SECONDS)
 
-    # For the watchdog, in its thread.
+    # Called by LoopWatch, in its thread.
 
     def call(self, callback: Callable[..., object], *args: Any) -> None:
-        """Schedule a call in the loop; ignored if the loop has ended."""
+        """Schedule a call in the loop. Does nothing if the loop is closed."""
         with suppress(RuntimeError):
             self._loop.call_soon_threadsafe(callback, *args)
 
@@ -173,10 +167,10 @@ class LoopPool:
         return list(self._running)
 
     def current(self) -> tuple[Attempt | None, str]:
-        """Return the attempt whose task runs now, if that is known, and the thread's stack."""
+        """Return the attempt whose task is executing, if known, and the loop thread's stack."""
         task = asyncio.current_task(self._loop)
         running = self._running.copy()
-        # A task that a handler has started itself belongs to no known attempt.
+        # A task that a handler created itself can't be traced to an attempt.
         attempt = next((one for one, (its, _) in running.items() if its is task), None)
         return attempt, stack_of_thread(self._thread.ident)
 
@@ -187,13 +181,12 @@ class LoopPool:
         frames = [(frame, frame.f_lineno) for frame in _frames(task.get_coro())]
         return "".join(traceback.StackSummary.extract(frames).format())
 
-    # In the loop's thread.
+    # Called in the loop's thread.
 
     def sweep(self) -> None:
-        """Release attempts whose tasks were cancelled before their first step.
+        """Requeue attempts whose tasks were cancelled before their first step.
 
-        Such a task ends without running ``work``. Polling for them costs less than a callback at
-        the end of each task.
+        Such a task never runs ``work``. Polling is cheaper than a done callback on every task.
         """
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
@@ -216,20 +209,19 @@ class LoopPool:
             try:
                 loop.run_until_complete(main)
             except (SystemExit, KeyboardInterrupt, RuntimeError):
-                # The first two come from a task that a handler has started. They end that task
-                # and not the loop; nor does a handler that stops the loop. Any other error is
-                # the loop's own, for instance of a closed descriptor, and would come again at
-                # once.
+                # The first two come from a task that a handler created, and should end only that
+                # task. RuntimeError means that a handler stopped the loop. Any other error is the
+                # loop's own, such as a closed file descriptor, and would recur immediately.
                 if loop.is_closed():
                     raise
-                logger.exception("A task raised an exception through the event loop")
+                logger.exception("An exception from a task reached the event loop")
 
     def _close(self, runner: asyncio.Runner) -> None:
         try:
             runner.close()
         except RuntimeError:
-            # It waits for the threads of the default executor in another thread, which a process
-            # that is exiting cannot start from Python 3.12 on. The loop is closed all the same.
+            # close() starts a thread to wait for the default executor, which Python 3.12 and later
+            # don't allow while the process is exiting. The loop is closed anyway.
             if not self._is_ending:
                 raise
 
@@ -245,12 +237,12 @@ class LoopPool:
     def _fill(self) -> None:
         if self._turns is None:
             return
-        with suppress(IndexError):  # none waits, or _take_waiting was faster
+        with suppress(IndexError):  # nothing is waiting, or _take_waiting got there first
             while len(self._running) < self.size:
-                self._begin(self._waiting.popleft(), next(self._turns))
-                self._moved_at = monotonic()
+                self._start(self._waiting.popleft(), next(self._turns))
+                self._last_activity = monotonic()
 
-    def _begin(self, attempt: Attempt, lane: Lane) -> None:
+    def _start(self, attempt: Attempt, lane: Lane) -> None:
         task = self._loop.create_task(self._run_attempt(attempt), context=lane.context_of_job())
         self._running[attempt] = task, lane
 
@@ -261,7 +253,7 @@ class LoopPool:
         _, lane = self._running.pop(attempt, (None, None))
         self._interrupted.discard(attempt)
         if lane is None:
-            self._written_off.discard(attempt)
+            self._abandoned.discard(attempt)
             return
         lane.clean_if_needed()
         if not self._outcomes:
@@ -278,11 +270,11 @@ class LoopPool:
         task, _ = self._running.get(attempt, (None, None))
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
-            # Not at once: a task that is cancelled before its first step never runs ``work``. The
-            # first step of a new task is already scheduled, before this call.
+            # Defer the cancellation, because a task that is cancelled before its first step never
+            # runs ``work``. A new task's first step is already scheduled ahead of this callback.
             self._loop.call_soon(task.cancel)
 
-    def _begin_end(self) -> None:
+    def _shut_down(self) -> None:
         for attempt in list(self._running):
             self._interrupt(attempt)
         self._end_if_free()
@@ -292,8 +284,8 @@ class LoopPool:
             self._free.set()
 
 
-def _frames(awaited: Any) -> Iterator[Any]:
-    """Yield the frames of a suspended coroutine, the outermost first."""
+def _frames(awaited: object) -> Iterator[FrameType]:
+    """Yield the frames of a suspended coroutine, outermost first."""
     while awaited is not None:
         for name, waits_for in _KINDS:
             if (frame := getattr(awaited, name, None)) is not None:
@@ -304,20 +296,14 @@ def _frames(awaited: Any) -> Iterator[Any]:
             return
 
 
-#: Attributes of coroutines, generators and async generators: the frame, and the awaited object.
+#: The attributes for the frame and the awaited object of coroutines, generators, async generators.
 _KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
 
 
 class LoopWatch:
-    """Watchdog thread: reports handlers that block the loop, or go on after their timeout.
+    """A watchdog thread that reports handlers that block the loop or outlive their timeout.
 
-    Args:
-        loop: to check.
-        grace: how long a handler may go on after its timeout.
-        longest_block: how long a handler may block the loop.
-        on_overdue: called with an attempt whose handler has not ended after its grace.
-        on_stuck: called once when the loop was blocked for longer, with the attempt whose handler
-            blocks it, if that is known.
+    ``LoopPool`` describes the arguments.
     """
 
     def __init__(
@@ -345,11 +331,11 @@ class LoopWatch:
         self._thread.start()
 
     def stop(self) -> None:
-        """End the thread. Does not wait."""
+        """Stop the thread. Does not wait."""
         self._stopped.set()
 
     def check(self) -> None:
-        """Check once whether the loop has responded since the last check, and for overdue jobs."""
+        """Check that the loop answered the last ping, and look for overdue handlers."""
         pinged_at = self._pinged_at
         running = self._loop.running()
         if pinged_at is not None:
@@ -379,8 +365,8 @@ class LoopWatch:
         if not self._has_warned:
             self._has_warned = True
             logger.warning(
-                "The event loop is blocked: id=%s name=%s for_s=%.1f. All its other jobs have to "
-                "wait. Await slow calls, or declare the job with pool='threads'. Its stack:\n%s",
+                "The event loop is blocked: id=%s name=%s for_s=%.1f. All other async jobs are "
+                "waiting. Await slow calls, or declare the job with pool='threads'. Stack:\n%s",
                 attempt and attempt.job.id,
                 attempt and attempt.job.job_name,
                 seconds,

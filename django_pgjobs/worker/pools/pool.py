@@ -1,4 +1,4 @@
-"""Pools: run handlers with bounded concurrency. Their interface, and which of them runs a job."""
+"""The interface of the pools that run handlers, and the choice of a pool for each job."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ from ..run.deadlines import DeadlineWatch
 
 _pool_of: Final = attrgetter("pool")
 
-#: Receives the outcome of an attempt, in any thread. Only the first one of an attempt counts.
+#: Receives an attempt's outcome, in any thread. Only an attempt's first outcome counts.
 Finish = Callable[[Attempt, AttemptOutcome], None]
 
 
 class Pool(Protocol):
-    """Runs handlers, ``size`` at a time, and reports the outcome of each.
+    """Runs up to ``size`` handlers concurrently and reports each outcome.
 
     ::
 
@@ -29,60 +29,49 @@ class Pool(Protocol):
                       │
                       └── begin_drain, remove_stalled
 
-    An attempt that was submitted is finished once, or removed. All methods may be called in
-    any thread, and return at once unless documented otherwise.
+    Every submitted attempt is either finished once or removed. All methods are thread-safe and
+    don't block, unless they say otherwise.
     """
 
     @property
     def size(self) -> int:
-        """Handlers that run at a time."""
+        """The number of slots: how many handlers can run at once."""
 
     @property
     def is_busy(self) -> bool:
-        """True while a handler runs."""
+        """Whether any handler is running."""
 
     def start(self) -> None:
-        """Get ready. Called once, before anything else."""
+        """Start the pool. Called once, before any other method."""
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts, in this order, as capacity becomes free."""
+        """Run attempts in this order, as slots become free."""
 
     def begin_drain(self) -> list[Attempt]:
-        """Begin no further attempt, let handlers know that the worker stops.
-
-        Returns:
-            The attempts that have not begun.
-        """
+        """Start a graceful shutdown: notify the handlers, and return the unstarted attempts."""
 
     def remove_stalled(self, after: float) -> list[Attempt]:
-        """Remove and return attempts that wait behind handlers that take long.
+        """Remove and return the attempts that are waiting behind slow handlers.
 
-        Args:
-            after: seconds; nothing is removed if an attempt has begun within them.
+        Nothing is removed if an attempt has started in the last ``after`` seconds.
         """
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Stop the handler of a cancelled or lost attempt, as far as this pool can.
+        """Stop the handler of a cancelled or lost attempt, if this pool is able to.
 
-        Its context is cancelled already. The attempt may not run here, or have ended. May be
-        called repeatedly.
+        The context is already marked as cancelled. It is safe to call this repeatedly, and for an
+        attempt that has finished or isn't running here.
         """
 
     def stop(self) -> None:
-        """End the pool's threads or processes.
+        """Stop the pool's threads or processes. May block briefly.
 
-        Handlers that can be killed are dead when it returns; it may wait a moment for that. Those
-        that cannot keep running.
+        Handlers that can be killed are dead when this returns. The others keep running.
         """
 
 
 class PoolGroup:
-    """Hands each attempt to the pool that it names; of a chunk, the first for all.
-
-    Args:
-        pools: by name.
-        watch: expires the timeouts of their handlers; it ends with them.
-    """
+    """Forwards each call to the right pool, or to all. A chunk's first attempt represents it."""
 
     def __init__(self, pools: Mapping[str, Pool], watch: DeadlineWatch) -> None:
         self._pools = pools
@@ -90,39 +79,39 @@ class PoolGroup:
 
     @property
     def is_busy(self) -> bool:
-        """True while a handler runs in any pool."""
+        """Whether a handler is running in any pool."""
         return any(pool.is_busy for pool in self)
 
     def start(self) -> None:
-        """Get ready. Called once, before anything else."""
+        """Start all pools."""
         for pool in self:
             pool.start()
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts, those of each pool in this order."""
+        """Submit each attempt to its pool, keeping their order."""
         for name, group in groupby(sorted(attempts, key=_pool_of), key=_pool_of):
             self._pools[name].submit(list(group))
 
     def begin_drain(self) -> list[Attempt]:
-        """Begin no further attempt; return those that have not begun. See ``Pool``."""
+        """Start a graceful shutdown, and return the attempts that haven't started."""
         return [one for pool in self for first in pool.begin_drain() for one in first.together]
 
     def remove_stalled(self, after: float) -> list[Attempt]:
-        """Remove and return attempts that wait behind handlers that take long; see ``Pool``."""
+        """Remove and return the attempts that are waiting behind slow handlers."""
         return [
             one for pool in self for first in pool.remove_stalled(after) for one in first.together
         ]
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Stop the handler of a cancelled or lost attempt, as far as its pool can.
+        """Stop the handler of a cancelled or lost attempt, if its pool is able to.
 
-        The handler of a chunk goes on for the other jobs, until none of them is wanted.
+        A chunk's handler keeps running until all of its jobs are cancelled or lost.
         """
         if all(one.context.is_cancelled for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.together[0])
 
     def stop(self) -> None:
-        """End the threads and processes of all pools."""
+        """Stop all pools, and the timer thread that enforces their timeouts."""
         for pool in self:
             pool.stop()
         self._watch.stop()
@@ -132,22 +121,16 @@ class PoolGroup:
 
 
 def pools_wanted(registry: Registry, default: str) -> set[str]:
-    """Return the pools that the definitions need, and threads, for jobs of unknown definitions.
-
-    Args:
-        registry: of definitions.
-        default: pool of handlers defined with ``def`` that declare none.
-    """
+    """Return the pools that the registered jobs need, plus threads for unknown jobs."""
     return {THREADS} | {_suits(definition, default) for definition in registry}
 
 
 class Routing:
-    """Chooses a pool for each job: the declared one, or the one that suits its function.
+    """Chooses each job's pool: the declared one, or else the default for its kind of function.
 
     Args:
-        registry: of definitions.
-        default: pool of handlers defined with ``def`` that declare none.
-        pools: those that the worker has. Jobs of any other one run in threads.
+        default: The pool for sync handlers that don't declare one.
+        pools: The pools that this worker has. Jobs that need any other pool run in threads.
     """
 
     def __init__(self, registry: Registry, default: str, pools: Collection[str]) -> None:
@@ -156,14 +139,11 @@ class Routing:
         self._pools = pools
 
     def pool_of(self, job_name: str, *, losses: int = 0) -> str:
-        """Return the name of the pool that runs a job; threads for an unknown job.
+        """Return the name of the pool that runs a job. Unknown jobs run in threads.
 
-        A suspect runs alone in a child process, whatever it declares: if it kills that one too, it
-        harms no other job.
-
-        Args:
-            job_name: of its definition.
-            losses: number of processes that were lost with the job in flight.
+        ``losses`` counts the processes that died with the job in flight. After too many, the job
+        is a suspected poison pill and runs alone in a child process, whatever it declares, so
+        that another crash harms no other job.
         """
         if losses >= SUSPECT_AFTER and PROCESSES in self._pools:
             return PROCESSES
@@ -182,6 +162,6 @@ class Routing:
 
 def _suits(definition: JobDefinition, default: str) -> str:
     if definition.chunk is not None and default == PROCESSES:
-        # Processes get one job at a time.
+        # A child process takes one job at a time, so it can't fill a chunk.
         default = THREADS
     return definition.pool or (ASYNC if definition.is_async else default)

@@ -1,12 +1,11 @@
-"""Process handle: start a child process of the pool, send it jobs and commands, kill it.
+"""The worker's handle on a child process: start it, send it jobs and commands, and kill it.
 
-A child is spawned as a fresh Python interpreter that calls one function.
+A child is a fresh Python interpreter that calls one function. The alternatives don't work:
 
-Not by fork: the child of a process full of threads has none of them but all their locks, one of
-which may never be released. Not from a server that forks either (multiprocessing's forkserver):
-the project's own code may have started threads when it was imported there. And not by
-multiprocessing's spawn: it imports the main module again, adds a process of its own, and its
-children either may have none themselves or are waited for at exit.
+- fork: the child inherits the locks of all the worker's threads, which may never be released.
+- multiprocessing's forkserver: importing the project may start threads in the server too.
+- multiprocessing's spawn: it imports the main module again and starts an extra process. Also, its
+  children either can't have children of their own or are waited for at exit.
 """
 
 from __future__ import annotations
@@ -30,14 +29,14 @@ from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from .child import CANCEL, STOPPING, Done, ProgressMessage, Ready, decode, encode
 
-#: Most bytes of last words, the stack of a crash: the capacity of a pipe.
-_LAST_WORDS_AT_MOST: Final = 65_536
+#: The most bytes to read of a crashed process's stack. This is the capacity of a pipe.
+_MAX_STACK_BYTES: Final = 65_536
 
-#: Seconds in which a process that has closed its socket must be dead.
+#: Seconds to wait for a process to exit after it has closed its socket.
 _DEAD_WITHIN: Final = 1.0
 
-#: The worker's ends of all connections. A handler in a thread may fork, and open copies in its
-#: child would hide the worker's death from the processes.
+#: The worker's ends of all pipes. A handler in a thread may fork, and the copies in its child
+#: would keep the pool's processes from noticing that the worker has died.
 _ends: WeakSet[Connection] = WeakSet()
 
 
@@ -51,56 +50,53 @@ if hasattr(os, "register_at_fork"):
 
 
 class Killed(Enum):
-    """Why the worker has killed a process; the value is a sentence for its error message."""
+    """Why the worker killed a process. The value is appended to the error message."""
 
-    NOT_READY = "It had not loaded the project in time."
-    TIMEOUT = "It was killed by the worker after a grace."
-    UNWANTED = "Its job was cancelled or its lease lost, and the handler went on."
+    NOT_READY = "It took too long to load the project."
+    TIMEOUT = "The worker killed it after the grace period."
+    CANCELLED = "Its job was cancelled or lost its lease, but the handler kept running."
     STOPPED = "The worker stopped."
 
 
 class ProcessEnded(Exception):
-    """The process has ended.
+    """The child process has exited.
 
     Attributes:
-        exit_code: of a signal, its number below zero.
-        killed: why the worker has killed it, if it has.
-        last_words: its stack, if it has written one.
-        has_begun: it may have begun to run the job.
+        exit_code: Its exit code, or the negated number of the signal that killed it.
+        killed: Why the worker killed it, or None if the worker didn't.
+        crash_stack: Its stack, if it wrote one.
+        has_begun: Whether it may have started the job.
     """
 
     def __init__(
-        self, exit_code: int, killed: Killed | None, last_words: str, *, has_begun: bool = True
+        self, exit_code: int, killed: Killed | None, crash_stack: str, *, has_begun: bool = True
     ) -> None:
         super().__init__(_describe(exit_code) + (f" {killed.value}" if killed else ""))
         self.exit_code = exit_code
         self.killed = killed
-        self.last_words = last_words
+        self.crash_stack = crash_stack
         self.has_begun = has_begun
 
 
 class PoolProcess:
     """A process that loads the project once and then runs one job at a time.
 
-    ``wait_until_ready``, ``run`` and ``end`` are for one thread, the other methods for any. On
-    Linux the process dies with the thread that has started it.
-
-    Args:
-        worker_id: of the worker.
+    Only one thread may call ``wait_until_ready``, ``run`` and ``end``. The other methods are
+    thread-safe. On Linux, the process dies with the thread that started it.
 
     Raises:
-        OSError: it could not be started.
+        OSError: The process could not be started.
     """
 
     def __init__(self, worker_id: WorkerId) -> None:
-        self._jobs, its_jobs = Pipe()
-        its_commands, self._commands = Pipe(duplex=False)
-        self._last_words, its_last_words = os.pipe()
+        self._jobs, child_jobs = Pipe()
+        child_commands, self._commands = Pipe(duplex=False)
+        self._crash_stack, child_crash_stack = os.pipe()
         self._commanding = threading.Lock()
-        # A process that does not read must not block the thread that sends a command.
+        # A process that isn't reading must not block the thread that sends a command.
         os.set_blocking(self._commands.fileno(), False)
-        os.set_blocking(self._last_words, False)
-        passed = (its_jobs.fileno(), its_commands.fileno(), its_last_words)
+        os.set_blocking(self._crash_stack, False)
+        passed = (child_jobs.fileno(), child_commands.fileno(), child_crash_stack)
         try:
             self._popen: subprocess.Popen[bytes] = start_interpreter(
                 "django_pgjobs.worker.pools.child:main",
@@ -114,9 +110,9 @@ class PoolProcess:
             self._close()
             raise
         finally:
-            its_jobs.close()
-            its_commands.close()
-            os.close(its_last_words)
+            child_jobs.close()
+            child_commands.close()
+            os.close(child_crash_stack)
         _ends.update((self._jobs, self._commands))
         self.is_ready = False
         self.jobs_run = 0
@@ -126,32 +122,24 @@ class PoolProcess:
 
     @property
     def is_alive(self) -> bool:
-        """True while it has not ended."""
+        """Whether the process is still running."""
         return self._popen.poll() is None
 
     @property
     def pid(self) -> int:
-        """Its process id."""
+        """The process id."""
         return self._popen.pid
 
     def wait_until_ready(self) -> None:
-        """Wait until it has loaded the project.
-
-        Raises:
-            ProcessEnded: it has ended before that.
-        """
+        """Wait until the process has loaded the project. Raises ProcessEnded if it exits first."""
         message = self._receive()
         self.is_ready = isinstance(message, Ready)
 
     def run(self, job: ClaimedJob, on_progress: Callable[[ProgressMessage], None]) -> Done:
-        """Run a job in it; return when that has ended.
-
-        Args:
-            job: to run.
-            on_progress: called with each progress report of the handler.
+        """Send a job to the process and wait for its outcome, passing on its progress reports.
 
         Raises:
-            ProcessEnded: the process has ended before the job or in the middle of it.
+            ProcessEnded: The process exited before or during the job.
         """
         try:
             self._jobs.send_bytes(encode(job))
@@ -166,20 +154,20 @@ class PoolProcess:
         return done
 
     def cancel(self, job: ClaimedJob) -> None:
-        """Send the command to cancel a job."""
+        """Tell the process that a job is cancelled."""
         self._command(CANCEL + str(job.fence_token).encode())
 
     def notify_stopping(self) -> None:
-        """Send the command that the worker stops."""
+        """Tell the process that the worker is stopping."""
         self._command(STOPPING)
 
     def kill(self, reason: Killed) -> None:
-        """Kill it, with the processes it has started. The first reason counts."""
+        """Kill the process and its children. If called repeatedly, the first reason is kept."""
         self.killed = self.killed or reason
         self._kill()
 
     def end(self, *, within: float) -> None:
-        """Let it exit; kill it after ``within`` seconds."""
+        """Ask the process to exit, and kill it after ``within`` seconds."""
         self._jobs.close()
         try:
             self._popen.wait(within)
@@ -197,7 +185,7 @@ class PoolProcess:
         try:
             return decode(self._jobs.recv_bytes())
         except (EOFError, OSError, ValueError, LookupError, TypeError):
-            # The last three: a handler has written to our descriptor.
+            # The last three mean that a handler wrote to our file descriptor.
             raise self._ended() from None
 
     def _command(self, command: bytes) -> None:
@@ -208,23 +196,23 @@ class PoolProcess:
         try:
             exit_code = self._popen.wait(_DEAD_WITHIN)
         except subprocess.TimeoutExpired:
-            # It has closed its socket and lives on.
+            # It closed its socket but is still running.
             self._kill()
             exit_code = self._popen.wait()
-        last_words = b""
+        crash_stack = b""
         with suppress(OSError):
-            last_words = os.read(self._last_words, _LAST_WORDS_AT_MOST)
+            crash_stack = os.read(self._crash_stack, _MAX_STACK_BYTES)
         self._close()
         return ProcessEnded(
-            exit_code, self.killed, last_words.decode(errors="replace"), has_begun=has_begun
+            exit_code, self.killed, crash_stack.decode(errors="replace"), has_begun=has_begun
         )
 
     def _close(self) -> None:
         self._jobs.close()
-        # Not while a thread writes: the number of the descriptor may be reused at once.
+        # Don't close it during another thread's write: the descriptor number may be reused.
         with self._commanding:
             self._commands.close()
-        os.close(self._last_words)
+        os.close(self._crash_stack)
 
 
 def _describe(exit_code: int) -> str:
@@ -240,34 +228,33 @@ def _describe(exit_code: int) -> str:
 def start_interpreter(
     function: str, *args: int | str, label: str, pass_fds: Sequence[int] = ()
 ) -> subprocess.Popen[bytes]:
-    """Start Python with this process's options, path and environment, to call a function.
+    """Call a function in a new interpreter with this process's options, path and environment.
 
     Args:
         function: ``package.module:name``.
-        args: of the function.
-        label: text for lists of processes, where it comes first.
-        pass_fds: file descriptors to inherit, under the same numbers.
+        label: Put at the start of the code, so that it shows in ``ps``.
+        pass_fds: File descriptors to inherit, under the same numbers.
 
     Raises:
-        ImproperlyConfigured: the child could not find the settings.
-        OSError: the child could not be started.
+        ImproperlyConfigured: The child would not be able to find the settings.
+        OSError: The child could not be started.
     """
     if "DJANGO_SETTINGS_MODULE" not in os.environ:
         raise ImproperlyConfigured(
-            "Each process of a worker reads the settings anew, from the module that the "
-            "environment variable DJANGO_SETTINGS_MODULE names. It is not set."
+            "The environment variable DJANGO_SETTINGS_MODULE is not set. A worker's child "
+            "processes need it to load the settings."
         )
     module, _, name = function.partition(":")
     code = (
         f"{label!r}; import sys; sys.path[:] = {sys.path!r}; "
         f"from {module} import {name}; {name}(*{args!r})"
     )
-    # -W, -X, -O, -I and their like, as multiprocessing passes them on.
+    # Pass on -W, -X, -O, -I and similar options, as multiprocessing does.
     flags: list[str] = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]
     return subprocess.Popen(
         [sys.executable, *flags, "-c", code],
         stdin=subprocess.DEVNULL,
         pass_fds=pass_fds,
-        # Killed together with what it has started.
+        # Its own process group, so that its children are killed with it.
         process_group=0,
     )

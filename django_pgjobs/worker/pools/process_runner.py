@@ -1,4 +1,4 @@
-"""Process runner: run attempts in one child process, and replace it when it dies or is worn."""
+"""Run attempts in one child process, and replace the process when it dies or reaches a limit."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from typing import Final
 
 from django.core.exceptions import ImproperlyConfigured
 
+from ...definitions.attempts.context import start_timeouts
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout, ProcessDied
@@ -21,32 +22,31 @@ from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
 from ..run.connection_cleanup import clean_connections
 from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.endings import killed_at_timeout, lost, released, unwanted
+from ..run.endings import killed_after_cancel, killed_at_timeout, process_died, released
 from ..run.reporting import AttemptEnd, report
 from .child import ProgressMessage
 from .process import Killed, PoolProcess, ProcessEnded
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds in which a process must have loaded the project.
+#: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
 
-#: Seconds in which a replaced process must have ended.
+#: Seconds that a replaced process gets to exit.
 _END_WITHIN: Final = 5.0
 
-#: Seconds after the grace in which a hung process writes its stack.
-_LAST_WORDS: Final = 0.5
+#: Seconds after the grace period that a hung process gets to write its stack.
+_STACK_DUMP_SECONDS: Final = 0.5
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ProcessOptions:
-    """Options of the processes of a pool.
+    """The options for a pool's processes.
 
     Attributes:
-        worker_id: of the worker.
-        grace: how long a handler may go on after its timeout, or after it was cancelled or lost.
-        max_jobs: a process is replaced after so many; None for no limit.
-        max_memory: a process is replaced when it has grown to so many bytes; None for no limit.
+        grace: How long a handler may keep running after a timeout, cancellation or lost lease.
+        max_jobs: Replace a process after this many jobs. None for no limit.
+        max_memory: Replace a process once it uses this many bytes. None for no limit.
     """
 
     worker_id: WorkerId
@@ -56,15 +56,10 @@ class ProcessOptions:
 
 
 class ProcessRunner:
-    """Runs one attempt after the other in a child process.
+    """Runs attempts one after another in a child process.
 
-    ``prepare``, ``run``, ``renew`` and ``close`` are for the runner's own thread, the others
-    for any.
-
-    Args:
-        options: of the process.
-        registry: of definitions.
-        watch: expires the timeouts.
+    Only the runner's own thread may call ``prepare``, ``run``, ``recycle_if_needed`` and
+    ``close``. The other methods are thread-safe.
     """
 
     def __init__(self, options: ProcessOptions, registry: Registry, watch: DeadlineWatch) -> None:
@@ -74,14 +69,14 @@ class ProcessRunner:
         self._lock = threading.Lock()
         self._process: PoolProcess | None = None
         self._attempt: Attempt | None = None
-        self._is_unwanted = False
+        self._is_cancelled = False
         self._is_stopped = False
-        # The last job was a suspect and has succeeded: the next suspect may have its process.
+        # The last job was a suspected poison pill but succeeded, so its process can be reused.
         self._last_was_innocent = False
 
     @property
     def is_busy(self) -> bool:
-        """True while an attempt runs."""
+        """Whether an attempt is running."""
         return self._attempt is not None
 
     def prepare(self) -> PoolProcess | None:
@@ -89,12 +84,12 @@ class ProcessRunner:
         if self._process is not None and self._process.is_alive:
             return self._process
         if self._process is not None:
-            logger.warning("An idle process has ended, and is replaced.")
+            logger.warning("An idle child process exited and will be replaced.")
             self.close()
         try:
             process = PoolProcess(self._options.worker_id)
         except (OSError, ImproperlyConfigured) as error:
-            logger.error("A process could not be started, will retry: %s", error)
+            logger.error("Could not start a child process, will retry: %s", error)
             return None
         with self._lock:
             self._process = process
@@ -107,16 +102,17 @@ class ProcessRunner:
             self._process = None
             if end.killed is not Killed.STOPPED:
                 logger.error(
-                    "A process has ended before it was ready, will retry. Its output on the "
-                    "terminal shows why. %s",
+                    "A child process exited before it was ready, will retry. See its output on "
+                    "stderr for the cause. %s",
                     end,
                 )
             return None
         return process
 
     def run(self, attempt: Attempt) -> AttemptOutcome | None:
-        """Run an attempt; return its outcome, or None if no process could be started for it."""
-        # Suspects come in hundreds, and nearly all are innocent: they need not start one each.
+        """Run an attempt and return its outcome, or None if no process could be started."""
+        # A suspected poison pill needs a process that no other job can have damaged. But one crash
+        # can make hundreds of suspects, so those that succeed pass their process on to the next.
         is_used = self._process is not None and self._process.jobs_run > 0
         if attempt.is_suspect and is_used and not self._last_was_innocent:
             self.close()
@@ -125,9 +121,9 @@ class ProcessRunner:
         if process is None:
             return None
         with self._lock:
-            self._attempt, self._is_unwanted = attempt, False
+            self._attempt, self._is_cancelled = attempt, False
         try:
-            # Checked only now that interrupt() finds the attempt: one of the two is in time.
+            # Check only after setting _attempt, so that this or interrupt() sees a cancellation.
             if attempt.context.is_cancelled or attempt.context.is_stopping or not attempt.begin():
                 return released(attempt)
             outcome = self._run_in(process, attempt)
@@ -137,34 +133,34 @@ class ProcessRunner:
             with self._lock:
                 self._attempt = None
 
-    def retire_if_worn(self, attempt: Attempt) -> None:
-        """Close the process after ``attempt`` if it has to be replaced."""
-        if self._is_worn(attempt):
+    def recycle_if_needed(self, attempt: Attempt) -> None:
+        """Close the process if it should be replaced after ``attempt``."""
+        if self._needs_recycling(attempt):
             self.close()
 
     def close(self) -> None:
-        """Let the process exit."""
+        """Ask the process to exit, and wait for it."""
         process, self._process = self._process, None
         if process is not None:
             process.end(within=_END_WITHIN)
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Cancel the handler of ``attempt``, if it runs here; kill it after the grace."""
+        """Cancel ``attempt`` if it is running here, and kill it after the grace period."""
         with self._lock:
-            if self._attempt is not attempt or self._process is None or self._is_unwanted:
+            if self._attempt is not attempt or self._process is None or self._is_cancelled:
                 return
-            self._is_unwanted = True
+            self._is_cancelled = True
             self._process.cancel(attempt.job)
-        self._kill_after(self._options.grace.total_seconds(), attempt, Killed.UNWANTED)
+        self._kill_after(self._options.grace.total_seconds(), attempt, Killed.CANCELLED)
 
     def notify_stopping(self) -> None:
-        """Notify the handler that the worker stops."""
+        """Tell the handler that the worker is stopping."""
         with self._lock:
             if self._process is not None:
                 self._process.notify_stopping()
 
     def stop(self) -> None:
-        """Kill a process that runs a handler, or that is not ready yet."""
+        """Kill the process if it is running a handler or still starting."""
         with self._lock:
             self._is_stopped = True
             process = self._process
@@ -176,11 +172,11 @@ class ProcessRunner:
         alarm = None
         if definition is not None and definition.timeout is not None:
             seconds = (definition.timeout + self._options.grace).total_seconds()
-            alarm = self._kill_after(seconds + _LAST_WORDS, attempt, Killed.TIMEOUT)
+            alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)
         if definition is not None:
-            # The progress timeout runs here, where the lease is renewed.
-            attempt.context.begin(None, definition.progress_timeout)
-        began, is_first = monotonic(), not process.jobs_run
+            # The progress timeout is tracked in the worker, because that renews the lease.
+            start_timeouts(attempt.context, None, definition.progress_timeout)
+        started, is_first = monotonic(), not process.jobs_run
         try:
             return process.run(
                 attempt.job, lambda message: _note_progress(attempt, message)
@@ -190,7 +186,7 @@ class ProcessRunner:
                 self._process = None
             if end.killed is Killed.STOPPED or not end.has_begun:
                 return replace(released(attempt), has_started=end.has_begun)
-            return self._report(definition, attempt, end, monotonic() - began, is_first=is_first)
+            return self._report(definition, attempt, end, monotonic() - started, is_first=is_first)
         finally:
             if alarm is not None:
                 self._watch.drop(alarm)
@@ -206,22 +202,24 @@ class ProcessRunner:
     ) -> Ending:
         error: JobTimeout | ProcessDied
         if end.killed is Killed.TIMEOUT and definition is not None:
-            error = JobTimeout(f"The handler did not end at its timeout. {end}")
-            ending = killed_at_timeout(definition, attempt, error, end.last_words)
+            error = JobTimeout(f"The handler kept running after its timeout. {end}")
+            ending = killed_at_timeout(definition, attempt, error, end.crash_stack)
         else:
             error = ProcessDied(str(end), exit_code=end.exit_code)
             if end.killed is None:
-                ending = lost(definition, attempt, error, end.last_words, is_first=is_first)
+                ending = process_died(
+                    definition, attempt, error, end.crash_stack, is_first=is_first
+                )
             else:
-                ending = unwanted(attempt, error)
+                ending = killed_after_cancel(attempt, error)
         if definition is not None:
-            # The dead process cannot.
+            # The child would normally report the attempt, but it is dead.
             report(AttemptEnd(definition, attempt.context, ending, error, duration))
-            # Receivers may have used the ORM, and no handler runs in this thread.
+            # Signal receivers may have used the ORM, and nothing else cleans up in this thread.
             clean_connections()
         return ending
 
-    def _is_worn(self, attempt: Attempt) -> bool:
+    def _needs_recycling(self, attempt: Attempt) -> bool:
         process, options = self._process, self._options
         if process is None:
             return False
@@ -232,9 +230,9 @@ class ProcessRunner:
             logger.info("process replaced: pid=%s bytes=%s", process.pid, process.memory)
             return True
         if process.lacks_memory:
-            logger.warning("process replaced, a handler has found no memory: pid=%s", process.pid)
+            logger.warning("process replaced after a MemoryError: pid=%s", process.pid)
             return True
-        # Or it was killed after the handler had ended.
+        # A suspected poison pill failed, or the process was killed just after its handler ended.
         return (attempt.is_suspect and not self._last_was_innocent) or process.killed is not None
 
     def _kill_after(self, seconds: float, attempt: Attempt, reason: Killed) -> Alarm:
@@ -250,8 +248,8 @@ class ProcessRunner:
             if self._process is process and not process.is_ready:
                 process.kill(Killed.NOT_READY)
 
-    def _after(self, seconds: float, act: Callable[[], None]) -> Alarm:
-        alarm = Alarm(act)
+    def _after(self, seconds: float, callback: Callable[[], None]) -> Alarm:
+        alarm = Alarm(callback)
         self._watch.add(monotonic() + seconds, alarm)
         return alarm
 
@@ -259,7 +257,7 @@ class ProcessRunner:
 def block_signals() -> None:
     """Block SIGTERM and SIGINT in this thread, and in its child processes until they unblock them.
 
-    A process can ignore a signal only once it runs.
+    This protects a child during startup, before it can install its own signal handlers.
     """
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})
 

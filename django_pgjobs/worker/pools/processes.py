@@ -1,7 +1,7 @@
-"""Process pool: run handlers in child processes, with hard timeouts.
+"""The process pool: runs handlers in child processes, with hard timeouts.
 
-A handler that holds the interpreter's lock slows down no other, one that does not end is killed,
-and a crash costs only its own attempt. The worker renews the leases, whatever its processes do.
+A handler that holds the GIL slows down no other job, a stuck handler is killed, and a crash costs
+only its own attempt. The worker renews the leases regardless of what its children do.
 """
 
 from __future__ import annotations
@@ -24,24 +24,17 @@ from ..watchdog import VitalThread
 from .pool import Finish
 from .process_runner import ProcessOptions, ProcessRunner, block_signals
 
-#: Delay of a job that is released because no process could be started for it.
+#: The delay of a job that is requeued because no process could be started for it.
 _NO_PROCESS_DELAY: Final = timedelta(seconds=15)
 
-#: Seconds in which idle processes must have ended.
+#: Seconds to wait for idle processes to exit.
 _END_WITHIN: Final = 6.0
 
 
 class ProcessPool:
-    """Up to ``size`` processes, each started when a job needs it.
+    """Up to ``size`` child processes, each started when a job needs it. See ``Pool``.
 
-    Args:
-        size: most processes.
-        options: of the processes.
-        registry: of definitions.
-        run_time: records how long handlers take.
-        watch: expires the timeouts.
-        finish: receives the outcomes.
-        random: source of jitter.
+    Each process has a thread in the worker that drives it through a ``ProcessRunner``.
     """
 
     def __init__(
@@ -65,25 +58,25 @@ class ProcessPool:
         self._waiting: deque[Attempt] = deque()
         self._changed = threading.Condition()
         self._runners: dict[ProcessRunner, threading.Thread] = {}
-        # Runners without an attempt, and those that have a process and wait for an attempt.
+        # Runners without an attempt, and those of them whose process is ready for one.
         self._free = 0
-        self._able = 0
+        self._ready = 0
         self._is_draining = False
-        # When attempts last came or began.
-        self._moved_at = 0.0
+        # When an attempt was last submitted or started.
+        self._last_activity = 0.0
 
     @property
     def is_busy(self) -> bool:
-        """True while a handler runs."""
+        """Whether any handler is running."""
         return any(runner.is_busy for runner in list(self._runners))
 
     def start(self) -> None:
         """Do nothing: the first job starts the first process."""
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts, in this order, as processes become free."""
+        """Run attempts in this order, as processes become free."""
         with self._changed:
-            self._moved_at = monotonic()
+            self._last_activity = monotonic()
             self._waiting.extend(attempts)
             missing = len(self._waiting) - self._free
             for _ in range(min(missing, self.size - len(self._runners))):
@@ -91,7 +84,7 @@ class ProcessPool:
             self._changed.notify(len(attempts))
 
     def begin_drain(self) -> list[Attempt]:
-        """Remove and return the attempts that have not begun; notify handlers of the stop."""
+        """Remove and return the attempts that haven't started, and notify the handlers."""
         with self._changed:
             self._is_draining = True
             taken = list(self._waiting)
@@ -102,23 +95,23 @@ class ProcessPool:
         return taken
 
     def remove_stalled(self, after: float) -> list[Attempt]:
-        """Remove and return attempts that wait behind handlers that take long.
+        """Remove and return the attempts that are waiting behind slow handlers.
 
-        Not those for which a process is just starting.
+        Attempts whose process is still starting are kept.
         """
         with self._changed:
             ahead = len(self._waiting) - self._free
-            if ahead <= 0 or monotonic() - self._moved_at < after:
+            if ahead <= 0 or monotonic() - self._last_activity < after:
                 return []
             return [self._waiting.pop() for _ in range(ahead)][::-1]
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Cancel the handler of an attempt; kill it after the grace."""
+        """Mark an attempt as cancelled in its process, and kill that after the grace period."""
         for runner in list(self._runners):
             runner.interrupt(attempt)
 
     def stop(self) -> None:
-        """Kill running handlers, and wait a moment for processes to end."""
+        """Kill running handlers, and wait briefly for the processes to exit."""
         with self._changed:
             self._is_draining = True
             self._changed.notify_all()
@@ -133,7 +126,7 @@ class ProcessPool:
         thread = VitalThread(
             self._run, name=f"pgjobs-process-{len(self._runners) + 1}", args=[runner]
         )
-        # First: if no thread can be started, there is none to wait for at the end.
+        # Start before registering, so that stop() never joins a thread that failed to start.
         thread.start()
         self._runners[runner] = thread
         self._free += 1
@@ -142,9 +135,9 @@ class ProcessPool:
         block_signals()
         failures = 0
         while not self._is_draining:
-            is_able = runner.prepare() is not None
-            failures = 0 if is_able else failures + 1
-            if not is_able:
+            is_ready = runner.prepare() is not None
+            failures = 0 if is_ready else failures + 1
+            if not is_ready:
                 self._back_off(failures)
                 continue
             attempt = self._next()
@@ -154,33 +147,33 @@ class ProcessPool:
 
     def _next(self) -> Attempt | None:
         with self._changed:
-            self._able += 1
+            self._ready += 1
             self._changed.wait_for(lambda: self._waiting or self._is_draining)
-            self._able -= 1
+            self._ready -= 1
             if not self._waiting:
                 return None
             self._free -= 1
-            self._moved_at = monotonic()
+            self._last_activity = monotonic()
             return self._waiting.popleft()
 
     def _run_attempt(self, runner: ProcessRunner, attempt: Attempt) -> None:
-        began = monotonic()
+        started = monotonic()
         outcome = runner.run(attempt)
         if outcome is None:
             outcome = released(attempt, delay=_NO_PROCESS_DELAY)
         else:
-            attempt.seconds = monotonic() - began
+            attempt.seconds = monotonic() - started
             self._run_time.note(attempt.seconds)
         with self._changed:
             self._free += 1
         self._finish(attempt, outcome)
-        runner.retire_if_worn(attempt)
+        runner.recycle_if_needed(attempt)
 
     def _back_off(self, failures: int) -> None:
-        """Release the waiting attempts if no process can run them; pause before the next try."""
+        """Requeue the waiting attempts if no process can run them, then pause before retrying."""
         with self._changed:
             unrunnable = []
-            if not self._able and not self.is_busy:
+            if not self._ready and not self.is_busy:
                 unrunnable = list(self._waiting)
                 self._waiting.clear()
         for attempt in unrunnable:

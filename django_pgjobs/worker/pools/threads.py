@@ -1,4 +1,4 @@
-"""Thread pool: run handlers in threads of the worker's process."""
+"""The thread pool: runs handlers in threads of the worker process."""
 
 from __future__ import annotations
 
@@ -14,17 +14,16 @@ from ..watchdog import VitalThread, stack_of_thread
 
 
 class ThreadPool:
-    """A fixed number of threads that take attempts from one queue, in order.
+    """A fixed number of threads that take attempts from one queue, in order. See ``Pool``.
 
-    The threads are daemons: a handler that never returns cannot keep the process alive
-    once the worker has released its job.
+    The threads are daemons, so a handler that never returns can't keep the process alive after
+    the worker has requeued its job.
 
-    A thread cannot be killed. One whose handler does not end is written off: another is started,
-    and this one exits when its handler ends.
+    A thread can't be killed, so a stuck one is abandoned: a new thread takes its slot, and the old
+    one exits if its handler ever returns.
 
     Args:
-        size: number of threads.
-        work: called with each attempt, in a thread of the pool. Must not raise.
+        work: Called with each attempt, in one of the threads. Must not raise.
     """
 
     def __init__(self, size: int, work: Callable[[Attempt], None]) -> None:
@@ -32,21 +31,21 @@ class ThreadPool:
         self._work = work
         self._waiting: SimpleQueue[Attempt | None] = SimpleQueue()
         self._running: dict[int, Attempt] = {}
-        self._written_off: set[int] = set()
+        self._abandoned: set[int] = set()
         self._leaving = threading.Lock()
         self._numbers = itertools.count(1)
-        # When an attempt last came or began.
-        self._moved_at = 0.0
+        # When an attempt was last submitted or started.
+        self._last_activity = 0.0
 
     @property
     def is_busy(self) -> bool:
-        """True while a thread runs a handler."""
+        """Whether any thread is running a handler."""
         return bool(self._running)
 
     @property
     def stuck(self) -> int:
-        """Threads that were written off and have not ended."""
-        return len(self._written_off)
+        """The number of abandoned threads that are still running."""
+        return len(self._abandoned)
 
     def start(self) -> None:
         """Start the threads."""
@@ -54,15 +53,15 @@ class ThreadPool:
             self._add_thread()
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Run attempts, in this order, as threads become free."""
-        self._moved_at = monotonic()
+        """Run attempts in this order, as threads become free."""
+        self._last_activity = monotonic()
         for attempt in attempts:
             self._waiting.put(attempt)
 
     def begin_drain(self) -> list[Attempt]:
-        """Remove and return the attempts that no thread has begun.
+        """Remove and return the attempts that haven't started.
 
-        What a thread takes at this moment is released: see factory.py.
+        If a thread takes one at the same moment, ``work`` requeues it: see factory.py.
         """
         return self._take_waiting()
 
@@ -76,33 +75,29 @@ class ThreadPool:
         return taken
 
     def remove_stalled(self, after: float) -> list[Attempt]:
-        """Remove and return attempts that wait behind handlers that take long."""
-        if self._waiting.empty() or monotonic() - self._moved_at < after:
+        """Remove and return the attempts that are waiting behind slow handlers."""
+        if self._waiting.empty() or monotonic() - self._last_activity < after:
             return []
         waiting = self._take_waiting()
-        free = max(0, self.size - len(self._running) + len(self._written_off))
+        free = max(0, self.size - len(self._running) + len(self._abandoned))
         self.submit(waiting[:free])
         return waiting[free:]
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Do nothing: a thread cannot be stopped. Its handler can check its context."""
+        """Do nothing: a thread can't be stopped. Its handler can check ``is_cancelled``."""
 
-    def write_off(self, attempt: Attempt) -> str | None:
-        """Write off the thread that runs ``attempt``, and start another.
-
-        Returns:
-            The thread's stack, as text; None if the attempt does not run any more.
-        """
+    def abandon(self, attempt: Attempt) -> str | None:
+        """Replace the attempt's thread. Return its stack, or None if the attempt has finished."""
         with self._leaving:
             threads = [ident for ident, running in self._running.items() if running is attempt]
             if not threads:
                 return None
-            self._written_off.update(threads)
+            self._abandoned.update(threads)
         self._add_thread()
         return stack_of_thread(threads[0])
 
     def stop(self) -> None:
-        """End each thread as soon as it is free. Does not wait."""
+        """Let each thread exit as soon as it is idle. Does not wait."""
         for _ in range(self.size):
             self._waiting.put(None)
 
@@ -117,10 +112,10 @@ class ThreadPool:
             if attempt is None:
                 return
             self._running[ident] = attempt
-            self._moved_at = monotonic()
+            self._last_activity = monotonic()
             self._work(attempt)
             with self._leaving:
                 del self._running[ident]
-                if ident in self._written_off:
-                    self._written_off.discard(ident)
+                if ident in self._abandoned:
+                    self._abandoned.discard(ident)
                     return

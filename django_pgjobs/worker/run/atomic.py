@@ -1,9 +1,9 @@
-"""Exactly once: record a job's success in its handler's own transaction.
+"""``atomic=True``: record a job's success in the handler's own transaction.
 
-The handler's changes and the record of its success commit together or not at all: exactly once for
-effects in that database. A worker that dies before the commit leaves nothing; one that dies after
-it leaves a finished job. When the response to the commit is lost, resolve_attempts finds the
-success on record (worker/finish/finisher.py).
+The handler's changes and the job's success commit together or not at all, so effects in that
+database happen exactly once. A worker that dies before the commit leaves no trace; one that dies
+after it leaves a completed job. If the reply to the commit is lost, the finisher finds the
+recorded success with resolve_attempts (worker/finish/finisher.py).
 """
 
 from __future__ import annotations
@@ -23,27 +23,27 @@ from ...store.finish import EndedJob, Recorded, Success, complete_jobs
 from ..attempts import Attempt
 from .reporting import log
 
-#: Tries to record while maintenance attaches the partition of the day.
+#: The insert into the history can fail while the maintenance process attaches today's partition.
 _TRIES: Final = 5
 
-#: SQLSTATE of a row that belongs to a partition that was attached just now.
+#: The SQLSTATE of that failure.
 _CHECK_VIOLATION: Final = "23514"
 
 
 @contextmanager
 def transaction_of(attempt: Attempt, *, alias: str) -> Iterator[None]:
-    """Open the transaction of an attempt; log errors of its ``on_commit`` hooks.
+    """Open the attempt's transaction, and log errors from its ``on_commit`` hooks.
 
-    Hooks run when the success is on record, so their errors are no failure of the job.
+    The hooks run after the success is committed, so their errors don't fail the job.
     """
     connection = connections[alias]
     committed: list[bool] = []
     try:
-        # In a transaction of a test the hooks run later, or never.
+        # Inside a test's transaction, the hooks run later or never.
         is_outermost = not connection.in_atomic_block
         with transaction.atomic(using=alias):
             if is_outermost:
-                # The first hook: the others may raise.
+                # Registered first, because a hook that raises skips the hooks after it.
                 transaction.on_commit(lambda: committed.append(True), using=alias)
             yield
     except BaseException:
@@ -51,8 +51,8 @@ def transaction_of(attempt: Attempt, *, alias: str) -> Iterator[None]:
             raise
         log(
             logging.ERROR,
-            "An on_commit hook raised an error. Its job is completed, and hooks after it have not "
-            "run: id=%s name=%s",
+            "An on_commit hook raised an exception. The job is completed, but the remaining hooks "
+            "did not run: id=%s name=%s",
             attempt.job.id,
             attempt.job.job_name,
             exc_info=True,
@@ -60,13 +60,13 @@ def transaction_of(attempt: Attempt, *, alias: str) -> Iterator[None]:
 
 
 def record_success(success: Success, *, alias: str, worker_id: WorkerId) -> Recorded:
-    """Record a success in the transaction that is open on ``alias``.
+    """Record a success in the open transaction on ``alias``. Roll it back if this raises.
 
     Raises:
-        LeaseLost: this worker no longer owns the attempt. The transaction must be rolled back:
-            another worker runs the job, or has run it.
-        Cancel: the job's cancellation was requested. The transaction must be rolled back: a
-            cancelled job has no effect, and may be redriven.
+        LeaseLost: This worker no longer owns the attempt. Another one is running or has run the
+            job.
+        Cancel: The job's cancellation was requested. A cancelled job must have no effect, because
+            it may be redriven.
     """
     written: list[EndedJob] = []
     for tries in range(1, _TRIES + 1):
@@ -79,12 +79,12 @@ def record_success(success: Success, *, alias: str, worker_id: WorkerId) -> Reco
                 raise
     if not written:
         raise LeaseLost(
-            f"The lease of job {success.id} was lost before its transaction could commit. What "
-            "the handler did in it has been rolled back.",
+            f"Job {success.id} lost its lease before its transaction could commit. The handler's "
+            "changes were rolled back.",
             job_id=success.id,
             fence_token=success.fence_token,
         )
     (job,) = written
     if job.status != JobStatus.COMPLETED:
-        raise Cancel("It was cancelled before its transaction could commit.")
+        raise Cancel("The job was cancelled before its transaction could commit.")
     return Recorded(job.id, success.fence_token, job.batch_id)

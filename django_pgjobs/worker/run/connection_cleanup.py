@@ -1,12 +1,12 @@
-"""Reset a thread's database connections after each handler.
+"""Reset a thread's database connections after each handler, so that jobs can't affect each other.
 
-A transaction that a handler has left open is rolled back. When a query has left state in its
-session, such as ``SET search_path``, the connection is closed instead of being reused for the next
-job. The same query monitor puts a comment with the job's id before each query, for
-``pg_stat_activity`` and the server's log.
+A transaction that the handler left open is rolled back. A connection whose session state was
+changed, for example by ``SET search_path``, is closed instead of reused. ``QueryMonitor`` detects
+such queries. It also prefixes each query with a comment that contains the job's id, which shows up
+in ``pg_stat_activity`` and the server log.
 
-It sees queries of Django's cursors: not those of database functions, or of the handler's own
-connections.
+The monitor only sees queries made through Django's cursors, not those inside database functions or
+on connections that the handler opens itself.
 """
 
 from __future__ import annotations
@@ -25,16 +25,14 @@ from ...definitions.attempts.context import running_job
 from ...store.monitoring.jobs import comment_of
 from .reporting import errors_logged
 
-_FAILED: Final = "Cleaning up after a handler failed"
+_FAILED: Final = "Could not clean up the database connections after a job"
+
+#: A connection's ``close_at`` is set to this when a query has changed its session state.
+_STATE_CHANGED: Final = 0.0
 
 
 class _Thread(threading.local):
-    """Per-thread state.
-
-    Attributes:
-        is_untouched: it has never had a connection. Searching for one takes as long as a small
-            job.
-    """
+    """Remembers that a thread has never connected: checking costs as much as a small job."""
 
     # None until the first check: the thread may have connected before this module was imported.
     is_untouched: bool | None = None
@@ -49,10 +47,7 @@ connection_created.connect(_thread.note_connection, weak=False)
 
 
 def clean_connections() -> None:
-    """Reset or close this thread's connections, as Django does after a request.
-
-    A transaction that was left open is rolled back.
-    """
+    """Reset or close this thread's connections, as Django does after a request."""
     if _thread.is_untouched:
         return
     with errors_logged(_FAILED):
@@ -60,60 +55,54 @@ def clean_connections() -> None:
             _thread.is_untouched = not any(
                 connection.connection for connection in connections.all(initialized_only=True)
             )
-        # In one pass: Django's own close_old_connections and reset_queries are two more.
+        # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
             if connection.connection is None:
-                # Most of its methods would connect.
+                # Skip it: most of its methods would open a connection.
                 continue
-            _end_if_marked(connection)
+            _close_if_state_changed(connection)
             if connection.in_atomic_block or not connection.autocommit:
                 _drop(connection)
             connection.close_if_unusable_or_obsolete()
 
 
 def close_connections() -> None:
-    """Close this thread's connections. A transaction that was left open is rolled back."""
+    """Close this thread's connections, which rolls back any open transaction."""
     with errors_logged(_FAILED):
         for connection in connections.all(initialized_only=True):
             if connection.connection is not None:
-                _end_if_marked(connection)
+                _close_if_state_changed(connection)
             _drop(connection)
 
 
 def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
-    """Return whether ``clean_connections`` would change ``connection``.
-
-    May be called in any thread.
-    """
+    """Return whether ``clean_connections`` would change ``connection``. Safe in any thread."""
     if connection.connection is None:
         return False
     is_obsolete = connection.close_at is not None and monotonic() >= connection.close_at
-    # Not in the stubs, as other attributes of these.
+    # django-stubs lacks the health check attributes.
     wrapper: Any = connection
     was_checked = wrapper.health_check_enabled and wrapper.health_check_done
     is_left_open = connection.in_atomic_block or not connection.autocommit
     return is_obsolete or was_checked or is_left_open or connection.errors_occurred
 
 
-def _end_if_marked(connection: BaseDatabaseWrapper) -> None:
-    """End a session in which a query has left state.
+def _close_if_state_changed(connection: BaseDatabaseWrapper) -> None:
+    """Close the underlying connection if a query has changed its session state.
 
-    Closing Django's connection is not enough where that comes from a pool: the pool would hand the
-    session to the next job as it is.
+    Closing Django's wrapper isn't enough with a connection pool, which would pass the same session
+    to the next job.
     """
-    if connection.close_at == LEFT_STATE:
+    if connection.close_at == _STATE_CHANGED:
         connection.connection.close()
 
 
 def _drop(connection: BaseDatabaseWrapper) -> None:
-    # Within a block, close() would keep the closed connection for its end.
+    # Inside an atomic block, close() would keep the closed connection until the block exits.
     connection.in_atomic_block = connection.closed_in_transaction = False
     connection.close()
 
-
-#: As a connection's ``close_at``: a query has left state in its session.
-LEFT_STATE: Final = 0.0
 
 _SETS_STATE: Final = re.compile(
     # Some tools put a comment first.
@@ -131,30 +120,26 @@ _WORDS: Final = ("advisory_lock", "with hold", "set_config")
 
 
 def leaves_state(query: str) -> bool:
-    """Return whether a query leaves state in its session after the end of its transaction."""
+    """Return whether a query changes session state that outlives its transaction."""
     if any(_SETS_STATE.match(part) for part in query.split(";")):
         return True
     folded = query.lower()
-    # The regular expression takes ten times as long as the test for the words.
+    # Looking for the words first is ten times faster than the regular expression.
     return any(word in folded for word in _WORDS) and bool(_CALLS_FOR_STATE.search(folded))
 
 
 class QueryMonitor:
-    """Monitors the queries of every connection that is made from now on.
-
-    Args:
-        comments: whether to put a comment with the job's id before each query.
-    """
+    """Watches the queries of jobs. With ``comments``, also prefixes them with the job's id."""
 
     def __init__(self, *, comments: bool) -> None:
         self._comments = comments
 
     def start(self) -> None:
-        """Start monitoring, in this process."""
+        """Monitor every connection that this process opens from now on."""
         connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
-        # First in the list: Django removes the last one at the end of ``execute_wrapper()``.
+        # Insert at the front, because Django pops the last item when execute_wrapper() exits.
         if self.execute not in connection.execute_wrappers:
             connection.execute_wrappers.insert(0, self.execute)
 
@@ -166,24 +151,24 @@ class QueryMonitor:
         many: bool,
         context: Mapping[str, Any],
     ) -> Any:
-        """Execute a query, as an execute wrapper of Django."""
+        """Execute a query. This is a Django execute wrapper."""
         job = running_job()
         if job is None or not isinstance(sql, str):
             return execute(sql, params, many, context)
         connection: BaseDatabaseWrapper = context["connection"]
         if leaves_state(sql) and not _sets_schema_itself(connection):
-            # Obsolete from now on: it is closed when the job has ended.
-            connection.close_at = LEFT_STATE
-        if self._comments and _is_planned_anew(connection):
+            # Mark the connection as obsolete, so that it is closed after the job.
+            connection.close_at = _STATE_CHANGED
+        if self._comments and not _prepares_statements(connection):
             sql = f"{comment_of(job.id)} {sql}"
         return execute(sql, params, many, context)
 
 
 def _sets_schema_itself(connection: BaseDatabaseWrapper) -> bool:
-    # django-tenants does so again whenever the schema changes: nothing is left for the next job.
+    # django-tenants sets search_path whenever the schema changes, so it can't leak to another job.
     return bool(getattr(connection, "_setting_search_path", False))
 
 
-def _is_planned_anew(connection: BaseDatabaseWrapper) -> bool:
-    # Where the project has turned prepared statements on, each job would prepare its own.
-    return connection.settings_dict["OPTIONS"].get("prepare_threshold") is None
+def _prepares_statements(connection: BaseDatabaseWrapper) -> bool:
+    # If the project has enabled this, a comment would make each job prepare its own statements.
+    return connection.settings_dict["OPTIONS"].get("prepare_threshold") is not None

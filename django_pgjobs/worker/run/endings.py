@@ -1,4 +1,8 @@
-"""Endings: how an attempt that did not succeed is recorded, and so whether its job runs again."""
+"""Endings: the record of an attempt that did not succeed, which decides if the job runs again.
+
+``classify`` turns a handler's exception into an ending. The other functions cover attempts that
+the worker ends itself. The outcome ``RELEASED`` requeues a job without counting the attempt.
+"""
 
 from __future__ import annotations
 
@@ -9,6 +13,7 @@ from datetime import timedelta
 from typing import Final
 
 from ...conf import LONGEST_DURATION
+from ...definitions.attempts.context import captured_log, is_final_error
 from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
@@ -36,27 +41,27 @@ from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
 from .reporting import FAILURES, log
 
-#: A job that this process cannot run, for want of code or of its files, is released: with
-#: this delay at first, then less and less often.
-_RELEASE_DELAY: Final = timedelta(seconds=15)
-_RELEASE_DELAY_AT_MOST: Final = timedelta(minutes=10)
+#: A job that this process can't run, because it lacks the code, a key or the job's files, is
+#: requeued with a delay that grows by this much with each claim.
+_REQUEUE_DELAY: Final = timedelta(seconds=15)
+_MAX_REQUEUE_DELAY: Final = timedelta(minutes=10)
 
 
 def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
     """Return the ending of an attempt whose handler raised ``error``. Never raises.
 
-    The class of an exception is the project's code, too. If that raises, the attempt has failed
-    like any other: it must neither end the worker nor come back for ever.
+    Inspecting an exception runs the project's code, such as ``__str__``. If that raises too, the
+    attempt is an ordinary failure: it must neither stop the worker nor be retried forever.
     """
     try:
-        is_too_late = attempt.has_ended and isinstance(error, JobInterrupted)
-        ending = released(attempt) if is_too_late else _classify(definition, attempt, error)
+        was_requeued = attempt.has_ended and isinstance(error, JobInterrupted)
+        ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
     except BaseException as failure:
-        ending = _unexaminable(attempt, failure)
-    kept = attempt.context.log
-    if kept is None:
+        ending = _uninspectable(attempt, failure)
+    captured = captured_log(attempt.context)
+    if captured is None:
         return ending
-    return replace(ending, log=kept.text(has_failed=ending.outcome in FAILURES))
+    return replace(ending, log=captured.text(has_failed=ending.outcome in FAILURES))
 
 
 def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
@@ -80,20 +85,20 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
         case EncryptionKeyMissing() | NewerPayload():
             return for_newer_code(attempt, class_path(error), str(error))
         case StorageUnavailable():
-            log(logging.WARNING, "%s The job is released. id=%s", error, job_id)
+            log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
     if isinstance(error, TypeError):
-        refusal = definition.refusal_of(attempt.context.arguments)
-        if refusal is not None:
-            # The call has failed before the first line of the handler.
-            ending = for_newer_code(attempt, class_path(refusal), str(refusal))
+        mismatch = definition.refusal_of(attempt.context.arguments)
+        if mismatch is not None:
+            # The arguments don't match the handler's signature, so none of its code has run.
+            ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))
             return replace(ending, has_started=False)
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     return Ending(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.TIMEOUT if isinstance(error, JobTimeout) else Outcome.FAILED,
-        may_retry=not attempt.context.is_final(error)
+        may_retry=not is_final_error(attempt.context, error)
         and may_succeed(error, retry_on=definition.retry_on, discard_on=definition.discard_on),
         delay=_delay(definition, attempt, error),
         backoff_base=backoff.base if backoff else None,
@@ -112,49 +117,45 @@ def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) ->
 
 
 def _checked(delay: timedelta) -> timedelta:
-    """Return a valid delay, also where a subclass has set it without our checks.
-
-    Raises:
-        TypeError: it is no duration.
-    """
+    """Validate and clamp a delay: a subclass of Retry or Snooze may have skipped our checks."""
     if not isinstance(delay, timedelta):
         raise TypeError(f"delay must be a timedelta, not {delay!r}.")
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
-def _unexaminable(attempt: Attempt, failure: BaseException) -> Ending:
-    """Return the ending of an attempt whose error raises ``failure`` when it is examined."""
+def _uninspectable(attempt: Attempt, failure: BaseException) -> Ending:
+    """Return the ending of an attempt whose exception raised ``failure`` when inspected."""
     job_id, fence_token = attempt.key
-    # Not as an attribute: a class may have replaced it.
+    # Bypass attribute lookup, because the class may override __traceback__.
     frames = vars(BaseException)["__traceback__"].__get__(failure)
     return Ending(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.FAILED,
         error_class=class_path(failure),
-        error_message=f"The handler's exception cannot be examined: {message_of(failure)}",
+        error_message=f"The handler's exception cannot be inspected: {message_of(failure)}",
         traceback=storable("".join(traceback.format_tb(frames)), MAX_TRACEBACK),
     )
 
 
 def released(attempt: Attempt, *, delay: timedelta = timedelta(0)) -> Ending:
-    """Return the ending of an attempt that is released, not counted."""
+    """Return an ending that requeues the job without counting the attempt."""
     job_id, fence_token = attempt.key
     return Ending(id=job_id, fence_token=fence_token, outcome=Outcome.RELEASED, delay=delay)
 
 
 def settled(attempt: Attempt, ending: Ending) -> Ending:
-    """Return an ending as it is recorded. A job that must not run twice is not requeued."""
+    """Return the ending to record, so that a started job with max_attempts=1 never runs twice."""
     if ending.outcome is not Outcome.RELEASED:
         return ending
     if not (ending.has_started and attempt.has_begun):
         return replace(ending, has_started=False)
     if attempt.job.max_attempts > 1:
         return ending
-    cause = ending.error_message or "Its worker stopped, or could not record its error."
+    cause = ending.error_message or "Its worker stopped or could not record its error."
     error = JobInterrupted(
-        "The job was interrupted after it had started, and has max_attempts=1, so it is not run "
-        f"again. Check what it has done before you redrive it. {cause}"
+        "The job was interrupted after it started. It has max_attempts=1, so it will not run "
+        f"again. Check what it has already done before you redrive it. {cause}"
     )
     return replace(
         ending,
@@ -167,31 +168,22 @@ def settled(attempt: Attempt, ending: Ending) -> Ending:
 
 
 def is_interrupted(outcome: AttemptOutcome) -> bool:
-    """Return whether ``settled`` has turned a release into this outcome."""
+    """Return whether ``settled`` produced this outcome in place of a requeue."""
     return isinstance(outcome, Ending) and outcome.error_class == class_path(JobInterrupted())
 
 
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:
-    """Return the ending of an attempt that only other code or settings can run, after a deploy.
+    """Requeue a job that needs newer code or settings, as happens during a deploy.
 
-    It does not count.
-
-    Args:
-        attempt: that this process could not run.
-        error_class: to record.
-        problem: what is missing here, in a sentence.
+    The attempt is not counted. ``problem`` is a sentence that says what this process lacks.
     """
-    log(
-        logging.WARNING,
-        "%s The job is released for newer code. id=%s",
-        problem,
-        attempt.job.id,
-    )
+    message = "%s The job is requeued for a worker with newer code. id=%s"
+    log(logging.WARNING, message, problem, attempt.job.id)
     return _postponed(attempt, error_class, problem)
 
 
 def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
-    delay = min(_RELEASE_DELAY * attempt.job.claims, _RELEASE_DELAY_AT_MOST)
+    delay = min(_REQUEUE_DELAY * attempt.job.claims, _MAX_REQUEUE_DELAY)
     return replace(
         released(attempt, delay=delay),
         error_class=error_class,
@@ -201,24 +193,16 @@ def _postponed(attempt: Attempt, error_class: str, problem: str) -> Ending:
     )
 
 
-def overdue(
-    definition: JobDefinition,
-    attempt: Attempt,
-    stack: str,
-    *,
-    what: str = "went on after its timeout",
-) -> Ending:
-    """Return the ending of an attempt whose handler did not end and was written off.
+def abandoned(definition: JobDefinition, attempt: Attempt, stack: str, reason: str) -> Ending:
+    """Return the timeout ending of an attempt whose thread or task is stuck.
 
     Args:
-        definition: of the job.
-        attempt: whose thread or task was written off.
-        stack: of that thread or task.
-        what: the handler's fault, to complete "The handler …".
+        stack: The stack of that thread or task.
+        reason: What the handler did, completing the sentence "The handler …".
     """
     error = JobTimeout(
-        f"The handler {what} and was written off: it may still run. The traceback shows the call "
-        "that cannot be interrupted."
+        f"The handler {reason} and was abandoned. It may still be running. The traceback shows "
+        "the call that could not be interrupted."
     )
     return replace(classify(definition, attempt, error), traceback=storable(stack, MAX_TRACEBACK))
 
@@ -226,53 +210,41 @@ def overdue(
 def killed_at_timeout(
     definition: JobDefinition, attempt: Attempt, error: JobTimeout, stack: str
 ) -> Ending:
-    """Return the ending of an attempt whose process was killed after its timeout.
-
-    Args:
-        definition: of the job.
-        attempt: that ran in it.
-        error: to record.
-        stack: that the process wrote before it was killed.
-    """
+    """Return the ending of an attempt whose process wrote ``stack`` and was killed at timeout."""
     return replace(
         classify(definition, attempt, error),
         traceback=storable(stack, MAX_TRACEBACK) if stack else None,
     )
 
 
-def unwanted(attempt: Attempt, error: ProcessDied) -> Ending:
-    """Return the ending of an attempt whose process was killed because it was cancelled or lost.
+def killed_after_cancel(attempt: Attempt, error: ProcessDied) -> Ending:
+    """Return the ending of an attempt that was killed after a cancellation or a lost lease.
 
-    It does not count: the job has not killed its process. A cancelled job ends as cancelled, and a
-    lost attempt is refused, whatever ending is given.
-
-    Args:
-        attempt: that ran in the process.
-        error: how the process ended.
+    The attempt is not counted, because the job didn't crash the process. Whatever the ending, the
+    database records a cancelled job as cancelled and rejects the outcome of a lost attempt.
     """
     return replace(
         released(attempt), error_class=class_path(error), error_message=message_of(error)
     )
 
 
-def lost(
+def process_died(
     definition: JobDefinition | None,
     attempt: Attempt,
     error: ProcessDied,
     stack: str,
     *,
-    is_first: bool = True,
+    is_first: bool,
 ) -> Ending:
     """Return the ending of an attempt whose process died. It counts, and the job is retried.
 
-    A suspect that has killed its process is a poison pill, and dead.
+    The exception is a job that was already suspected of crashing processes and has now crashed a
+    fresh one on its own. That is a poison pill, and the job is dead.
 
     Args:
-        definition: of the job; None if this process has none.
-        attempt: that ran in it.
-        error: how it died.
-        stack: that it wrote while it crashed; may be empty.
-        is_first: no job has run there before, which might have left the cause behind.
+        definition: None if this process doesn't know the job.
+        stack: The stack that the process wrote when it crashed. May be empty.
+        is_first: Whether this was the process's first job, so no other job can be the cause.
     """
     job_id, fence_token = attempt.key
     ending = (
@@ -288,7 +260,7 @@ def lost(
     if not (attempt.is_suspect and is_first):
         return ending
     pill = PoisonPill(
-        f"A poison pill: it has killed a third process, in which it ran alone. {error}"
+        f"Poison pill: the job has crashed a third process, this time running alone. {error}"
     )
     return replace(
         ending, may_retry=False, error_class=class_path(pill), error_message=message_of(pill)

@@ -1,4 +1,20 @@
-"""Execution: run an attempt, from its arguments to its outcome, in a thread or an event loop."""
+"""Run one attempt: take a claimed job, call its handler and return the outcome.
+
+A pool calls ``run`` and passes the outcome to the finisher, which records it. The steps are::
+
+    1. look up the job's definition
+    2. decode the arguments and start the timeouts      steps.py
+    3. send job_started                                 reporting.py
+    4. call the handler through the middleware          handler_call.py, deadlines.py
+    5. turn its result into a Success                   steps.py
+       or its exception into an Ending                  endings.py
+    6. log the outcome and send job_finished            reporting.py
+    7. reset the thread's database connections          connection_cleanup.py
+
+``Execution`` does this in a thread and ``AsyncExecution`` in an event loop, whose pool takes care
+of step 7. Both also run chunks: several jobs in one handler call. A job with ``atomic=True``
+records its own success, in the handler's transaction (atomic.py).
+"""
 
 from __future__ import annotations
 
@@ -27,23 +43,18 @@ from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .reporting import areport, asend, report, send
-from .steps import Chunk, Ended, Steps
+from .steps import BaseExecution, Chunk, Ended
 
 T = TypeVar("T")
 
 
-class Execution(Steps):
-    """Runs attempts, one at a time in each thread that calls ``run``.
+class Execution(BaseExecution):
+    """Runs attempts synchronously. Several threads may call ``run`` at once.
 
     Args:
-        registry: of definitions.
-        run_time: records how long handlers take.
-        watch: expires the timeouts.
-        grace: how long a handler may go on after its timeout.
-        on_overdue: called with an attempt whose handler has not ended after its grace.
-        max_result_bytes: limit of a result's JSON text.
-        worker_id: of the worker.
-        chain: of middleware, around each handler; None for none.
+        watch: The timer thread that enforces timeouts.
+        grace: How long a handler may keep running after its timeout.
+        on_overdue: Called with an attempt whose handler is still running after the grace period.
     """
 
     def __init__(
@@ -77,10 +88,10 @@ class Execution(Steps):
         on_overdue: Callable[[Attempt], None],
         worker_id: WorkerId,
     ) -> Self:
-        """Return an execution with the project's settings, for a worker or one of its processes.
+        """Create an execution from the project's settings, for a worker or a child process.
 
         Raises:
-            ImproperlyConfigured: the settings name an invalid middleware.
+            ImproperlyConfigured: The settings name an invalid middleware.
         """
         return cls(
             registry=registry,
@@ -94,10 +105,10 @@ class Execution(Steps):
         )
 
     def run(self, attempt: Attempt) -> AttemptOutcome:
-        """Execute ``attempt``; return its outcome. Never raises.
+        """Run an attempt and return its outcome. Never raises.
 
-        In a context of its own: no context variable that a handler sets, and so neither language
-        nor time zone, leaks into the next handler of the thread.
+        The handler gets a copy of the context variables, so nothing that it sets, such as the
+        language or time zone, leaks into the thread's next job.
         """
         definition = self._registry.find(attempt.job.job_name)
         if definition is None:
@@ -109,7 +120,7 @@ class Execution(Steps):
         return outcome
 
     def run_chunk(self, attempt: Attempt) -> list[Ended]:
-        """Execute a chunk by its first attempt; return the outcome of each. Never raises."""
+        """Run the chunk that ``attempt`` leads and return each job's outcome. Never raises."""
         definition = self._registry.get(attempt.job.job_name)
         outcomes = copy_context().run(self._run, definition, attempt, self._execute_chunk)
         clean_connections()
@@ -123,9 +134,9 @@ class Execution(Steps):
     ) -> T:
         if definition.timeout is None:
             return execute(definition, attempt)
-        # Two deadlines. This one notices a handler that cannot be interrupted, receivers of
-        # signals included. The one in _call_in_time raises JobTimeout in the handler, and is over
-        # before a commit.
+        # A timeout takes two deadlines. The inner one, in _call_in_time, raises JobTimeout in the
+        # handler and ends before any commit. This outer one raises nothing: it detects a handler
+        # or signal receiver that is stuck and can't be interrupted.
         with Deadline(
             self._watch,
             definition.timeout.total_seconds(),
@@ -142,32 +153,32 @@ class Execution(Steps):
         for job in chunk.jobs:
             send(signals.job_started, definition, context=job)
         result = error = None
-        began = perf_counter()
+        started = perf_counter()
         try:
             if chunk.jobs:
                 result = self._call_in_time(definition, chunk.jobs[0])
         except BaseException as raised:
             error = raised
-        for end in chunk.end(result, error, classify, perf_counter() - began):
+        for end in chunk.end(result, error, classify, perf_counter() - started):
             report(end)
         return chunk.outcomes
 
     def _execute(self, definition: JobDefinition, attempt: Attempt) -> AttemptOutcome:
-        began = perf_counter()
+        started = perf_counter()
         try:
             self._enter(attempt)
             self.decode(definition, attempt)
             send(signals.job_started, definition, context=attempt.context)
-            began = perf_counter()
-            act = self._call_in_transaction if definition.atomic else self._call
-            outcome = act(definition, attempt)
+            started = perf_counter()
+            call_handler = self._call_in_transaction if definition.atomic else self._call
+            outcome = call_handler(definition, attempt)
         except BaseException as error:
-            # Also SystemExit and CancelledError: they would end a thread of the pool, and the
-            # lease of their job would be renewed for ever.
+            # This includes SystemExit and CancelledError. They would kill the pool's thread, and
+            # the worker would keep renewing the job's lease forever.
             ending = classify(definition, attempt, error)
-            report(self._fail(definition, attempt, ending, error, began))
+            report(self._measure_failure(definition, attempt, ending, error, started))
             return ending
-        if end := self._succeed(definition, attempt, began):
+        if end := self._measure_success(definition, attempt, started):
             report(end)
         return outcome
 
@@ -175,6 +186,7 @@ class Execution(Steps):
         return self.success(attempt, self._call_in_time(definition, attempt.context))
 
     def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
+        # An async handler's timeout is enforced by its event loop: see acall().
         if definition.timeout is None or definition.is_async:
             return self._get_result(definition, context)
         with Deadline(self._watch, definition.timeout.total_seconds()):
@@ -185,57 +197,57 @@ class Execution(Steps):
 
     def _call_in_transaction(self, definition: JobDefinition, attempt: Attempt) -> Recorded:
         alias = attempt.context.database
-        # The timeout is over before the commit: it must not interrupt that.
+        # The timeout ends when _call returns, so it can't interrupt the commit.
         with transaction_of(attempt, alias=alias):
             success = self._call(definition, attempt)
             return record_success(success, alias=alias, worker_id=self._worker_id)
 
 
-class AsyncExecution(Steps):
-    """Runs attempts, any number at a time, as tasks of the event loop that awaits ``run``."""
+class AsyncExecution(BaseExecution):
+    """Runs attempts concurrently, each as a task of the event loop that awaits ``run``."""
 
     async def run(self, attempt: Attempt) -> Success | Ending:
-        """Execute ``attempt``; return its outcome. Raises nothing while its event loop runs.
+        """Run an attempt and return its outcome. Never raises while the event loop is running.
 
-        The task may be cancelled while the handler runs: because its lease is lost, its job was
-        cancelled, or the worker stops now.
+        The pool may cancel the task while the handler runs, because the job was cancelled, the
+        lease was lost, or the worker has to stop immediately.
         """
         definition = self._registry.find(attempt.job.job_name)
         if definition is None:
             return self._unknown(attempt)
         if definition.chunk is not None:
             return (await self.run_chunk(attempt))[0][1]
-        began = perf_counter()
+        started = perf_counter()
         try:
             self._enter(attempt)
             if FILE_MARK in attempt.job.payload:
-                # Storages block.
+                # Reading from a file storage would block the loop.
                 await asyncio.to_thread(self.decode, definition, attempt)
             else:
                 self.decode(definition, attempt)
             if signals.job_started.receivers:
                 await asend(signals.job_started, definition, context=attempt.context)
-            began = perf_counter()
+            started = perf_counter()
             result = await self._get_result(definition, attempt.context)
             success = self.success(attempt, result)
         except GeneratorExit as error:
-            # The loop may be gone: nothing can be awaited any more.
+            # The loop may be closed, so nothing can be awaited.
             return classify(definition, attempt, error)
         except BaseException as error:
-            # Also SystemExit, which would end the loop with everything in it.
+            # This includes SystemExit, which would stop the loop and all of its jobs.
             ending = _ending_of(definition, attempt, error)
-            await areport(self._fail(definition, attempt, ending, error, began))
+            await areport(self._measure_failure(definition, attempt, ending, error, started))
             return ending
-        if end := self._succeed(definition, attempt, began):
+        if end := self._measure_success(definition, attempt, started):
             await areport(end)
         return success
 
     async def run_chunk(self, attempt: Attempt) -> list[Ended]:
-        """As ``run``, for a chunk, by its first attempt."""
+        """Run the chunk that ``attempt`` leads and return each job's outcome, as in ``run``."""
         definition = self._registry.get(attempt.job.job_name)
         chunk = Chunk(self, definition, attempt.together)
         result = error = None
-        began = perf_counter()
+        started = perf_counter()
         try:
             await chunk.adecode()
             chunk.enter()
@@ -246,8 +258,8 @@ class AsyncExecution(Steps):
                 result = await self._get_result(definition, chunk.jobs[0])
         except BaseException as raised:
             error = raised
-        ends = chunk.end(result, error, _ending_of, perf_counter() - began)
-        # Where the loop may be gone, nothing can be awaited any more.
+        ends = chunk.end(result, error, _ending_of, perf_counter() - started)
+        # After GeneratorExit the loop may be closed, so nothing can be awaited.
         if not isinstance(error, GeneratorExit):
             for end in ends:
                 await areport(end)
@@ -260,9 +272,10 @@ class AsyncExecution(Steps):
 
 
 def _ending_of(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
+    """Like ``classify``, but the worker's own cancellation of a task is not a failure."""
     if isinstance(error, asyncio.CancelledError):
         if attempt.context.is_cancelled:
-            return classify(definition, attempt, Cancel("The job was cancelled while it ran."))
+            return classify(definition, attempt, Cancel("The job was cancelled while running."))
         if attempt.context.is_stopping:
             return released(attempt)
     return classify(definition, attempt, error)

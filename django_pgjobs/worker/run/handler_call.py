@@ -1,13 +1,12 @@
-"""Handler call: in a thread or an event loop, with its timeout, through the middleware.
+"""Call a handler through the middleware chain, in a thread or an event loop.
 
 ::
 
     first ──> second ──> handler
           <──        <──
 
-The chain of middleware is built as Django builds its own: each factory is called once, with the
-rest of the chain. Where one middleware is synchronous and the next is not, an adapter of asgiref
-stands between them.
+The chain is built the way Django builds its own: each factory is called once, with the rest of the
+chain, and an asgiref adapter is inserted wherever sync and async middleware meet.
 See https://docs.djangoproject.com/en/stable/topics/http/middleware/#asynchronous-support
 """
 
@@ -36,10 +35,9 @@ logger = logging.getLogger("django_pgjobs.worker")
 
 
 class _Forks:
-    """Counts the forks between the first process and this one.
+    """Counts the forks between the original process and this one.
 
-    Comparing process ids would detect a fork, too, but takes a system call before and after each
-    handler.
+    Comparing process ids would also detect a fork, but costs two system calls per job.
     """
 
     def __init__(self) -> None:
@@ -54,13 +52,10 @@ _forks: Final = _Forks()
 
 
 def call(definition: JobDefinition, context: JobContext) -> Any:
-    """Call a handler in this thread; return what it returns.
+    """Call a handler in this thread and return its result, or raise its exception.
 
-    A coroutine function runs in an event loop of its own, which also enforces its timeout: this
-    thread waits for it in a lock, where no exception can be raised.
-
-    Raises:
-        BaseException: what the handler raises.
+    A coroutine function gets its own event loop, which also enforces its timeout. This thread
+    waits on a lock meanwhile, where JobTimeout could not be raised.
     """
     if definition.is_async:
         return async_to_sync(acall)(definition, context)
@@ -69,22 +64,18 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
         result = _begin(definition, context)
     finally:
         if _forks.count != before:
-            _end_fork()
-    # A decorator may have wrapped a coroutine function in a plain one.
+            _exit_forked_child()
+    # A sync decorator around a coroutine function returns an awaitable.
     if result is not None and isawaitable(result):
         return async_to_sync(_await)(result)
     return result
 
 
 async def acall(definition: JobDefinition, context: JobContext) -> Any:
-    """Call a coroutine function in this event loop; return what it returns.
+    """Await an async handler in this event loop and return its result, or raise its exception.
 
-    At its timeout it is cancelled. JobTimeout replaces CancelledError only here, outside of the
-    handler: a task group inside it would not cancel its tasks if it met anything else.
-
-    Raises:
-        JobTimeout: the handler was cancelled at its timeout.
-        BaseException: what the handler raises.
+    At its timeout the handler is cancelled. CancelledError becomes JobTimeout only here, outside
+    the handler, because a task group in the handler cancels its tasks only on CancelledError.
     """
     before = _forks.count
     try:
@@ -93,7 +84,7 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
         return await _begin_in_time(definition, context, definition.timeout)
     finally:
         if _forks.count != before:
-            _end_fork()
+            _exit_forked_child()
 
 
 async def _begin_in_time(
@@ -106,12 +97,12 @@ async def _begin_in_time(
     except TimeoutError as error:
         if not limit.expired() or error.__cause__ is None:
             raise
-        # With the frames in which it was cancelled, so that they are on record.
+        # Keep the traceback of the cancellation: it shows where the handler was waiting.
         raise JobTimeout().with_traceback(error.__cause__.__traceback__) from None
 
 
 def _begin(definition: JobDefinition, context: JobContext) -> Any:
-    """Call the function: with the arguments of one job, or with all jobs of a chunk."""
+    """Call the job's function with its arguments, or with all the jobs of a chunk."""
     if isinstance(context, ChunkedJob):
         return definition.function(context.chunk)
     if definition.takes_context:
@@ -123,24 +114,24 @@ async def _await(result: Awaitable[Any]) -> Any:
     return await result
 
 
-def _end_fork() -> NoReturn:
-    """End this process: a handler has forked the worker and returned in the child.
+def _exit_forked_child() -> NoReturn:
+    """Exit this process, because a handler forked the worker and returned in the child.
 
-    The child has one thread of the worker and copies of all its connections. It would write the
-    outcome on those, in the middle of the worker's own messages; then it would wait for work for
-    ever, and keep the connections open when the worker is gone.
+    The child has one of the worker's threads and copies of all its connections. It would write the
+    outcome to them in the middle of the worker's own traffic. Then it would wait for work forever
+    and keep the connections open after the worker has exited.
     """
     error = sys.exc_info()[1]
-    # The exit code that the interpreter gives a program that ends in this way.
+    # Use the exit code that the interpreter would use.
     code = error.code if isinstance(error, SystemExit) else int(error is not None)
     os._exit(code if isinstance(code, int) else int(code is not None))
 
 
 def sync_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
-    """Return the chain around handlers that run in a thread; None without any middleware.
+    """Build the middleware chain for handlers that run in a thread; None if it is empty.
 
     Raises:
-        ImproperlyConfigured: a path leads to no middleware.
+        ImproperlyConfigured: A path doesn't refer to a valid middleware.
     """
 
     def get_result(context: JobContext) -> Any:
@@ -150,11 +141,7 @@ def sync_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
 
 
 def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
-    """Return the chain around handlers that run in an event loop; None without any middleware.
-
-    Raises:
-        ImproperlyConfigured: a path leads to no middleware.
-    """
+    """Like ``sync_chain``, for handlers that run in an event loop."""
 
     async def get_result(context: JobContext) -> Any:
         return await acall(registry.get(context.name), context)
@@ -169,8 +156,8 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
         is_async_here = _is_async(factory, chain_is_async)
         if is_async and not is_async_here:
             logger.warning(
-                "The middleware %s is synchronous. Each handler in the event loop holds one of "
-                "the PGJOBS['ASYNC_THREADS'] threads while it runs: no more run at a time.",
+                "The middleware %s is synchronous, so each async handler occupies one of the "
+                "PGJOBS['ASYNC_THREADS'] threads while it runs. That limits their concurrency.",
                 path,
             )
         adapted = _adapt(chain, chain_is_async, is_async_here)
@@ -181,7 +168,7 @@ def _chain(paths: Sequence[str], innermost: GetResult, *, is_async: bool) -> Get
 
 
 def _is_async(factory: Factory, is_next_async: bool) -> bool:
-    """Return whether to make a middleware async: like the next in the chain, if it can be."""
+    """Choose a middleware's mode: that of the next one in the chain, if it supports it."""
     return is_next_async if can_run(factory, is_async=is_next_async) else not is_next_async
 
 
@@ -199,7 +186,7 @@ def _make(factory: Factory, get_result: GetResult, path: str) -> GetResult | Non
         return None
     if not callable(middleware):
         raise ImproperlyConfigured(
-            f"The middleware {path!r} returned {middleware!r} when it was given get_result. It "
-            "must return a function that takes the context."
+            f"The middleware factory {path!r} returned {middleware!r}. It must return a callable "
+            "that takes the job context."
         )
     return middleware  # type: ignore[no-any-return]

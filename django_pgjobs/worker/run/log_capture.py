@@ -1,24 +1,23 @@
-"""Log capture: a handler of the root logger that keeps what jobs log with their attempts."""
+"""Capture what a job logs, so that it can be stored with the attempt."""
 
 from __future__ import annotations
 
 import logging
 
 from ...conf import PgJobsSettings
-from ...definitions.attempts.context import running_job
+from ...definitions.attempts.context import captured_log, running_job, set_captured_log
 from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 
 
 class LogCapture(logging.Handler):
-    """Adds each log record to the buffer of the job that runs in its context.
+    """A root log handler that adds each record to the buffer of the running job.
 
-    One handler for the process, so a job that logs nothing costs nothing.
+    There is one handler per process, so a job that logs nothing costs nothing.
 
     Args:
-        registry: of definitions, which may choose what is kept of their jobs.
-        kept: of which attempts, where a definition does not choose.
+        kept: The ``KEEP_LOGS`` setting. A job's definition can override it.
     """
 
     def __init__(self, registry: Registry, kept: str) -> None:
@@ -29,7 +28,7 @@ class LogCapture(logging.Handler):
 
     @classmethod
     def start(cls, settings: PgJobsSettings, registry: Registry) -> LogCapture:
-        """Capture in this process from now on. Once is enough: a second call changes nothing."""
+        """Start capturing in this process. A second call returns the existing handler."""
         root = logging.getLogger()
         for handler in root.handlers:
             if isinstance(handler, cls):
@@ -39,27 +38,28 @@ class LogCapture(logging.Handler):
         return capture
 
     def stop(self) -> None:
-        """Capture no more."""
+        """Stop capturing."""
         logging.getLogger().removeHandler(self)
 
     def emit(self, record: logging.LogRecord) -> None:
-        """Keep a record, if a job has logged it."""
+        """Buffer a record if a job logged it."""
         if self._is_only_handler_of(record.name):
-            _write_as_without_handlers(record)
+            _write_to_last_resort(record)
         context = running_job()
         if context is None:
             return
-        log = context.log
+        log = captured_log(context)
         if log is None:
-            log = context.log = AttemptLog(self._kept_of(context.name))
+            log = AttemptLog(self._kept_of(context.name))
+            set_captured_log(context, log)
         if log.kept != "none":
             try:
                 log.add(self.format(record))
             except JobTimeout:
-                # Raised in whatever the handler does at that moment. It is not ours.
+                # The job timed out while it was logging. This is not a logging error.
                 raise
             except Exception:
-                # Arguments that do not fit the message. Logging says so on stderr.
+                # The arguments don't match the format string. Logging reports that on stderr.
                 self.handleError(record)
 
     def _kept_of(self, job_name: str) -> str:
@@ -75,8 +75,8 @@ class LogCapture(logging.Handler):
         return True
 
 
-def _write_as_without_handlers(record: logging.LogRecord) -> None:
-    """Write a record to stderr, as logging does where a project has configured no handler."""
+def _write_to_last_resort(record: logging.LogRecord) -> None:
+    """Write a record to stderr, as logging would if our handler weren't installed."""
     last = logging.lastResort
     if last is not None and record.levelno >= last.level:
         last.handle(record)

@@ -1,11 +1,11 @@
-"""Log each attempt in one line, and send its signals. Never raises.
+"""Report an attempt: write its log line and send its signals. Never raises.
 
-The line is not written by a receiver of the signal: sending a signal takes as long as all other
-overhead of a small job.
+The line is logged directly and not by a signal receiver, because sending a signal costs as much as
+all the other overhead of a small job.
 
-Signals catch every ``Exception`` of their receivers. That leaves SystemExit and its like, and the
-exceptions of a log handler while an error is logged. Neither may end a thread of the worker, or
-lose an outcome.
+``send_robust`` catches every ``Exception`` from a receiver, but not SystemExit and the like, nor
+an exception that a log handler raises while the error is logged. Those are caught here, because
+they must not kill a worker thread or lose an outcome.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from typing import Any, Final
 from django.dispatch import Signal
 
 from ... import signals
-from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.context import JobContext, mark_cancelled
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
 from ...states import JobStatus, Outcome
@@ -35,20 +35,18 @@ _EXPECTED: Final = frozenset(
     {Outcome.COMPLETED, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.RELEASED}
 )
 _REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
-#: Outcomes by which an attempt has failed.
+#: The outcomes that count as a failed attempt.
 FAILURES: Final = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
 
 
 @dataclass(slots=True)
 class AttemptEnd:
-    """How an attempt ended, for the log and for receivers of signals.
+    """How an attempt ended, for the log line and for signal receivers.
 
     Attributes:
-        definition: of the job.
-        context: of the attempt.
-        ending: the one that is written for it; None for a success.
-        error: the handler's exception, if it raised one.
-        duration: seconds that the handler took.
+        ending: None for a success.
+        error: The handler's exception, if it raised one.
+        duration: How long the handler took, in seconds.
     """
 
     definition: JobDefinition
@@ -64,7 +62,7 @@ class AttemptEnd:
 
     @property
     def will_retry(self) -> bool:
-        """Whether another attempt follows this one, unless the job is cancelled."""
+        """Whether there will be another attempt, unless the job is cancelled first."""
         if self.ending is None or self.outcome is Outcome.CANCELLED:
             return False
         is_last = self.context.attempt >= self.context.max_attempts
@@ -72,30 +70,30 @@ class AttemptEnd:
 
     @property
     def is_expected(self) -> bool:
-        """Whether the handler has chosen this ending, or was not at fault; so nobody need look."""
+        """Whether the handler chose this outcome or wasn't at fault, so it needs no attention."""
         return self.outcome in _EXPECTED or (self.has_asked_to_retry and self.will_retry)
 
     @property
     def has_asked_to_retry(self) -> bool:
-        """Whether the handler has raised Retry."""
-        # Not isinstance(): that would ask the error, whose class may be hostile.
+        """Whether the handler raised Retry."""
+        # isinstance() would read the error's __class__, which the project can override.
         return issubclass(type(self.error), Retry)
 
 
-def has_audience() -> bool:
-    """Return whether anybody wants to know of a success: a log handler, or a receiver."""
+def is_success_observed() -> bool:
+    """Return whether a success would reach a log handler or a signal receiver."""
     return bool(signals.job_finished.receivers) or logger.isEnabledFor(logging.INFO)
 
 
 def report(end: AttemptEnd) -> None:
-    """Log how an attempt ended, and send the signals about it. Never raises."""
+    """Log how an attempt ended and send its signals."""
     _log(end)
     for signal, named in _signals(end):
         send(signal, end.definition, **named)
 
 
 async def areport(end: AttemptEnd) -> None:
-    """As ``report``, in an event loop. Goes on when its task is cancelled: the outcome stands."""
+    """Like ``report``, in an event loop. Ignores cancellation: the outcome is already decided."""
     _log(end)
     for signal, named in _signals(end):
         with suppress(asyncio.CancelledError):
@@ -122,7 +120,7 @@ def _signals(end: AttemptEnd) -> list[tuple[Signal, dict[str, Any]]]:
 
 
 def _log(end: AttemptEnd) -> None:
-    """Write the one line of an attempt; with its traceback after an error. Never its payload."""
+    """Log the attempt's one line, with a traceback after an error. Never logs the arguments."""
     outcome = end.outcome
     level = logging.INFO if end.is_expected else logging.WARNING
     if not logger.isEnabledFor(level):
@@ -152,7 +150,7 @@ def _log(end: AttemptEnd) -> None:
     )
 
 
-_RAISED: Final = "A receiver of a signal raised an error that is no Exception"
+_RAISED: Final = "A signal receiver raised an error that is not a subclass of Exception"
 
 
 def send(signal: Signal, sender: object, **named: Any) -> None:
@@ -164,11 +162,11 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
 
 
 def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId) -> None:
-    """Report the end of a job that was stopped in the middle and must not run twice."""
+    """Report a job with max_attempts=1 that was interrupted, and so is not requeued."""
     job = attempt.job
     log(
         logging.ERROR,
-        "A job with max_attempts=1 was interrupted, and is not run again. id=%s name=%s",
+        "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s",
         job.id,
         job.job_name,
     )
@@ -177,32 +175,23 @@ def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId)
 
 
 def cancel_lost(attempt: Attempt) -> None:
-    """Cancel the handler of an attempt that this worker no longer owns, and send a signal."""
+    """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     if attempt.is_lost:
         return
     attempt.is_lost = True
-    attempt.context.cancel()
+    mark_cancelled(attempt.context)
     send(signals.lease_lost, Attempt, job_id=attempt.job.id, fence_token=attempt.job.fence_token)
 
 
 async def asend(signal: Signal, sender: object, **named: Any) -> None:
-    """Call the receivers of a signal; those defined with ``def`` in a thread.
-
-    Raises:
-        CancelledError: the task was cancelled meanwhile.
-    """
+    """Like ``send``, but lets CancelledError through. Sync receivers run in a thread."""
     with errors_logged(_RAISED, but=(asyncio.CancelledError, GeneratorExit)):
         await signal.asend_robust(sender, **named)
 
 
 @contextmanager
 def errors_logged(message: str, *, but: tuple[type[BaseException], ...] = ()) -> Iterator[None]:
-    """Log every error that the block raises, and suppress it.
-
-    Args:
-        message: of the log.
-        but: errors to raise nevertheless.
-    """
+    """Log and suppress everything that the block raises, except for the types in ``but``."""
     try:
         yield
     except but:
@@ -212,6 +201,6 @@ def errors_logged(message: str, *, but: tuple[type[BaseException], ...] = ()) ->
 
 
 def log(level: int, message: str, *args: object, **options: Any) -> None:
-    """Log as ``Logger.log`` does, but never raise, not even errors of a log handler."""
+    """Like ``Logger.log``, but never raises, even if a log handler does."""
     with suppress(BaseException):
         logger.log(level, message, *args, stacklevel=2, **options)

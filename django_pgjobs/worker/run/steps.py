@@ -1,4 +1,4 @@
-"""Steps around a handler call, for one attempt or a chunk: arguments, result and measurement."""
+"""The steps before and after a handler call that sync and async execution share."""
 
 from __future__ import annotations
 
@@ -12,7 +12,12 @@ from ...definitions.arguments.encryption import read_arguments
 from ...definitions.arguments.files import FILE_MARK
 from ...definitions.arguments.payloads import encode_result, encode_unkept
 from ...definitions.attempts.chunks import ChunkedJob, Completion
-from ...definitions.attempts.context import set_running_job
+from ...definitions.attempts.context import (
+    captured_log,
+    set_captured_log,
+    set_running_job,
+    start_timeouts,
+)
 from ...definitions.attempts.errors import message_of
 from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
@@ -23,20 +28,19 @@ from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
 from .endings import classify, for_newer_code
-from .reporting import AttemptEnd, has_audience, log
+from .reporting import AttemptEnd, is_success_observed, log
 
-#: An attempt that has ended, and how.
+#: A finished attempt and its outcome.
 Ended = tuple[Attempt, Success | Ending]
 
 
-class Steps:
-    """The steps that sync and async execution have in common.
+class BaseExecution:
+    """Decodes a job's arguments, encodes its result and measures its run time.
 
     Args:
-        registry: of definitions.
-        run_time: records how long handlers take.
-        max_result_bytes: limit of a result's JSON text.
-        chain: of middleware, around each handler; None for none.
+        run_time: Collects how long handlers take.
+        max_result_bytes: The size limit for a result's JSON.
+        chain: The middleware chain, or None if there is no middleware.
     """
 
     def __init__(
@@ -53,43 +57,43 @@ class Steps:
         self._chain = chain
 
     def _enter(self, attempt: Attempt) -> None:
-        """Make an attempt that of this thread or task, with its language."""
+        """Make this the running job of the thread or task, and activate its language."""
         set_running_job(attempt.context)
         activate_language(attempt.job.meta)
 
     def decode(self, definition: JobDefinition, attempt: Attempt) -> None:
-        """Decode the arguments and start the clock of one job, which may be in a chunk.
+        """Prepare an attempt for its handler: decode the arguments and start the timeouts.
 
         Raises:
-            NewerPayload: only newer code knows what they mean.
-            UndecodablePayload: they cannot be decoded.
-            EncryptionKeyMissing: they are encrypted with a key of others.
-            StorageUnavailable: their files cannot be read now.
-            JobInterrupted: the worker has released the job meanwhile.
+            NewerPayload: The arguments were enqueued by a newer version of the code.
+            UndecodablePayload: The arguments cannot be decoded.
+            EncryptionKeyMissing: This process doesn't have the key that encrypted them.
+            StorageUnavailable: Their files cannot be read right now.
+            JobInterrupted: The worker has already requeued the job.
         """
         job = attempt.job
         if job.payload_version > definition.payload_version:
             raise NewerPayload(
-                f"The arguments of {job.job_name} have version {job.payload_version}, and this "
-                f"process knows {definition.payload_version}."
+                f"The arguments of {job.job_name} have payload version {job.payload_version}, but "
+                f"this process only supports versions up to {definition.payload_version}."
             )
         arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
         attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
-        attempt.context.begin(definition.timeout, definition.progress_timeout)
+        start_timeouts(attempt.context, definition.timeout, definition.progress_timeout)
         if not attempt.begin():
-            raise JobInterrupted("The job was released before its handler was called.")
+            raise JobInterrupted("The job was requeued before its handler was called.")
 
     def success(self, attempt: Attempt, result: Any) -> Success:
-        """Return the outcome of an attempt whose handler has returned ``result``."""
+        """Return the outcome of an attempt whose handler returned ``result``."""
         job = attempt.job
         text = None if result is None else self._encode(attempt, result)
         success = Success(job.id, job.fence_token, text)
-        if attempt.context.log is not None:
-            success.log = attempt.context.log.text(has_failed=False)
+        if (captured := captured_log(attempt.context)) is not None:
+            success.log = captured.text(has_failed=False)
         return success
 
     def own_outcome(self, attempt: Attempt) -> Success | Ending | None:
-        """Return how a chunk's handler that is still running has ended this job, if it has."""
+        """Return the outcome that a still running chunk handler has set for this job, if any."""
         outcome = attempt.context.outcome if isinstance(attempt.context, ChunkedJob) else None
         if outcome is None:
             return None
@@ -98,45 +102,46 @@ class Steps:
         return classify(self._registry.get(attempt.job.job_name), attempt, outcome)
 
     def _encode(self, attempt: Attempt, result: Any) -> str:
-        # The work is done: a result that cannot be kept must not make it run again.
+        # The work is done, so a result that can't be stored must not cause a retry.
         try:
             return encode_result(result, max_bytes=self._max_result_bytes)
-        except BaseException as error:  # also of a method of what it returned
+        except BaseException as error:  # the result's own methods may raise anything
             reason = message_of(error)
             log(
                 logging.ERROR,
-                "The result was not kept: %s id=%s name=%s",
+                "The job's result was not stored: %s id=%s name=%s",
                 reason,
                 attempt.job.id,
                 attempt.job.job_name,
             )
             return encode_unkept(reason)
 
-    def _succeed(
-        self, definition: JobDefinition, attempt: Attempt, began: float
+    def _measure_success(
+        self, definition: JobDefinition, attempt: Attempt, started: float
     ) -> AttemptEnd | None:
-        """Measure an attempt that has just succeeded; return it if somebody wants to know."""
-        self.run_time.note(duration := perf_counter() - began)
+        """Measure a successful attempt. Return its report, or None if nothing would receive it."""
+        self.run_time.note(duration := perf_counter() - started)
         attempt.seconds = duration
-        if not has_audience():
+        if not is_success_observed():
             return None
         return AttemptEnd(definition, attempt.context, None, None, duration)
 
-    def _fail(
+    def _measure_failure(
         self,
         definition: JobDefinition,
         attempt: Attempt,
         ending: Ending,
         error: BaseException,
-        began: float,
+        started: float,
     ) -> AttemptEnd:
-        """Measure an attempt that has just ended by an error; return it for the report."""
-        self.run_time.note(duration := perf_counter() - began)
+        """Measure an attempt whose handler raised an exception, and return its report."""
+        self.run_time.note(duration := perf_counter() - started)
         attempt.seconds = duration
         attempt.lacks_memory = isinstance(error, MemoryError)
         return AttemptEnd(definition, attempt.context, ending, error, duration)
 
     def _unknown(self, attempt: Attempt) -> Ending:
+        """Requeue a job that this process has no definition for: a newer worker may have one."""
         return for_newer_code(
             attempt,
             f"{UnknownJob.__module__}.{UnknownJob.__qualname__}",
@@ -145,40 +150,35 @@ class Steps:
 
 
 class Chunk:
-    """The attempts of one call.
+    """The attempts that share one call of a chunk handler, in the order they were claimed.
 
-    One whose arguments cannot be decoded fails by itself: the handler does not see it.
-
-    Args:
-        steps: of single attempts.
-        definition: of all of them.
-        attempts: in the order in which they were claimed.
+    A job whose arguments cannot be decoded fails on its own, and the handler doesn't see it.
 
     Attributes:
-        jobs: for the handler.
-        outcomes: of the attempts, after the end.
+        jobs: The jobs to pass to the handler. Filled by ``decode``.
+        outcomes: The outcome of every attempt. Filled by ``end``.
     """
 
     def __init__(
-        self, steps: Steps, definition: JobDefinition, attempts: Sequence[Attempt]
+        self, execution: BaseExecution, definition: JobDefinition, attempts: Sequence[Attempt]
     ) -> None:
-        self._steps = steps
+        self._execution = execution
         self._definition = definition
         self._attempts = attempts
         self.jobs: list[ChunkedJob] = []
         self.outcomes: list[Ended] = []
 
     def decode(self) -> None:
-        """Decode the arguments of each job, and so fill ``jobs``."""
+        """Decode each job's arguments, and add the job to ``jobs`` if that succeeds."""
         outage = None
         for attempt in self._attempts:
             job = _job_of(attempt)
             if outage is not None and FILE_MARK in attempt.job.payload:
-                # Each would wait as long for the storage, and all together run into the timeout.
+                # Don't wait for the same storage again: the waits could add up to the timeout.
                 job.end(outage)
                 continue
             try:
-                self._steps.decode(self._definition, attempt)
+                self._execution.decode(self._definition, attempt)
             except StorageUnavailable as error:
                 job.end(outage := error)
             except BaseException as error:
@@ -188,15 +188,15 @@ class Chunk:
                 self.jobs.append(job)
 
     async def adecode(self) -> None:
-        """As ``decode``, in an event loop, which must not wait for a storage."""
+        """Like ``decode``, without blocking the event loop on a file storage."""
         if any(FILE_MARK in attempt.job.payload for attempt in self._attempts):
             await asyncio.to_thread(self.decode)
         else:
             self.decode()
 
     def enter(self) -> None:
-        """Make the first job that of this thread or task, with its language."""
-        # It is the same for all of them: see claim/chunks.py.
+        """Make the first job the running job of the thread or task, and activate its language."""
+        # All jobs of a chunk have the same language: see claim/chunks.py.
         activate_language(self._attempts[0].job.meta)
         if self.jobs:
             set_running_job(self.jobs[0])
@@ -208,30 +208,30 @@ class Chunk:
         classify: Callable[[JobDefinition, Attempt, BaseException], Ending],
         duration: float,
     ) -> list[AttemptEnd]:
-        """End each attempt as the handler has said of it, or else as the call has ended.
+        """Determine each attempt's outcome, and return the reports.
+
+        A job that the handler completed or ended itself keeps that outcome. The others get the
+        outcome of the call.
 
         Args:
-            result: that the handler returned.
-            error: that it raised instead; None if it returned.
-            classify: returns the ending of an attempt by its error.
-            duration: seconds that the handler took.
-
-        Returns:
-            Each end, for the report.
+            result: What the handler returned.
+            error: What the handler raised, or None if it returned.
+            classify: Turns an exception into an ending.
+            duration: How long the handler took, in seconds.
         """
-        self._steps.run_time.note(duration)
+        self._execution.run_time.note(duration)
         self._attempts[0].lacks_memory = isinstance(error, MemoryError)
-        of_call = Completion(result) if error is None else error
+        call_outcome = Completion(result) if error is None else error
         ends = []
         for attempt in self._attempts:
             attempt.seconds = duration
             job = _job_of(attempt)
-            # They have logged together.
-            job.log = self.jobs[0].log if self.jobs else None
-            outcome = of_call if job.outcome is None else job.outcome
+            # The handler's log records were all attributed to the first job.
+            set_captured_log(job, captured_log(self.jobs[0]) if self.jobs else None)
+            outcome = call_outcome if job.outcome is None else job.outcome
             ending, raised = None, None
             if isinstance(outcome, Completion):
-                self.outcomes.append((attempt, self._steps.success(attempt, outcome.result)))
+                self.outcomes.append((attempt, self._execution.success(attempt, outcome.result)))
             else:
                 ending, raised = classify(self._definition, attempt, outcome), outcome
                 self.outcomes.append((attempt, ending))
@@ -240,6 +240,6 @@ class Chunk:
 
 
 def _job_of(attempt: Attempt) -> ChunkedJob:
-    # context_of has made it for the jobs of such a definition.
+    # context_of() creates a ChunkedJob for every job with a chunk handler.
     assert isinstance(attempt.context, ChunkedJob)  # noqa: S101
     return attempt.context
