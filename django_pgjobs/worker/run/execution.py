@@ -43,12 +43,12 @@ from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .reporting import areport, asend, report, send
-from .steps import BaseExecution, Chunk, Ended
+from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
 
 
-class Execution(BaseExecution):
+class Execution(Steps):
     """Runs attempts synchronously. Several threads may call ``run`` at once.
 
     Args:
@@ -203,7 +203,7 @@ class Execution(BaseExecution):
             return record_success(success, alias=alias, worker_id=self._worker_id)
 
 
-class AsyncExecution(BaseExecution):
+class AsyncExecution(Steps):
     """Runs attempts concurrently, each as a task of the event loop that awaits ``run``."""
 
     async def run(self, attempt: Attempt) -> Success | Ending:

@@ -34,7 +34,7 @@ from .reporting import AttemptEnd, is_success_observed, log
 Ended = tuple[Attempt, Success | Ending]
 
 
-class BaseExecution:
+class Steps:
     """Decodes a job's arguments, encodes its result and measures its run time.
 
     Args:
@@ -160,7 +160,7 @@ class Chunk:
     """
 
     def __init__(
-        self, execution: BaseExecution, definition: JobDefinition, attempts: Sequence[Attempt]
+        self, execution: Steps, definition: JobDefinition, attempts: Sequence[Attempt]
     ) -> None:
         self._execution = execution
         self._definition = definition
