@@ -1,4 +1,4 @@
-"""A backend of Django's tasks framework: tasks are jobs, and run in the same workers."""
+"""A backend for Django's tasks framework: tasks are stored as jobs and run in the same workers."""
 
 from __future__ import annotations
 

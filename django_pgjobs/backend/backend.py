@@ -1,4 +1,4 @@
-"""Backend class for the setting ``TASKS`` of Django's tasks framework."""
+"""The backend class to use in the ``TASKS`` setting."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ from .tasks import POLICIES, PgJobsTask, find_task
 class PgJobsBackend(BaseTaskBackend):
     """Enqueues tasks as jobs, in the caller's transaction.
 
-    Backends are made while modules are imported, when there are no models yet, and anew in each
-    thread. So nothing of importance is kept here.
+    Django creates backends at import time, before the models are loaded, and again in each thread.
+    So a backend holds no important state.
     """
 
     task_class = PgJobsTask
@@ -48,19 +48,19 @@ class PgJobsBackend(BaseTaskBackend):
     supports_priority = True
 
     def validate_task(self, task: Task[..., Any]) -> None:
-        """Refuse a task that cannot be a job; else let workers of this process know it.
+        """Check that a task can run as a job, and register it with this process.
 
         Raises:
-            InvalidTask: the task, or an option of the backend, makes no sense.
+            InvalidTask: The task or one of the backend's options is invalid.
         """
         super().validate_task(task)
         self.define(task)
 
     def define(self, task: Task[..., Any]) -> JobDefinition:
-        """Return the definition of the jobs that carry ``task``.
+        """Return the job definition for ``task``.
 
         Raises:
-            InvalidTask: a policy of the task, or of the backend, makes no sense.
+            InvalidTask: An option of the task or the backend is invalid.
         """
         for problem in self._problems:
             raise InvalidTask(problem)
@@ -72,13 +72,13 @@ class PgJobsBackend(BaseTaskBackend):
     def enqueue(  # type: ignore[override]
         self, task: Task[..., Any], args: Sequence[Any], kwargs: Mapping[str, Any]
     ) -> TaskResult[..., Any]:
-        """Enqueue a job in the transaction that is open on its database or shard.
+        """Enqueue a task in the current transaction on its database or shard.
 
         Raises:
-            InvalidTask: the task cannot be a job, or no worker could find it.
-            TypeError: JSON has no form for an argument. Nothing was written.
-            EnqueueError: as for any job.
-            TransactionManagementError: a receiver of ``task_enqueued`` has broken the transaction.
+            InvalidTask: The task is invalid, or workers would not be able to import it.
+            TypeError: An argument is not JSON serializable. Nothing was written.
+            EnqueueError: For the same reasons as any other job.
+            TransactionManagementError: A ``task_enqueued`` receiver broke the transaction.
         """
         self.validate_task(task)
         arguments = {"args": as_json(list(args)), "kwargs": as_json(kwargs)}
@@ -90,12 +90,12 @@ class PgJobsBackend(BaseTaskBackend):
         self, task: Task[..., Any], job: NewJob, arguments: dict[str, Any]
     ) -> TaskResult[..., Any]:
         connection = connections[get_settings().database]
-        # Outside the block, which has no savepoint: a refusal must not spoil the transaction.
+        # Check first: the block has no savepoint, so an error in it would break the transaction.
         if get_settings().quotas:
             check_quotas([job])
-        # One transaction with what receivers write. No worker begins before they have been called.
+        # Commit together with what the receivers write, so no worker starts before they have run.
         with transaction.atomic(using=connection.alias, savepoint=False):
-            # It has no key that could be taken.
+            # The job has no idempotency or unique key, so it is always inserted.
             inserted = cast(InsertedJob, insert_one(job))
             result = new_result(
                 task,
@@ -106,11 +106,10 @@ class PgJobsBackend(BaseTaskBackend):
             )
             task_enqueued.send_robust(type(self), task_result=result)
             if connection.connection.info.transaction_status == TransactionStatus.INERROR:
-                # PostgreSQL would roll back at the commit, and nobody would hear of it.
+                # Otherwise PostgreSQL would silently turn the commit into a rollback.
                 raise transaction.TransactionManagementError(
-                    "The task was not enqueued: a receiver of task_enqueued has made a query that "
-                    "failed, and with it the transaction. Wrap such queries in "
-                    "transaction.atomic()."
+                    "The task was not enqueued: a query in a task_enqueued receiver failed and "
+                    "aborted the transaction. Wrap such queries in transaction.atomic()."
                 )
         return result
 
@@ -118,8 +117,8 @@ class PgJobsBackend(BaseTaskBackend):
         definition = self.define(task)
         if find_task(definition.name) is None:
             raise InvalidTask(
-                f"A worker finds a task by its path, but at {task.module_path} there is none. "
-                "Give the variable that holds the task the name of its function."
+                f"Workers import a task by its path, but there is no task at {task.module_path}. "
+                "Assign the task to a module-level variable with the name of its function."
             )
         options = EnqueueOptions(
             queue=task.queue_name, priority=int(task.priority), at=task.run_after
@@ -131,7 +130,8 @@ class PgJobsBackend(BaseTaskBackend):
         """Return the result of a task that was enqueued on this backend.
 
         Raises:
-            TaskResultDoesNotExist: there is none, its retention is over, or the task is gone.
+            TaskResultDoesNotExist: The id is unknown, the job has been deleted after its retention
+                period, or the task no longer exists in the code.
         """
         try:
             result = find_result(int(result_id))
@@ -142,14 +142,14 @@ class PgJobsBackend(BaseTaskBackend):
         return result
 
     def check(self, **kwargs: Any) -> list[CheckMessage]:
-        """Report what is wrong with the entry of this backend in ``TASKS``."""
+        """Run the system checks for this backend's entry in ``TASKS``."""
         problems: list[CheckMessage] = [
             Error(problem, id="pgjobs.E005") for problem in self._problems
         ]
         if not apps.is_installed("django_pgjobs"):
             problems.append(
                 Error(
-                    f"TASKS[{self.alias!r}] needs the tables of django_pgjobs.",
+                    f"TASKS[{self.alias!r}] requires the django_pgjobs app.",
                     hint="Add 'django_pgjobs' to INSTALLED_APPS.",
                     id="pgjobs.E006",
                 )
@@ -159,7 +159,7 @@ class PgJobsBackend(BaseTaskBackend):
     @cached_property
     def _problems(self) -> list[str]:
         problems = [
-            f"There is no option {option!r}. Known: {', '.join(POLICIES)}."
+            f"Unknown option {option!r}. Valid options: {', '.join(POLICIES)}."
             for option in self.options
             if option not in POLICIES
         ]
@@ -173,7 +173,7 @@ class PgJobsBackend(BaseTaskBackend):
 
 
 def find_definition(job_name: str) -> JobDefinition | None:
-    """Return the definition of the jobs that carry a task, which this may have to import."""
+    """Return the definition for a task's job name, importing the task if necessary."""
     task = find_task(job_name)
     if task is not None and isinstance(backend := task.get_backend(), PgJobsBackend):
         backend.define(task)

@@ -1,4 +1,4 @@
-"""The jobs that carry tasks: definitions, handlers, and Django's signals about them."""
+"""The jobs behind tasks: their definitions and handlers, and Django's task signals."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from ..compat import (
 )
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode_result
-from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.errors import class_path, traceback_of
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
@@ -35,26 +35,24 @@ from ..store.maintenance.upkeep import ReapedAttempt
 from .results import as_json, find_result, running_result
 from .tasks import POLICIES, job_name_of
 
-#: The result of each attempt that runs in this process, for the task's context and the signals.
+#: The TaskResult of each attempt running in this process, for the task's context and signals.
 _results: Final[WeakKeyDictionary[JobContext, TaskResult[..., Any]]] = WeakKeyDictionary()
 
 _defining: Final = threading.Lock()
 
 
 def define_job(task: Task[..., Any], options: Mapping[str, Any]) -> JobDefinition:
-    """Return the definition of the jobs that carry ``task``; register it if it is new.
+    """Return the job definition for ``task``, registering it if it is new.
 
-    Args:
-        task: whose policies come first.
-        options: policies of its backend.
+    The task's own options override ``options``, which come from its backend.
 
     Raises:
-        DeclarationError: a policy makes no sense, or another job has the name.
+        DeclarationError: An option is invalid, or another job has the same name.
     """
     name = job_name_of(task)
     with _defining:
         known = registry.find(name)
-        if known is not None and _carries_task(known):
+        if known is not None and _is_task(known):
             return known
         own = {policy: getattr(task, policy, None) for policy in POLICIES}
         definition = JobDefinition(
@@ -73,7 +71,7 @@ def define_job(task: Task[..., Any], options: Mapping[str, Any]) -> JobDefinitio
 def run(
     context: JobContext, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
 ) -> Any:
-    """Call the function of a task."""
+    """The handler of every sync task."""
     result = _result_of(context)
     return _keep(context, result.task.func(*_contexts(result), *args, **(kwargs or {})))
 
@@ -81,13 +79,13 @@ def run(
 async def arun(
     context: JobContext, args: Sequence[Any] = (), kwargs: Mapping[str, Any] | None = None
 ) -> Any:
-    """Call the coroutine function of a task."""
+    """The handler of every async task."""
     result = _results.get(context) or await sync_to_async(_result_of)(context)
     return _keep(context, await result.task.func(*_contexts(result), *args, **(kwargs or {})))
 
 
 def send_started(*, context: JobContext, **named: Any) -> None:
-    """Send ``task_started``: an attempt begins."""
+    """Send ``task_started`` at the start of an attempt."""
     _send(task_started, _result_of(context))
 
 
@@ -99,12 +97,12 @@ def send_finished(
     will_retry: bool,
     **named: Any,
 ) -> None:
-    """Send ``task_finished``, unless another attempt follows."""
+    """Send ``task_finished``, unless the job will be retried."""
     if will_retry:
         return
     result = _result_of(context)
     if result.last_attempted_at is not None:
-        # On the server's clock, as the other times.
+        # Use the database server's clock, like the other timestamps.
         _set(result, finished_at=result.last_attempted_at + timedelta(seconds=duration))
     if error is None:
         _set(result, status=TaskResultStatus.SUCCESSFUL)
@@ -115,24 +113,24 @@ def send_finished(
         TaskError(exception_class_path=class_path(error), traceback=traceback_of(error))
     )
     try:
-        # Receivers look at sys.exc_info(), and an event loop calls them in another thread.
+        # Receivers read sys.exc_info(), which is empty in the thread that an event loop uses.
         raise error
     except BaseException:
         _send(task_finished, result)
 
 
 def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
-    """Send ``task_finished`` where the last worker of a task has died: from maintenance."""
+    """Send ``task_finished`` from maintenance when a worker died in a task's last attempt."""
     definition = registry.load(attempt.job_name) if attempt.status in FINAL else None
-    if definition is not None and _carries_task(definition):
+    if definition is not None and _is_task(definition):
         try:
             _send(task_finished, find_result(attempt.id))
         finally:
-            # Nobody else closes the connections of this thread.
+            # Nothing else closes this thread's connections.
             close_old_connections()
 
 
-def _carries_task(definition: JobDefinition) -> bool:
+def _is_task(definition: JobDefinition) -> bool:
     return definition.function in {run, arun}
 
 
@@ -147,24 +145,24 @@ def _contexts(result: TaskResult[..., Any]) -> list[TaskContext[..., Any]]:
 
 
 def _keep(context: JobContext, value: Any) -> Any:
-    """Return what a task has returned, as it will be kept.
+    """Convert a task's return value to the form in which it is stored.
 
     Raises:
-        TypeError, InvalidPayload: it cannot be kept. Then the task has failed.
+        TypeError, InvalidPayload: The value can't be stored, which fails the task.
     """
     try:
         value = as_json(value)
         encode_result(value, max_bytes=get_settings().max_payload_bytes)
     except Exception as error:
-        # The work is done, and must not be done again for what it returned.
-        context.make_final(error)
+        # The work is done, so a return value that can't be stored must not cause a retry.
+        mark_final_error(context, error)
         raise
     _set(_result_of(context), _return_value=value)
     return value
 
 
 def _set(result: TaskResult[..., Any], **values: Any) -> None:
-    # It is frozen for everybody else.
+    # TaskResult is a frozen dataclass.
     for name, value in values.items():
         object.__setattr__(result, name, value)
 
@@ -173,14 +171,14 @@ def _send(signal: Signal, result: TaskResult[..., Any]) -> None:
     signal.send_robust(type(result.task.get_backend()), task_result=result)
 
 
-def _forget_definitions(*, setting: str, **kwargs: Any) -> None:
-    """Have jobs defined anew when ``TASKS`` has changed, as Django makes new backends."""
+def _unregister_definitions(*, setting: str, **kwargs: Any) -> None:
+    """Unregister the tasks' jobs when ``TASKS`` changes, because Django recreates the backends."""
     if setting == "TASKS":
-        for definition in [each for each in registry if _carries_task(each)]:
+        for definition in [each for each in registry if _is_task(each)]:
             registry.remove(definition)
             signals.job_started.disconnect(send_started, sender=definition)
             signals.job_finished.disconnect(send_finished, sender=definition)
 
 
 signals.attempt_lost.connect(send_lost, dispatch_uid="django_pgjobs.backend")
-setting_changed.connect(_forget_definitions, dispatch_uid="django_pgjobs.backend")
+setting_changed.connect(_unregister_definitions, dispatch_uid="django_pgjobs.backend")

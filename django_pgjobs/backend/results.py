@@ -1,11 +1,11 @@
-"""Results of tasks: one that was just enqueued, one that begins to run, and any by its id."""
+"""Build Django's ``TaskResult`` for a task that was just enqueued, is running, or is looked up."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from django.conf import settings
 from django.utils import timezone
@@ -20,14 +20,19 @@ from ..compat import (
 )
 from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.arguments.payloads import decode_stored
-from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.context import JobContext, claimed_meta
 from ..definitions.attempts.errors import class_path
 from ..outcomes import Cancel
 from ..shards import ask_for
 from ..states import JobStatus, Outcome
 from .tasks import changed, find_task
 
-#: Of jobs with any other status, the task is ready to run.
+if TYPE_CHECKING:
+    from ..models import ActiveJob, CompletedJob, JobAttempt
+
+    Failure = JobAttempt | ActiveJob | CompletedJob
+
+#: Every other job status maps to READY.
 _STATUSES: Final = {
     JobStatus.RUNNING: TaskResultStatus.RUNNING,
     JobStatus.COMPLETED: TaskResultStatus.SUCCESSFUL,
@@ -35,19 +40,15 @@ _STATUSES: Final = {
     JobStatus.CANCELLED: TaskResultStatus.FAILED,
 }
 
-#: Outcomes of attempts that do not count.
+#: The outcomes of attempts that aren't counted.
 _REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 
-#: What the last attempt has for an outcome while it runs, and when it has succeeded.
+#: The last attempt has the job's status as its outcome while it runs and after it succeeds.
 _NO_FAILURE: Final = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 
 
 def as_json(value: Any) -> Any:
-    """Return a value as it comes back from JSON, where a tuple, for instance, becomes a list.
-
-    Raises:
-        TypeError: JSON has no form for it.
-    """
+    """Return a value after a round trip through JSON. Raises TypeError if it has no JSON form."""
     return json.loads(json.dumps(normalize_json(value)))
 
 
@@ -62,17 +63,11 @@ def new_result(
     errors: Sequence[TaskError] = (),
     finished_at: datetime | None = None,
 ) -> TaskResult[..., Any]:
-    """Return the result of a task.
+    """Build a task's result. All times come from the database server's clock.
 
     Args:
-        task: as it was enqueued.
-        job_id: of the job that carries it.
-        status: of the task.
-        enqueued_at: on the server's clock, as all times.
-        arguments: of the job.
-        attempts: worker and start of each.
-        errors: one for each attempt that failed.
-        finished_at: None before its end.
+        attempts: The worker id and start time of each attempt.
+        errors: One for each failed attempt.
     """
     return TaskResult(
         task=task,
@@ -91,15 +86,11 @@ def new_result(
 
 
 def running_result(context: JobContext) -> TaskResult[..., Any]:
-    """Return the result of a task at the beginning of an attempt.
-
-    Raises:
-        TaskResultDoesNotExist: as for :func:`find_result`.
-    """
-    task, meta = find_task(context.name), context.claimed_meta
+    """Return a task's result at the start of an attempt. May raise like :func:`find_result`."""
+    task, meta = find_task(context.name), claimed_meta(context)
     is_known = context.attempt == 1 and "enqueued_at" in meta and "args" in context.arguments
     if task is None or not is_known:
-        # Earlier attempts are on record only; so are the arguments where a process has died.
+        # Only the database has earlier attempts, or the arguments after a child process died.
         return find_result(context.id)
     return new_result(
         _as_enqueued(task, context.priority, context.queue, meta),
@@ -112,29 +103,29 @@ def running_result(context: JobContext) -> TaskResult[..., Any]:
 
 
 def find_result(job_id: int) -> TaskResult[..., Any]:
-    """Return the result of a task by the id of its job.
+    """Return a task's result by the id of its job.
 
     Raises:
-        TaskResultDoesNotExist: there is no such job, or it carries no task of this project.
+        TaskResultDoesNotExist: There is no such job, or it isn't one of this project's tasks.
     """
-    # Backends are made while modules are imported, when there are no models yet.
+    # Backends are created at import time, before the models are loaded.
     from ..models import ActiveJob  # noqa: PLC0415
 
     history = ask_for(job_id, lambda: ActiveJob.objects.history_of(job_id))
-    job: Any = history and history.job
-    task = job and find_task(job.job_name)
-    if history is None or not task:
+    job: ActiveJob | CompletedJob | None = history.job if history else None
+    task = find_task(job.job_name) if job else None
+    if history is None or job is None or task is None:
         raise TaskResultDoesNotExist(str(job_id))
-    # Since the last redrive, as the job counts them.
+    # Count attempts the way the job does: only since the last redrive.
     attempts = [
         attempt
         for attempt in history.attempts
         if attempt.generation == job.generation and attempt.outcome not in _REQUEUED
     ]
-    failures: list[Any] = [each for each in attempts if each.outcome not in _NO_FAILURE]
+    failures: list[Failure] = [each for each in attempts if each.outcome not in _NO_FAILURE]
     status = _STATUSES.get(job.status, TaskResultStatus.READY)
     if status == TaskResultStatus.FAILED and not failures:
-        # Cancelled or expired before its first attempt: the job has the reason.
+        # It was cancelled or expired before its first attempt, so the reason is on the job.
         failures = [job]
     result = new_result(
         _as_enqueued(task, job.priority, job.queue_name, job.meta or {}),
@@ -147,7 +138,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         finished_at=getattr(job, "completed_at", None),
     )
     if status == TaskResultStatus.SUCCESSFUL:
-        object.__setattr__(result, "_return_value", decode_stored(job.result))
+        object.__setattr__(result, "_return_value", decode_stored(getattr(job, "result", None)))
     return result
 
 
@@ -164,12 +155,12 @@ def _as_enqueued(
 
 
 def _instant(text: str) -> datetime:
-    """Return a time of the server as the ORM would."""
+    """Parse a timestamp from the database, respecting ``USE_TZ`` as the ORM does."""
     instant = datetime.fromisoformat(text)
     return instant if settings.USE_TZ else timezone.make_naive(instant)
 
 
-def _error_of(row: Any) -> TaskError:
+def _error_of(row: Failure) -> TaskError:
     return TaskError(
         exception_class_path=row.error_class or class_path(Cancel()),
         traceback=getattr(row, "traceback", None) or row.error_message or "",

@@ -1,10 +1,10 @@
-"""Tasks, and the names of the jobs that carry them.
+"""The task class, and the mapping between tasks and job names.
 
-A job is named after the path of its task, such as ``shop.tasks.send_receipt``. One that was sent
-to another backend than that of the declaration has its alias too: ``….send_receipt@reports``.
+A job is named after its task's path, such as ``shop.tasks.send_receipt``. If the task was sent to
+a different backend than it declares, the name includes that alias: ``….send_receipt@reports``.
 
-A name comes from a row, and whoever can write rows may put anything there. So nothing but a task
-is ever returned, and no module is imported for it that is not part of an installed app.
+Job names come from the database, so anyone with write access can choose them. A lookup therefore
+returns only tasks, and imports only modules of installed apps.
 """
 
 from __future__ import annotations
@@ -28,10 +28,10 @@ logger = logging.getLogger("django_pgjobs.backend")
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class PgJobsTask(Task):  # type: ignore[type-arg]
-    """A task with policies of a job: ``@task(timeout=…)``.
+    """A task that accepts job options, as in ``@task(timeout=…)``.
 
-    They mean what they mean to ``@job``. None stands for what the ``OPTIONS`` of the backend say,
-    and else for the default of every job.
+    The options mean the same as for ``@job``. None falls back to the backend's ``OPTIONS``, and
+    then to the default for all jobs.
     """
 
     max_attempts: int | None = None
@@ -43,12 +43,12 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
     pool: str | None = None
 
 
-#: What a task and ``OPTIONS`` may say beside Django's own.
+#: The options that a task and ``OPTIONS`` accept in addition to Django's.
 POLICIES: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
 
 
 def job_name_of(task: Task[..., Any]) -> str:
-    """Return the name of the jobs that carry ``task``."""
+    """Return the job name for ``task``."""
     path = task.module_path
     declared = find_task(path)
     if declared is None or declared.backend == task.backend:
@@ -57,7 +57,7 @@ def job_name_of(task: Task[..., Any]) -> str:
 
 
 def find_task(job_name: str) -> Task[..., Any] | None:
-    """Return the task of a job by its name; None if that names no task, or one that is gone."""
+    """Return the task for a job name, or None if there is no such task."""
     path, _, alias = job_name.partition("@")
     module, _, name = path.rpartition(".")
     task = getattr(_find_module(module), name, None)
@@ -67,9 +67,9 @@ def find_task(job_name: str) -> Task[..., Any] | None:
 
 
 def changed(task: Task[..., Any], **changes: Any) -> Task[..., Any]:
-    """Return a task with ``changes``, as ``using`` does, but without validating it.
+    """Return a copy of a task with ``changes``, like ``using`` but without validation.
 
-    It was valid when it was enqueued. The ``QUEUES`` of its backend may have changed since.
+    The task was valid when it was enqueued, but its backend's ``QUEUES`` may have changed since.
     """
     copy = object.__new__(type(task))
     for field in fields(task):
@@ -82,9 +82,9 @@ def _find_module(name: str) -> ModuleType | None:
     if name not in sys.modules and apps.get_containing_app_config(name) is None:
         return None
     try:
-        # Also where it is there already: another thread may be in the middle of importing it.
+        # Import it even if it is in sys.modules: another thread may still be importing it.
         return import_module(name)
     except (Exception, SystemExit):
-        # Whatever a module does when it is imported, it must end neither a worker nor a view.
-        logger.warning("The module of a task cannot be imported: %s", name, exc_info=True)
+        # Whatever a module does on import, it must not bring down a worker or a view.
+        logger.warning("Could not import the module of a task: %s", name, exc_info=True)
         return None

@@ -1,4 +1,4 @@
-"""Celery: its calls and periodic tasks for those who come, and its broker as the way out."""
+"""Celery integration: migration helpers, and a way to send some queues to a Celery broker."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Compatibility layer: ``delay()`` and ``apply_async()`` of Celery, on a job."""
+"""Celery's ``delay()`` and ``apply_async()`` for jobs, to ease a migration."""
 
 from __future__ import annotations
 
@@ -15,41 +15,37 @@ from ..producer.jobs import Job
 P = ParamSpec("P")
 R = TypeVar("R")
 
-_LEAVE_OUT: Final = "Leave it out: there is no broker, and the job is written with your data."
+_LEAVE_OUT: Final = "Remove it: there is no broker. The job is written in your transaction."
 
-#: Remedies for options of Celery that have another form here.
+#: What to do instead of each unsupported Celery option.
 _INSTEAD: Final = {
     "chord": "Use enqueue_batch([…], on_success=…).",
     "compression": _LEAVE_OUT,
     "connection": _LEAVE_OUT,
-    "exchange": "Name the queue.",
+    "exchange": "Use queue=… instead.",
     "group_id": "Use enqueue_batch([…]).",
     "headers": "Use using(meta=…).enqueue(…).",
-    "ignore_result": "Leave it out: a job has a result if its handler returns one.",
+    "ignore_result": "Remove it: a job has a result only if its handler returns one.",
     "link": "Enqueue the other job with using(after=…).",
     "link_error": "Enqueue the other job with using(after_failed=…).",
-    "max_retries": "Declare it: @job(max_attempts=…).",
+    "max_retries": "Use @job(max_attempts=…).",
     "producer": _LEAVE_OUT,
     "retry": _LEAVE_OUT,
     "retry_policy": _LEAVE_OUT,
-    "routing_key": "Name the queue.",
-    "serializer": "Leave it out: arguments are kept as JSON.",
-    "soft_time_limit": "Declare it: @job(timeout=…).",
+    "routing_key": "Use queue=… instead.",
+    "serializer": "Remove it: arguments are always stored as JSON.",
+    "soft_time_limit": "Use @job(timeout=…).",
     "task_id": "Use using(idempotency_key=…).enqueue(…).",
-    "time_limit": "Declare it: @job(timeout=…).",
+    "time_limit": "Use @job(timeout=…).",
 }
 _KNOWN: Final = "countdown, eta, expires, queue, priority"
 
 
 class CeleryJob(Job[P, R]):
-    """A job that callers of a Celery task can enqueue without a change. Made by ``with_delay``."""
+    """A job that can be enqueued like a Celery task. Created by ``with_delay``."""
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
-        """Enqueue the job, in the transaction that is open: as ``enqueue``.
-
-        Raises:
-            InvalidPayload: as for ``enqueue``.
-        """
+        """Enqueue the job in the current transaction, like ``enqueue``."""
         return self.apply_async(args, kwargs)
 
     def apply_async(
@@ -64,29 +60,29 @@ class CeleryJob(Job[P, R]):
         priority: int | None = None,
         **others: Any,
     ) -> EnqueuedJob:
-        """Enqueue the job with options of Celery, in the transaction that is open.
+        """Enqueue the job in the current transaction, with Celery's options.
 
         Args:
-            args: of the handler, by position.
-            kwargs: of the handler, by name.
-            countdown: seconds until its earliest start.
-            eta: earliest start.
-            expires: latest start, or the seconds from now until then.
-            queue: another queue.
-            priority: higher is claimed earlier, as with RabbitMQ.
-            **others: none: an error says what to do instead.
+            args: The handler's positional arguments.
+            kwargs: The handler's keyword arguments.
+            countdown: Seconds to wait before the job may start.
+            eta: The earliest time at which the job may start.
+            expires: The latest time at which it may start, or the seconds from now until then.
+            queue: Overrides the job's queue.
+            priority: Jobs with a higher priority are claimed first, as with RabbitMQ.
+            **others: Not supported. The error says what to use instead.
 
         Raises:
-            InvalidOption: an option does not exist here, or its value makes no sense.
-            InvalidPayload: as for ``enqueue``.
+            InvalidOption: An option is not supported, or its value is invalid.
+            InvalidPayload: As for ``enqueue``.
         """
         for option in others:
-            instead = _INSTEAD.get(option, f"Known: {_KNOWN}.")
+            instead = _INSTEAD.get(option, f"Supported options: {_KNOWN}.")
             raise InvalidOption(
-                f"apply_async() of {self.name} has no option {option!r}. {instead}"
+                f"{self.name}.apply_async() does not support the option {option!r}. {instead}"
             )
         if isinstance(countdown, int | float) and countdown < 0:
-            # Computed from an instant that has just passed.
+            # The caller probably computed it from a time that has just passed.
             countdown = 0
         request = self.using(
             delay=None if countdown is None else _duration("countdown", countdown),
@@ -97,28 +93,26 @@ class CeleryJob(Job[P, R]):
         )
         return request.enqueue(*_listed([*(args or ())]), **_listed({**(kwargs or {})}))
 
-    # Every job waits for the commit of its transaction.
+    # Every job already waits for its transaction to commit.
     delay_on_commit = delay
     apply_async_on_commit = apply_async
 
 
 def with_delay(job: Job[P, R]) -> CeleryJob[P, R]:
-    """Give a job the methods ``delay`` and ``apply_async`` of a Celery task.
+    """Add Celery's ``delay`` and ``apply_async`` methods to a job during a migration.
 
-    For the time of a migration. Goes above ``@job``; remove it when nobody calls them any more.
+    Put this decorator above ``@job``, and remove it when nothing calls those methods anymore.
 
     Raises:
-        InvalidHandler: it was not given a job.
+        InvalidHandler: The decorated object is not a job.
     """
     if not isinstance(job, Job):
-        raise InvalidHandler(
-            f"@with_delay goes above @job, and takes what that returns, not {job!r}."
-        )
+        raise InvalidHandler(f"@with_delay must be placed above @job. It received {job!r}.")
     return CeleryJob(job.definition)
 
 
 def _listed(value: Any) -> Any:
-    """Return arguments with lists for tuples, as a task gets them from Celery's JSON."""
+    """Convert tuples to lists, as Celery's JSON serializer does."""
     if isinstance(value, list | tuple):
         return [_listed(one) for one in value]
     if isinstance(value, dict):
@@ -127,11 +121,7 @@ def _listed(value: Any) -> Any:
 
 
 def _latest_start(expires: Any, *, countdown: float | None, eta: datetime | None) -> Any:
-    """Return the expiry as ``using`` takes it: Celery counts it from now, and not from the start.
-
-    Raises:
-        InvalidOption: it makes no sense.
-    """
+    """Convert ``expires``: Celery counts it from now, and we from the earliest start."""
     if expires is None or isinstance(expires, datetime):
         return expires
     duration = expires if isinstance(expires, timedelta) else _duration("expires", expires)

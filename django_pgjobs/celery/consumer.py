@@ -1,7 +1,7 @@
-"""Celery task of the fast lane: run a job's first attempt, and record it in PostgreSQL.
+"""The Celery task that runs a job's first attempt and records it in PostgreSQL. See lane.py.
 
-A success is one row of the history. After any other outcome the job is one like all others: our
-workers retry it, and it can die and be redriven. See lane.py.
+A success is written as one row in the job history. After any other outcome the job is inserted as
+an ordinary job: our workers retry it, and it can become dead and be redriven.
 """
 
 from __future__ import annotations
@@ -45,11 +45,11 @@ from .lane import TASK, belongs_to_lane
     default_retry_delay=5,
 )
 def run(task: Any, **fields: Any) -> None:
-    """Run the job of a message, or give it back to PostgreSQL."""
+    """Run the job in a message, or insert it into PostgreSQL for our workers."""
     job = NewJob(**fields)
-    # With a key it needs a row, and so is never handed over a second time.
+    # A job with a key needs a row, so it is never sent to the broker a second time.
     keyed = replace(job, idempotency_key=task.request.id)
-    # It may be what has killed the last process. Our workers count that, and Celery's do not.
+    # A redelivered job may have crashed its process. Our workers count crashes; Celery's don't.
     is_suspect = task.request.delivery_info.get("redelivered")
     try:
         with on_common_shard([job]):
@@ -58,7 +58,7 @@ def run(task: Any, **fields: Any) -> None:
             else:
                 insert_one(keyed)
     except Error as error:
-        # The message is all there is of the job, until the database has taken it.
+        # The message is the only copy of the job until the database has stored it.
         connections.close_all()
         raise task.retry(exc=error, kwargsrepr=task.request.kwargsrepr) from None
 
@@ -68,7 +68,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
     reserved = reserve_ids(connection, count=1)
     claimed = _as_claimed(job, reserved.ids[0], reserved.now)
     attempt = Attempt(claimed, context_of(claimed, worker_id, threading.Event()), THREADS)
-    # As in our workers, the handler is not bound to the shard of its job.
+    # As in our workers, the handler is not bound to its job's shard.
     with on_shard(None):
         outcome = _execution(worker_id).run(attempt)
     match outcome:
@@ -79,7 +79,7 @@ def _run(job: NewJob, worker_id: WorkerId) -> None:
 
 
 def _adopt(job: NewJob, ending: Ending, worker_id: WorkerId, began_at: datetime) -> None:
-    """Write a job with its first attempt, unless another delivery of its message has done so."""
+    """Insert a job with its first attempt, unless a duplicate delivery has already done so."""
     settings = get_settings()
     connection = connections[settings.database]
     with transaction.atomic(using=connection.alias):
@@ -114,10 +114,10 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
     )
 
 
-# With the first job, and so after Celery's fork, which the thread of timeouts would not survive.
+# Created with the first job, after Celery has forked: the timeout thread wouldn't survive a fork.
 @cache
 def _execution(worker_id: WorkerId) -> Execution:
-    # Without the middleware that hands jobs over.
+    # Leave out the middleware that sends jobs to the broker.
     settings = replace(get_settings(), celery_queues=())
     LogCapture.start(settings, registry)
     return Execution.from_settings(
@@ -125,7 +125,7 @@ def _execution(worker_id: WorkerId) -> Execution:
         registry=registry,
         run_time=RunTime(),
         watch=DeadlineWatch(),
-        # Only Celery can replace its process, at its task_time_limit.
+        # Only Celery can replace its own process, which it does at its task_time_limit.
         on_overdue=lambda attempt: None,
         worker_id=worker_id,
     )

@@ -1,4 +1,4 @@
-"""Cron expressions for the schedules of Celery: crontabs and intervals."""
+"""Convert Celery's crontab and interval schedules to cron expressions."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ _DAYS_OF_MONTH: Final = range(1, 32)
 _DAYS_OF_WEEK: Final = range(7)
 _WEEK: Final = 7
 
-#: Steps of fewer values are clearer as a list.
+#: Fewer values than this are clearer as a list than as a step.
 _FEWEST_STEPS: Final = 3
 
 
 class Crontab(Protocol):
-    """A crontab of Celery: the values of each field."""
+    """A Celery crontab, with the set of values of each field."""
 
     minute: Collection[int]
     hour: Collection[int]
@@ -28,14 +28,14 @@ class Crontab(Protocol):
 
 
 def expression_of(crontab: Crontab) -> str:
-    """Return the cron expression that is due when a crontab of Celery is.
+    """Return the cron expression that is equivalent to a Celery crontab.
 
-    Where both the day of the month and that of the week are restricted, Celery wants both to match
-    and cron only one of them. Whole weeks of a month still have a form: ``1#2`` is the second
+    If both the day of the month and the day of the week are restricted, Celery requires both to
+    match, but cron only one. Whole weeks of a month can still be expressed: ``1#2`` is the second
     Monday.
 
     Raises:
-        InvalidSchedule: there is no such expression.
+        InvalidSchedule: There is no equivalent expression.
     """
     days, weekdays = set(crontab.day_of_month), set(crontab.day_of_week)
     day, weekday = _field(days, _DAYS_OF_MONTH), _field(weekdays, _DAYS_OF_WEEK)
@@ -43,9 +43,9 @@ def expression_of(crontab: Crontab) -> str:
         weeks = {(number - 1) // _WEEK + 1 for number in days}
         if days != {number for number in _DAYS_OF_MONTH if (number - 1) // _WEEK + 1 in weeks}:
             raise InvalidSchedule(
-                f"It is due on days {day} of the month if they are days {weekday} of the week: "
-                "Celery wants both to match, and cron one of them. Let the schedule name one, and "
-                "the job look at the other."
+                f"It restricts both the day of the month ({day}) and the day of the week "
+                f"({weekday}). Celery requires both to match, but cron only one. Keep one in the "
+                "schedule, and check the other in the job."
             )
         day = "*"
         weekday = ",".join(f"{one}#{week}" for week in sorted(weeks) for one in sorted(weekdays))
@@ -54,14 +54,13 @@ def expression_of(crontab: Crontab) -> str:
 
 
 def expression_every(interval: timedelta, *, since: datetime) -> str:
-    """Return the cron expression, in UTC, that is due at regular intervals.
+    """Return a cron expression, in UTC, that fires once per ``interval``.
 
-    Args:
-        interval: between two runs.
-        since: a time at which it was due, so that schedules which were spread stay so.
+    It is aligned with ``since``, a time at which the task was due, so that staggered schedules
+    stay staggered.
 
     Raises:
-        InvalidSchedule: there is no such expression.
+        InvalidSchedule: There is no equivalent expression.
     """
     since = since.astimezone(UTC)
     minute, hour = since.minute, since.hour
@@ -76,13 +75,13 @@ def expression_every(interval: timedelta, *, since: datetime) -> str:
     if interval == timedelta(weeks=1):
         return f"{minute} {hour} * * {since.isoweekday() % _WEEK}"
     raise InvalidSchedule(
-        f"No cron expression is due every {interval}. Choose an interval that divides a minute, "
-        "an hour or a day, or a week."
+        f"No cron expression runs every {interval}. Use an interval that evenly divides a minute, "
+        "an hour or a day, or one of exactly a week."
     )
 
 
 def _steps(interval: timedelta, unit: timedelta, units: int, since: int) -> str | None:
-    """Return the field for so many units, of which there are ``units`` in the next larger one."""
+    """Return a field that steps by ``interval``, or None. The field has ``units`` values."""
     step, rest = divmod(interval, unit)
     if rest or not 1 <= step < units or units % step:
         return None
@@ -93,7 +92,7 @@ def _steps(interval: timedelta, unit: timedelta, units: int, since: int) -> str 
 
 
 def _field(values: Collection[int], possible: range) -> str:
-    """Return the shortest usual form of a field's values."""
+    """Format a field's values in the shortest conventional form."""
     given = sorted(values)
     if given == list(possible):
         return "*"

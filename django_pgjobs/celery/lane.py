@@ -1,4 +1,4 @@
-"""Fast lane and hand-over: send the jobs of ``PGJOBS["CELERY_QUEUES"]`` to Celery's broker.
+"""The Celery lane: send the jobs of ``PGJOBS["CELERY_QUEUES"]`` to a Celery broker.
 
 ::
 
@@ -6,8 +6,8 @@
                                     ├─> broker ─> Celery ┤
     enqueue ─> worker ─> hand_over ─┘                    └─ else ────> jobs_active
 
-A job in the broker has no row. So whatever needs one stays here, as does everything while the
-broker is down. See docs/how-to/hand-a-queue-to-a-broker.md; the other end is consumer.py.
+A job in the broker has no row. So jobs with features that need a row stay in PostgreSQL, as do all
+jobs while the broker is down. The receiving end is consumer.py.
 """
 
 from __future__ import annotations
@@ -39,10 +39,10 @@ from ..store.enqueue import NewJob
 
 logger = logging.getLogger("django_pgjobs")
 
-#: Name of the one task of Celery that runs all jobs.
+#: The name of the single Celery task that runs all jobs.
 TASK: Final = "django_pgjobs.run"
 
-#: The fields of a job that its message has.
+#: The fields of a job that are sent in its message.
 _SENT: Final = (
     "job_name",
     "queue",
@@ -54,28 +54,26 @@ _SENT: Final = (
     "meta",
 )
 
-#: After a failure the broker is left alone so long: each job would wait for it anew.
+#: How long to skip the broker after a failure, so that not every job has to wait for it.
 _COOLDOWN_SECONDS: Final = 30
 
-#: Until when, on the monotonic clock, by the path of Celery's app.
+#: When each cooldown ends on the monotonic clock, by the path of the Celery app.
 _down_until: Final[dict[str, float]] = {}
 
 
 def send(prepared: PreparedJob) -> None:
-    """Send an unimportant job straight to the broker, when the open transaction has committed.
+    """Send a job straight to the broker after the current transaction commits.
 
-    It is lost if this process dies in between. It is enqueued as usual instead if its queue is not
-    in ``PGJOBS["CELERY_QUEUES"]``, if it needs a row, or if the broker does not take it.
-
-    Args:
-        prepared: made by ``prepare``.
+    Use this only for jobs that you can afford to lose: the job is lost if this process dies
+    between the commit and the send. It is enqueued normally instead if its queue is not in
+    ``PGJOBS["CELERY_QUEUES"]``, it uses a feature that needs a row, or the broker is unavailable.
 
     Raises:
-        TypeError: it was not.
-        EnqueueError: as from an enqueue.
+        TypeError: The argument is not the result of ``prepare()``.
+        EnqueueError: As for ``enqueue``.
     """
     if not isinstance(prepared, PreparedJob):
-        raise TypeError(f"send takes what prepare() returns, not {prepared!r}.")
+        raise TypeError(f"send() expects the result of prepare(), not {prepared!r}.")
     job = prepared.row
     if belongs_to_lane(job):
         with on_common_shard([job]):
@@ -86,30 +84,30 @@ def send(prepared: PreparedJob) -> None:
 
 @sync_and_async_middleware
 def hand_over(get_result: GetResult) -> GetResult:
-    """Return the middleware that sends a job to the broker instead of running it."""
+    """Middleware that sends a claimed job to the broker instead of running it."""
 
     def middleware(context: JobContext) -> Any:
-        return (_may_leave(context) and _hand_over(context)) or get_result(context)
+        return (_may_hand_over(context) and _hand_over(context)) or get_result(context)
 
     async def amiddleware(context: JobContext) -> Any:
-        receipt = _may_leave(context) and await sync_to_async(_hand_over)(context)
+        receipt = _may_hand_over(context) and await sync_to_async(_hand_over)(context)
         return receipt or await get_result(context)
 
     return amiddleware if iscoroutinefunction(get_result) else middleware
 
 
-def _may_leave(context: JobContext) -> bool:
-    # A retry would count its attempts anew, and a schedule watches the row of its last job.
+def _may_hand_over(context: JobContext) -> bool:
+    # A retry would restart its attempt count, and a schedule tracks the row of its last job.
     is_wanted = context.queue in get_settings().celery_queues
     return is_wanted and context.attempt == 1 and context.slot is None
 
 
 def _hand_over(context: JobContext) -> dict[str, str] | None:
-    """Send a running job to the broker; return its result then, or None if it has to stay."""
-    # There are no models yet when this module is imported.
+    """Send a claimed job to the broker. Return its result, or None if it has to run here."""
+    # This module is imported before the models are loaded.
     from ..models import ActiveJob  # noqa: PLC0415
 
-    # From the row and not from the context, in which the arguments are decrypted.
+    # Read the row, because the context holds the arguments in decrypted form.
     rows = (
         ActiveJob.objects.using(context.database)
         .filter(pk=context.id)
@@ -126,20 +124,20 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
 
 
 def belongs_to_lane(job: NewJob) -> bool:
-    """Return whether a job is for Celery, by the settings and the code of this process."""
+    """Return whether this process's settings and job definitions route a job to Celery."""
     definition = registry.find(job.job_name)
     is_wanted = job.queue in get_settings().celery_queues
     return is_wanted and definition is not None and not _needs_row(job, definition)
 
 
 def _needs_row(job: NewJob, definition: JobDefinition) -> bool:
-    """Return whether a job was promised something that a broker cannot keep."""
+    """Return whether a job relies on a guarantee that a broker cannot provide."""
     return bool(
-        # It has a time, a key, a group, a batch, parents or dependents.
+        # It has a start or expiry time, a key, a group, a batch, dependencies or dependents.
         job != NewJob(**_message_of(job))
         # It must never run twice, and a broker may deliver it twice.
         or job.max_attempts == 1
-        # The sweep would not know that the file is in use.
+        # Without a row, the sweep for unused payload files would delete its file.
         or FILE_MARK in job.payload
         or definition.takes_context
         or definition.atomic
@@ -162,7 +160,7 @@ def _publish_or_enqueue(job: NewJob) -> None:
 
 
 def _publish(job: NewJob, key: str) -> bool:
-    """Return whether the broker has taken a job, as a task with ``key`` for its id."""
+    """Publish a job as a Celery task with the id ``key``. Return whether that succeeded."""
     path = str(get_settings().celery_app)
     if monotonic() < _down_until.get(path, 0.0):
         return False
@@ -170,19 +168,19 @@ def _publish(job: NewJob, key: str) -> bool:
         import_string(path).send_task(
             TASK,
             kwargs=_message_of(job),
-            # What Celery's logs and monitors show in place of the task and its arguments.
+            # Celery's logs and monitors show these in place of the task name and arguments.
             shadow=job.job_name,
             kwargsrepr="{…}",
             task_id=key,
             queue=job.queue,
             ignore_result=True,
-            # The connection may have gone while nothing was sent.
+            # The connection may have dropped while it was idle.
             retry_policy={"max_retries": 1, "interval_start": 0},
         )
     except Exception as error:
         _down_until[path] = monotonic() + _COOLDOWN_SECONDS
         logger.warning(
-            "The broker has not taken a job, so all stay in PostgreSQL for %s s: name=%s %r",
+            "Could not send a job to the broker. Jobs stay in PostgreSQL for %s s: name=%s %r",
             _COOLDOWN_SECONDS,
             job.job_name,
             error,

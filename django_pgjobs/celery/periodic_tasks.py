@@ -1,4 +1,4 @@
-"""Import of periodic tasks from the tables of django-celery-beat."""
+"""Import periodic tasks from django-celery-beat, an optional app whose rows are untyped here."""
 
 from __future__ import annotations
 
@@ -24,21 +24,21 @@ from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions
 from .expressions import expression_every, expression_of
 
-#: Beat adds it by itself, to delete old results.
+#: Celery beat adds this task itself, to delete old results.
 _CLEANUP: Final = "celery.backend_cleanup"
 
-#: Reference for intervals of tasks that have never run.
+#: The intervals of tasks that have never run are aligned with this time.
 _MIDNIGHT: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 
 @dataclass(frozen=True, slots=True)
 class ImportedTask:
-    """The outcome for one periodic task.
+    """The result of importing one periodic task.
 
     Attributes:
-        name: of the periodic task.
-        is_taken: False for one that was left to beat.
-        text: what it has become, or why it was left.
+        name: The periodic task's name.
+        is_taken: False if the task was skipped, and so is left to Celery beat.
+        text: What was created, or why the task was skipped.
     """
 
     name: str
@@ -49,13 +49,13 @@ class ImportedTask:
 def import_periodic_tasks(
     *, reverse_priorities: bool = False, dry_run: bool = False
 ) -> list[ImportedTask]:
-    """Make schedules and jobs of periodic tasks, and disable these, all in one transaction.
+    """Convert periodic tasks to schedules and jobs, and disable them, in one transaction.
 
-    What cannot be taken stays as it is, for beat to run.
+    Tasks that can't be converted are left unchanged, for Celery beat to run.
 
     Args:
-        reverse_priorities: for Redis as the broker, where 0 comes first.
-        dry_run: roll back at the end.
+        reverse_priorities: Use this if the broker was Redis, where priority 0 runs first.
+        dry_run: Roll back at the end.
 
     Raises:
         LookupError: django_celery_beat is not installed.
@@ -66,7 +66,7 @@ def import_periodic_tasks(
         aliases = {*get_shards(), tasks.db}
         for alias in aliases:
             stack.enter_context(transaction.atomic(using=alias))
-        # Of the schedules only one is there: their tables are joined from the outside.
+        # A task has only one kind of schedule, so these are outer joins, which can't be locked.
         rows = tasks.select_for_update(of=("self",)).select_related(
             "crontab", "interval", "clocked", "solar"
         )
@@ -74,7 +74,7 @@ def import_periodic_tasks(
         taken = [task.name for task in imported if task.is_taken]
         tasks.filter(name__in=taken).update(enabled=False)
         if taken:
-            # Beat looks at this table to see that others have changed.
+            # Celery beat watches this table to detect changes.
             _model("PeriodicTasks").update_changed()
         if dry_run:
             for alias in aliases:
@@ -94,18 +94,14 @@ def _import(row: Any, sign: int) -> ImportedTask:
 
 
 def _take(row: Any, sign: int) -> str:
-    """Make a schedule or a job of a periodic task; return a description of it.
-
-    Raises:
-        EnqueueError, InvalidSchedule, OperationError: that is not possible.
-    """
+    """Create a schedule or a job from a periodic task and describe it, or raise the reason."""
     if row.task == _CLEANUP:
-        raise OperationError("It is not needed: maintenance drops what is old.")
+        raise OperationError("It is not needed: the maintenance process deletes old jobs.")
     is_once = row.one_off or row.clocked is not None
     if is_once and (row.total_run_count or not row.enabled):
-        raise OperationError("It was to run once, and has run or is disabled.")
+        raise OperationError("It is a one-off task that has already run or is disabled.")
     if row.expires is not None and row.expires <= timezone.now():
-        raise OperationError(f"It has expired at {row.expires:%Y-%m-%d %H:%M %Z}.")
+        raise OperationError(f"It expired at {row.expires:%Y-%m-%d %H:%M %Z}.")
     definition = _find_job(row.task)
     arguments = definition.bind(_read(row, "args", list), _read(row, "kwargs", dict))
     options = {
@@ -139,18 +135,18 @@ def _schedule(
 ) -> str:
     if row.start_time is not None and row.start_time > timezone.now():
         raise InvalidSchedule(
-            f"It begins at {row.start_time:%Y-%m-%d %H:%M %Z}, and schedules begin at once. "
-            "Import it then."
+            f"It starts at {row.start_time:%Y-%m-%d %H:%M %Z}, but schedules start immediately. "
+            "Import it after that time."
         )
     if row.expires is not None:
         raise InvalidSchedule(
-            f"It ends at {row.expires:%Y-%m-%d %H:%M %Z}, and schedules have no end. Remove that, "
-            "and pause the schedule then."
+            f"It expires at {row.expires:%Y-%m-%d %H:%M %Z}, but schedules have no end date. "
+            "Remove the expiry, and pause the schedule at that time instead."
         )
     schedules = CronSchedule.objects.filter(name=row.name, tenant_id=0)
     if any(schedules.using(alias).exists() for alias in get_shards()):
         raise OperationError(
-            "There is a schedule of that name already. Delete or disable one of the two."
+            "A schedule with this name already exists. Delete or disable one of the two."
         )
     expression, zone = _timing(row)
     made = put_schedule(
@@ -169,7 +165,7 @@ def _schedule(
 
 
 def _timing(row: Any) -> tuple[str, str]:
-    """Return the cron expression of a periodic task, and its time zone."""
+    """Return a periodic task's cron expression and time zone."""
     if row.crontab is not None:
         crontab = row.crontab.schedule
         return expression_of(crontab), str(crontab.tz)
@@ -179,20 +175,20 @@ def _timing(row: Any) -> tuple[str, str]:
         return expression_every(interval, since=since), "UTC"
     if row.solar is not None:
         raise InvalidSchedule(
-            f"It follows the sun ({row.solar}), and schedules follow the clock. Let a daily job "
-            "compute the time and enqueue the other with using(at=…)."
+            f"Solar schedules ({row.solar}) are not supported. Have a daily job compute the time "
+            "and enqueue this job with using(at=…)."
         )
     raise InvalidSchedule("It has no schedule.")
 
 
 def _find_job(task: str) -> JobDefinition:
-    """Return the job that has a task's name, or that name in the module ``jobs`` beside it."""
+    """Return the job named like a task, or with ``.jobs.`` in place of ``.tasks.``."""
     moved = task.replace(".tasks.", ".jobs.")
     for name in (task, moved):
         if (definition := registry.find(name)) is not None:
             return definition
     names = " or ".join(dict.fromkeys((task, moved)))
-    raise OperationError(f"No job is called {names}. Declare one, or @job(name={task!r}).")
+    raise OperationError(f"No job is named {names}. Declare one, or use @job(name={task!r}).")
 
 
 def _read(row: Any, column: str, kind: type[Any]) -> Any:
@@ -205,4 +201,4 @@ def _read(row: Any, column: str, kind: type[Any]) -> Any:
         return kind()
     if isinstance(value, kind):
         return tuple(value) if kind is list else value
-    raise InvalidSchedule(f"Its {column} are no JSON {kind.__name__}: {text}")
+    raise InvalidSchedule(f"Its {column} are not a JSON {kind.__name__}: {text}")

@@ -1,7 +1,4 @@
-"""Transactional outbox: events for other systems, written in the caller's transaction.
-
-See docs/how-to/publish-events.md.
-"""
+"""Transactional outbox: events for other systems, written in the caller's transaction."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Events: what happened, in the form of CloudEvents 1.0."""
+"""Outbox events, in the CloudEvents 1.0 format."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ from typing import Any, Final
 
 from django.core.serializers.json import DjangoJSONEncoder
 
-#: Of an event as JSON text.
+#: The content type of ``Event.as_json()``.
 CONTENT_TYPE: Final = "application/cloudevents+json; charset=utf-8"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Event:
-    """An event on its way to a target.
+    """An event to deliver to a target.
 
     Attributes:
-        id: the same in every delivery of this event, and of no other event of the source. By it
-            the other side recognises what it already has.
-        source: who publishes it.
-        type: what happened, such as ``orders.placed``.
-        time: when it was published, by the clock of the process that did.
-        data: what the others should know of it.
-        key: events with the same key arrive in the order in which they were committed.
-        address: where in the target it goes: a topic, a queue or a URL.
+        id: Unique within the source, and the same in every delivery. Receivers use it to detect
+            duplicates.
+        source: The system that published the event.
+        type: What happened, such as ``orders.placed``.
+        time: When the event was published, by the publishing process's clock.
+        data: The event's payload.
+        key: Events with the same key are delivered in the order in which they were committed.
+        address: The destination within the target: a topic, a queue or a URL.
 
     See: https://github.com/cloudevents/spec
     """
@@ -39,7 +39,7 @@ class Event:
     address: str
 
     def as_json(self) -> str:
-        """Return the event as JSON text. It is the same in every delivery."""
+        """Return the event as JSON. The text is the same in every delivery."""
         attributes = {
             "specversion": "1.0",
             "id": self.id,

@@ -1,4 +1,4 @@
-"""The jobs that send events to their targets, many in one call."""
+"""The jobs that deliver events to their targets, in chunks."""
 
 from __future__ import annotations
 
@@ -9,20 +9,20 @@ from typing import Any, Final, cast
 
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.gates.breakers import Breaker
-from ..producer.jobs import job
+from ..producer.decorator import job
 from .events import Event
 from .targets import AsyncTarget, Target, get_target
 
-#: Events of one call.
+#: The most events per handler call.
 _CHUNK: Final = 100
 
-#: A target that is down costs its events no attempts, and one dead host holds up no other.
+#: Keeps an outage from using up the events' attempts, and one dead host from delaying others.
 OUTBOX: Final = Breaker("outbox", by=("target", "host"), minimum=5, period=timedelta(minutes=10))
 
 
 @dataclass(frozen=True)
 class EventArguments:
-    """Stored fields of an event."""
+    """The fields of an event that are stored as its job's arguments."""
 
     target: str
     host: str | None
@@ -41,7 +41,7 @@ class EventArguments:
     timeout=timedelta(minutes=2),
 )
 def send_events(jobs: list[ChunkedJob]) -> None:
-    """Send events by clients that block."""
+    """Deliver events to sync targets."""
     for name, members in _by_target(jobs).items():
         target = cast("Target", get_target(name))
         _record(members, target.send(_events_of(target, members)))
@@ -55,7 +55,7 @@ def send_events(jobs: list[ChunkedJob]) -> None:
     timeout=timedelta(minutes=2),
 )
 async def asend_events(jobs: list[ChunkedJob]) -> None:
-    """Send events by clients for asyncio."""
+    """Deliver events to async targets."""
     for name, members in _by_target(jobs).items():
         target = cast("AsyncTarget", get_target(name))
         _record(members, await target.send(_events_of(target, members)))

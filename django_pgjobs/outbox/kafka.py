@@ -1,4 +1,4 @@
-"""Apache Kafka, by aiokafka."""
+"""The outbox target for Apache Kafka, using aiokafka."""
 
 from __future__ import annotations
 
@@ -13,12 +13,11 @@ from .targets import AsyncTarget, PerLoop
 
 
 class Kafka(AsyncTarget):
-    """Sends events to topics. Those with the same key go to the same partition.
+    """Sends events to Kafka topics. Events with the same key go to the same partition.
 
     Args:
-        name: in ``PGJOBS["OUTBOX"]``.
-        servers: such as ``kafka-1:9092,kafka-2:9092``.
-        **options: of ``aiokafka.AIOKafkaProducer``.
+        servers: The bootstrap servers, such as ``kafka-1:9092,kafka-2:9092``.
+        **options: Passed to ``aiokafka.AIOKafkaProducer``.
     """
 
     def __init__(self, name: str, *, servers: str | Sequence[str], **options: Any) -> None:
@@ -29,17 +28,17 @@ class Kafka(AsyncTarget):
             "enable_idempotence": True,
             **options,
         }
-        self._producers = PerLoop(self._live)
+        self._producers = PerLoop(self._lifespan)
 
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Send events together, and wait until all replicas have them."""
+        """Send events concurrently, and wait until all in-sync replicas have them."""
         producer = await self._producers.get()
         outcomes = await asyncio.gather(
             *(self._send(producer, event) for event in events), return_exceptions=True
         )
         return [one if isinstance(one, BaseException) else None for one in outcomes]
 
-    async def _live(self) -> AsyncGenerator[AIOKafkaProducer, None]:
+    async def _lifespan(self) -> AsyncGenerator[AIOKafkaProducer, None]:
         producer = AIOKafkaProducer(**self._options)
         try:
             await producer.start()

@@ -1,4 +1,4 @@
-"""Message queues: RabbitMQ, Redis and Amazon SQS, by kombu."""
+"""The outbox target for RabbitMQ, Redis and Amazon SQS, using kombu."""
 
 from __future__ import annotations
 
@@ -13,25 +13,24 @@ from ..exceptions import EventRefused
 from .events import CONTENT_TYPE, Event
 from .targets import Target
 
-#: For a connection, and for the confirmation of an event.
-_PATIENCE_SECONDS: Final = 15
+#: How long to wait for a connection, and for the broker to confirm an event.
+_TIMEOUT_SECONDS: Final = 15
 
 
 class MessageQueue(Target):
-    """Puts events into queues, or into an exchange of RabbitMQ.
+    """Sends events to queues, or to a RabbitMQ exchange.
 
-    Without an exchange the address of an event is the name of a queue, which is made if it does
-    not exist. With one it is the routing key.
+    Without an exchange, an event's address is the name of a queue, which is created if it doesn't
+    exist. With an exchange, the address is the routing key.
 
     Args:
-        name: in ``PGJOBS["OUTBOX"]``.
-        url: such as ``amqp://user:password@host/``, ``redis://host/0`` or ``sqs://``.
-        exchange: its name; of RabbitMQ only.
-        exchange_type: how it routes.
-        transport_options: of kombu.
+        url: The broker, such as ``amqp://user:password@host/``, ``redis://host/0`` or ``sqs://``.
+        exchange: The name of an exchange. RabbitMQ only.
+        exchange_type: The type of that exchange.
+        transport_options: Passed to kombu.
 
     Raises:
-        ValueError: an exchange of another system.
+        ValueError: An exchange was given for a broker other than RabbitMQ.
     """
 
     def __init__(
@@ -45,49 +44,49 @@ class MessageQueue(Target):
     ) -> None:
         super().__init__(name)
         if exchange and not url.startswith(("amqp", "pyamqp")):
-            # Elsewhere kombu routes by itself, and drops what no queue takes.
-            raise ValueError("EXCHANGE is for RabbitMQ, whose URL begins with amqp://.")
+            # For other brokers kombu emulates routing, and silently drops unroutable messages.
+            raise ValueError("EXCHANGE requires RabbitMQ, with a URL that starts with amqp://.")
         self._url = url
         self._exchange = Exchange(exchange, exchange_type) if exchange else None
         self._options = {"confirm_publish": True, **(transport_options or {})}
-        self._of_thread = threading.local()
+        self._local = threading.local()
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Send events one after the other, and wait for the confirmation of each."""
+        """Send events one by one, waiting for the broker to confirm each."""
         errors: list[BaseException | None] = []
         for event in events:
             try:
                 client = self._client()
             except Exception as error:
-                # It would take as long with each of the others.
+                # Fail the rest too, instead of waiting for a connection timeout for each.
                 return errors + [error] * (len(events) - len(errors))
             try:
                 errors.append(client.send(event))
             except Exception as error:
-                self._of_thread.client = None
+                self._local.client = None
                 errors.append(error)
         return errors
 
     def _client(self) -> _Client:
-        # Channels are not thread-safe, and the threads of a worker live as long as it does.
-        client = getattr(self._of_thread, "client", None)
+        # Channels aren't thread-safe. One per thread is cheap, as a worker's threads are reused.
+        client = getattr(self._local, "client", None)
         if client is None:
             connection = Connection(
-                self._url, connect_timeout=_PATIENCE_SECONDS, transport_options=self._options
+                self._url, connect_timeout=_TIMEOUT_SECONDS, transport_options=self._options
             )
-            client = self._of_thread.client = _Client(connection, self._exchange)
+            client = self._local.client = _Client(connection, self._exchange)
         return client
 
 
 class _Client:
-    """A connection of one thread, closed with the last reference to it."""
+    """One thread's connection. It closes when it is garbage collected."""
 
     def __init__(self, connection: Connection, exchange: Exchange | None) -> None:
         self._connection = connection
         self._exchange = exchange
         self._returned: list[object] = []
         connection.connect()
-        # Only a routing key can lead nowhere.
+        # Only a message to an exchange can be unroutable.
         notice = None if exchange is None else lambda *message: self._returned.append(message)
         self._producer = Producer(connection, on_return=notice)
 
@@ -95,7 +94,7 @@ class _Client:
         self._connection.release()
 
     def send(self, event: Event) -> BaseException | None:
-        """Send an event; return an error if no queue takes it."""
+        """Send an event. Return an error if it wasn't routed to any queue."""
         self._returned.clear()
         self._producer.publish(
             event.as_json().encode(),
@@ -106,27 +105,28 @@ class _Client:
             content_encoding="utf-8",
             message_id=event.id,
             mandatory=True,
-            # The connection may have gone while nothing was sent.
+            # The connection may have dropped while it was idle.
             retry=True,
             retry_policy={"max_retries": 1, "interval_start": 0},
-            timeout=_PATIENCE_SECONDS,
-            confirm_timeout=_PATIENCE_SECONDS,
+            timeout=_TIMEOUT_SECONDS,
+            confirm_timeout=_TIMEOUT_SECONDS,
             **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
         if self._returned:
-            return EventRefused(f"No queue takes events with the routing key {event.address!r}.")
+            return EventRefused(f"No queue is bound to the routing key {event.address!r}.")
         return None
 
 
 def _fifo_properties(event: Event) -> dict[str, str]:
-    """Return by what a FIFO queue of SQS keeps the order and drops doubles.
+    """Return the properties that an SQS FIFO queue uses for ordering and deduplication.
 
-    Without them kombu puts all events into one group, which one consumer at a time can read.
+    Without them, kombu puts all events in one message group, which only one consumer can read at
+    a time.
     """
     own = f"{event.source}/{event.id}"
     texts = {
         "MessageGroupId": own if event.key is None else event.key,
         "MessageDeduplicationId": own,
     }
-    # SQS takes at most 128 characters, of ASCII and without spaces.
+    # SQS allows at most 128 ASCII characters, without spaces.
     return {name: sha256(text.encode()).hexdigest() for name, text in texts.items()}

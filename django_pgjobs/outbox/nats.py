@@ -1,4 +1,4 @@
-"""NATS JetStream, by nats-py."""
+"""The outbox target for NATS JetStream, using nats-py."""
 
 from __future__ import annotations
 
@@ -12,29 +12,28 @@ from nats.aio.client import Client
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
 
-#: For the confirmation of an event.
-_PATIENCE_SECONDS: Final = 15
+#: How long to wait for the server to acknowledge an event.
+_TIMEOUT_SECONDS: Final = 15
 
 
 class JetStream(AsyncTarget):
-    """Sends events to subjects, which a stream must take.
+    """Sends events to NATS subjects, which must be bound to a stream.
 
-    The server drops an event that it has had within the stream's ``duplicate_window``.
+    The server drops duplicates that arrive within the stream's ``duplicate_window``.
 
     Args:
-        name: in ``PGJOBS["OUTBOX"]``.
-        servers: such as ``nats://nats-1:4222``, or several.
-        **options: of ``nats.connect``.
+        servers: A URL such as ``nats://nats-1:4222``, or a list of URLs.
+        **options: Passed to ``nats.connect``.
     """
 
     def __init__(self, name: str, *, servers: str | list[str], **options: Any) -> None:
         super().__init__(name)
-        # A worker connects anew with the next events. So no reconnection hides that it is down.
+        # Automatic reconnects would hide an outage. send() reconnects when it needs to.
         self._options = {"servers": servers, "allow_reconnect": False, **options}
-        self._clients = PerLoop(self._live)
+        self._clients = PerLoop(self._lifespan)
 
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Send events together, and wait until the stream has stored them."""
+        """Send events concurrently, and wait until the stream has stored them."""
         client = await self._clients.get()
         if client.is_closed:
             await self._clients.close()
@@ -44,7 +43,7 @@ class JetStream(AsyncTarget):
         )
         return [one if isinstance(one, BaseException) else None for one in outcomes]
 
-    async def _live(self) -> AsyncGenerator[Client, None]:
+    async def _lifespan(self) -> AsyncGenerator[Client, None]:
         async with await nats.connect(**self._options) as client:
             yield client
 
@@ -52,7 +51,7 @@ class JetStream(AsyncTarget):
         await client.jetstream().publish(
             event.address,
             event.as_json().encode(),
-            timeout=_PATIENCE_SECONDS,
+            timeout=_TIMEOUT_SECONDS,
             headers={
                 "Nats-Msg-Id": f"{event.source}/{event.id}",
                 "Content-Type": CONTENT_TYPE,

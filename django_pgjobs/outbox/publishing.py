@@ -1,4 +1,4 @@
-"""Publish: enqueue a job that sends an event, in the caller's transaction."""
+"""Publish an event by enqueueing the job that delivers it, in the caller's transaction."""
 
 from __future__ import annotations
 
@@ -24,28 +24,28 @@ def publish(
     address: str | None = None,
     tenant: int | None = None,
 ) -> EnqueuedJob:
-    """Publish an event, if the transaction commits that is open on the database of its job.
+    """Publish an event if and when the current transaction on its job's database commits.
 
-    It arrives at least once: after a crash perhaps twice, with the same id.
+    Delivery is at least once: after a crash, the event may arrive twice with the same id.
 
     Args:
-        event_type: what happened, such as ``orders.placed``.
-        data: what others should know of it: whatever an argument of a job can be.
-        to: name of a target in ``PGJOBS["OUTBOX"]``.
-        key: events of a tenant with the same key and host arrive in the order in which they were
-            committed, such as those of one order. Without one, they arrive in any order.
-        address: where in the target it goes: a topic, a queue or a URL. By default the target's
-            settings say it, or else the type of the event.
-        tenant: whose share of the workers it uses, and whose shard, as in ``using``.
+        event_type: What happened, such as ``orders.placed``.
+        data: The payload: any value that is valid as a job argument.
+        to: The name of a target in ``PGJOBS["OUTBOX"]``.
+        key: A tenant's events with the same key and host are delivered in commit order, such as
+            those about one order. Without a key, the order is not guaranteed.
+        address: The destination within the target: a topic, a queue or a URL. Defaults to the
+            target's ``ADDRESS``, or else to the event type.
+        tenant: The tenant whose fair share and shard the job uses, as in ``using``.
 
     Returns:
-        The job that sends it.
+        The job that delivers the event.
 
     Raises:
-        EnqueueError: the open transaction is on another shard than the event.
-        ImproperlyConfigured: there is no such target.
-        InvalidOption: the target needs another address. Nothing was written.
-        InvalidPayload: the data cannot be stored. Nothing was written.
+        EnqueueError: The current transaction is on a different shard than the event.
+        ImproperlyConfigured: There is no such target.
+        InvalidOption: The address is not valid for the target. Nothing was written.
+        InvalidPayload: The data cannot be serialized. Nothing was written.
     """
     event = new_event(event_type, data, to=to, key=key, address=address, tenant=tenant)
     return enqueue_one(event.row)
@@ -60,15 +60,15 @@ def new_event(
     address: str | None = None,
     tenant: int | None = None,
 ) -> PreparedJob:
-    """Return an event for ``enqueue_many``, which publishes many at once. Writes no row.
+    """Prepare an event without writing it, to publish many at once with ``enqueue_many``.
 
-    Args and errors are those of :func:`publish`.
+    Takes the same arguments and raises the same errors as :func:`publish`.
     """
     target = get_target(to)
     try:
         where = target.address_of(event_type, address)
     except ValueError as error:
-        raise InvalidOption(f"{to!r} cannot take the event {event_type!r}: {error}") from None
+        raise InvalidOption(f"Cannot publish {event_type!r} to {to!r}: {error}") from None
     job = asend_events if isinstance(target, AsyncTarget) else send_events
     request = job.using(
         queue=target.queue,
@@ -88,11 +88,11 @@ def new_event(
 
 
 def _other_host(target: Target | AsyncTarget, address: str) -> str | None:
-    """Return the host of an address, unless it is that of the target's own address."""
+    """Return the host of an address, or None if it is the host of the target's default address."""
     host = target.host_of(address)
     return None if target.address and host == target.host_of(target.address) else host
 
 
 def _group_of(to: str, key: str, host: str | None) -> str:
-    """Return the group that orders events. Each host has its own, so that none delays another."""
+    """Return the group that orders a key's events. It is per host, so no host delays another."""
     return shortened(f"{to}/{key}" if host is None else f"{to}@{host}/{key}")

@@ -1,4 +1,4 @@
-"""Targets: where events go, as PGJOBS["OUTBOX"] configures them."""
+"""Targets: the systems that receive events, as configured in ``PGJOBS["OUTBOX"]``."""
 
 from __future__ import annotations
 
@@ -19,21 +19,19 @@ from .events import Event
 
 T = TypeVar("T")
 
-#: Attempts of an event. While its target is down, the circuit breaker opens and none is spent.
+#: The default ``max_attempts``. While a target is down, the circuit breaker stops the attempts.
 _ATTEMPTS: Final = 100
 
 
 class _Target(ABC):
-    """Base class of targets.
-
-    Args:
-        name: in ``PGJOBS["OUTBOX"]``.
+    """The base class of sync and async targets.
 
     Attributes:
-        source: of its events, see Event.
-        address: of events for which the caller gives none; None for what their type says.
-        queue: of the jobs that publish them; None for the default queue.
-        max_attempts: of these jobs.
+        name: The target's key in ``PGJOBS["OUTBOX"]``.
+        source: The ``source`` of its events.
+        address: The default address of its events. None to use the event type.
+        queue: The queue of the delivery jobs. None for the default queue.
+        max_attempts: The ``max_attempts`` of the delivery jobs.
     """
 
     source: str
@@ -45,82 +43,78 @@ class _Target(ABC):
         self.name = name
 
     def address_of(self, event_type: str, address: str | None) -> str:
-        """Return where in the target an event goes.
-
-        Args:
-            event_type: of the event.
-            address: that the caller has given, if any.
+        """Return an event's destination, given the address that the caller passed, if any.
 
         Raises:
-            ValueError: the target does not have such an address. The message says what it needs.
+            ValueError: The address is not valid for this target. The message says what is.
         """
         return address or self.address or event_type
 
     def host_of(self, address: str) -> str | None:
-        """Return what may be down without the rest of the target; None if nothing can."""
+        """Return the part of the target that can fail independently for this address, or None."""
         return None
 
 
 class Target(_Target):
-    """A system that takes events. Used by several threads at a time."""
+    """A system that receives events. Must be thread-safe."""
 
     @abstractmethod
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Send events, and return for each None when the other side has it for good, or the error.
+        """Send events. For each, return None once it is durably accepted, or else the error.
 
-        No two of them have the same key and host, so their order does not matter.
+        No two of the events have the same key and host, so they can be sent in any order.
         """
 
 
 class AsyncTarget(_Target):
-    """The same with a client for asyncio. Used in one event loop."""
+    """A target with an asyncio client. Used from one event loop."""
 
     @abstractmethod
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """As ``Target.send``."""
+        """Async version of ``Target.send``."""
 
 
 class PerLoop(Generic[T]):
-    """A client for each event loop, made when it is first needed. A client cannot change loops.
+    """Creates one client per event loop on first use, because a client can't move between loops.
 
     Args:
-        live: an asynchronous generator that makes a client, yields it once, and then closes it.
-            asyncio ends the generator with its loop.
+        lifespan: An async generator that creates a client, yields it once and then closes it.
+            asyncio finalizes the generator when its loop shuts down.
     """
 
-    def __init__(self, live: Callable[[], AsyncGenerator[T, None]]) -> None:
-        self._live = live
-        self._lives: WeakKeyDictionary[
+    def __init__(self, lifespan: Callable[[], AsyncGenerator[T, None]]) -> None:
+        self._lifespan = lifespan
+        self._clients: WeakKeyDictionary[
             asyncio.AbstractEventLoop, tuple[AsyncGenerator[T, None], asyncio.Future[T]]
         ] = WeakKeyDictionary()
 
     async def get(self) -> T:
-        """Return the client of the running loop. After an error the next call tries again."""
+        """Return the running loop's client. If creating it fails, the next call tries again."""
         loop = asyncio.get_running_loop()
-        if loop not in self._lives:
-            life = self._live()
-            self._lives[loop] = life, asyncio.ensure_future(anext(life))
-        life, client = self._lives[loop]
+        if loop not in self._clients:
+            generator = self._lifespan()
+            self._clients[loop] = generator, asyncio.ensure_future(anext(generator))
+        generator, client = self._clients[loop]
         try:
             return await asyncio.shield(client)
         except BaseException:
-            if client.done() and self._lives.get(loop) == (life, client):
-                del self._lives[loop]
+            if client.done() and self._clients.get(loop) == (generator, client):
+                del self._clients[loop]
             raise
 
     async def close(self) -> None:
-        """Close the client of the running loop. The next call makes another one."""
-        life, _ = self._lives.pop(asyncio.get_running_loop(), (None, None))
-        if life is not None:
-            await life.aclose()
+        """Close the running loop's client. The next ``get`` creates a new one."""
+        generator, _ = self._clients.pop(asyncio.get_running_loop(), (None, None))
+        if generator is not None:
+            await generator.aclose()
 
 
 @cache
 def get_target(name: str) -> Target | AsyncTarget:
-    """Return the target called ``name``. There is one in each process.
+    """Return the target called ``name``. Each process has one instance of it.
 
     Raises:
-        ImproperlyConfigured: there is none, or its settings make no sense.
+        ImproperlyConfigured: There is no such target, or its settings are invalid.
     """
     configured = get_settings().outbox or {}
     if name not in configured:
@@ -133,7 +127,7 @@ def get_target(name: str) -> Target | AsyncTarget:
 def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
     where = f"PGJOBS['OUTBOX'][{name!r}]"
     if not isinstance(configured, Mapping) or not isinstance(configured.get("BACKEND"), str):
-        raise ImproperlyConfigured(f"{where} must be a dict with a BACKEND, a dotted path.")
+        raise ImproperlyConfigured(f"{where} must be a dict whose BACKEND is a dotted path.")
     options = {key.lower(): value for key, value in configured.items()}
     own = {
         "source": options.pop("source", get_settings().schedule_owner),
@@ -155,9 +149,9 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
     return target
 
 
-def _forget(*, setting: str, **kwargs: Any) -> None:
+def _clear_cache(*, setting: str, **kwargs: Any) -> None:
     if setting == "PGJOBS":
         get_target.cache_clear()
 
 
-setting_changed.connect(_forget, dispatch_uid="django_pgjobs.outbox")
+setting_changed.connect(_clear_cache, dispatch_uid="django_pgjobs.outbox")

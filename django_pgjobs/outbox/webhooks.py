@@ -1,4 +1,4 @@
-"""Webhooks: signed HTTP requests to the systems of others, by urllib3."""
+"""The outbox target for webhooks: signed HTTP requests, using urllib3."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ from ..outcomes import Cancel, Retry
 from .events import CONTENT_TYPE, Event
 from .targets import Target
 
-#: Requests at a time of one call, so that a slow host does not hold up a hundred others.
-_AT_A_TIME: Final = 20
+#: Concurrent requests per chunk, so that one slow host doesn't delay the other events.
+_CONCURRENCY: Final = 20
 
-#: The first digit of answers that say so.
+#: The first digit of a successful status code.
 _SUCCESS: Final = 2
 
-#: Answers that ask to come back later.
+#: The status codes for which Retry-After is honored.
 _LATER: Final = (429, 503)
 
-#: The answer of an address that wants no events any more.
+#: The status code with which a receiver unsubscribes.
 _GONE: Final = 410
 
 _LONGEST_PAUSE: Final = timedelta(hours=1)
@@ -39,21 +39,20 @@ _SECRET_PREFIX: Final = "whsec_"  # noqa: S105
 
 
 class Webhooks(Target):
-    """Posts events to URLs: the address of each.
+    """Sends each event in a POST request to its address, which is a URL.
 
-    Requests are signed as Standard Webhooks has it, so receivers need no code of ours to verify
-    them. Only public addresses are reached unless ``ALLOW_PRIVATE`` is True: customers choose the
-    URLs, and must not reach what is behind your firewall.
+    Requests are signed according to Standard Webhooks, so receivers can verify them with existing
+    libraries. Only public IP addresses are allowed unless ``ALLOW_PRIVATE`` is True, because
+    customers choose the URLs and must not be able to reach your internal network.
 
     Args:
-        name: in ``PGJOBS["OUTBOX"]``.
-        secret: ``whsec_`` and 24 to 64 random bytes in base64; or several, while receivers change
-            from the last to the first. Override ``secrets_of`` for one for each receiver.
-        allow_private: whether private and local addresses may be reached.
-        timeout: seconds until there must be an answer.
+        secret: ``whsec_`` followed by 24 to 64 random bytes in base64. To rotate it, pass a list
+            with the new secret first. Override ``secrets_of`` for a secret per receiver.
+        allow_private: Whether to allow private and loopback IP addresses.
+        timeout: Seconds to wait for a response.
 
     Raises:
-        ValueError: a secret is malformed.
+        ValueError: A secret is malformed.
 
     See: https://www.standardwebhooks.com
     """
@@ -72,7 +71,7 @@ class Webhooks(Target):
             _key_of(one)
         self._http = urllib3.PoolManager(
             num_pools=100,
-            maxsize=_AT_A_TIME,
+            maxsize=_CONCURRENCY,
             retries=False,
             timeout=urllib3.Timeout(total=timeout),
         )
@@ -80,35 +79,35 @@ class Webhooks(Target):
             self._http.pool_classes_by_scheme = {"http": _PublicPool, "https": _PublicTlsPool}
 
     def secrets_of(self, event: Event) -> Sequence[str]:
-        """Return the secrets with which an event is signed."""
+        """Return the secrets to sign an event with."""
         return self._secrets
 
     def address_of(self, event_type: str, address: str | None) -> str:
         """Return the URL of an event."""
         url = address or self.address
         if url is None or urlsplit(url).scheme not in {"http", "https"} or not self.host_of(url):
-            raise ValueError(f"its address must be a URL, https://…, not {url!r}.")
+            raise ValueError(f"the address must be an http:// or https:// URL, not {url!r}.")
         return url
 
     def host_of(self, address: str) -> str | None:
-        """Return the host, which has a circuit breaker for itself."""
+        """Return the URL's host. Each host has its own circuit breaker."""
         return urlsplit(address).hostname
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Post events, several at a time."""
-        with ThreadPoolExecutor(min(_AT_A_TIME, len(events)), "pgjobs-webhooks") as pool:
+        """Send events concurrently."""
+        with ThreadPoolExecutor(min(_CONCURRENCY, len(events)), "pgjobs-webhooks") as pool:
             return list(pool.map(self._send, events))
 
     def _send(self, event: Event) -> BaseException | None:
         body = event.as_json().encode()
         try:
             headers = {"content-type": CONTENT_TYPE, **self._signature(event, body)}
-            answer = self._http.request(
+            response = self._http.request(
                 "POST", event.address, body=body, headers=headers, redirect=False
             )
         except Exception as error:
             return error
-        return _error_of(answer)
+        return _error_of(response)
 
     def _signature(self, event: Event, body: bytes) -> dict[str, str]:
         timestamp = int(time())
@@ -123,59 +122,53 @@ class Webhooks(Target):
         return headers
 
 
-def _error_of(answer: urllib3.BaseHTTPResponse) -> BaseException | None:
-    """Return what an answer means for the event: None where it was taken."""
-    if answer.status // 100 == _SUCCESS:
+def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
+    """Return the error that a response stands for, or None if the event was accepted."""
+    if response.status // 100 == _SUCCESS:
         return None
-    message = f"The answer was {answer.status} {answer.reason or ''}".rstrip() + "."
-    if answer.status == _GONE:
+    message = f"The response was {response.status} {response.reason or ''}".rstrip() + "."
+    if response.status == _GONE:
         return Cancel(message)
-    seconds = answer.headers.get("retry-after", "")
-    if answer.status in _LATER and seconds.isascii() and seconds.isdigit():
+    seconds = response.headers.get("retry-after", "")
+    if response.status in _LATER and seconds.isascii() and seconds.isdigit():
         pause = min(int(seconds), int(_LONGEST_PAUSE.total_seconds()))
         return Retry(message, delay=timedelta(seconds=pause))
     return EventRefused(message)
 
 
 def _key_of(secret: str) -> bytes:
-    """Return the bytes of a secret.
-
-    Raises:
-        ValueError: it is malformed.
-    """
+    """Decode a secret. Raises ValueError if it is malformed."""
     if isinstance(secret, str) and secret.startswith(_SECRET_PREFIX):
         try:
             return base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
         except ValueError:
             pass
-    # Not what was given: it may be the secret itself.
-    raise ValueError(f"SECRET must be {_SECRET_PREFIX} and base64, or a list of such.")
+    # Don't include the value, which may be the real secret.
+    raise ValueError(f"SECRET must be {_SECRET_PREFIX} followed by base64, or a list of those.")
 
 
-def _refuse_private(connected: socket.socket) -> socket.socket:
-    """Return a connected socket, unless it leads into a private network.
+def _reject_private(connected: socket.socket) -> socket.socket:
+    """Return a connected socket, or raise EventRefused if its peer is not a public address.
 
-    Looked at after connecting: before that, the name could still get another address.
-
-    Raises:
-        EventRefused: it does. Nothing was sent.
+    This is checked after connecting and before sending, because DNS could return a different
+    address between an earlier check and the connection.
     """
     address = ipaddress.ip_address(connected.getpeername()[0].partition("%")[0])
     mapped = getattr(address, "ipv4_mapped", None) or address
     if mapped.is_global and not mapped.is_multicast:
         return connected
     connected.close()
-    raise EventRefused(f"{address} is no public address. See ALLOW_PRIVATE.")
+    raise EventRefused(f"{address} is not a public IP address. Set ALLOW_PRIVATE to allow it.")
 
 
 class _PublicConnection(HTTPConnection):
     def _new_conn(self) -> socket.socket:
-        return _refuse_private(super()._new_conn())
+        return _reject_private(super()._new_conn())
 
 
 class _PublicTlsConnection(HTTPSConnection):
     def _new_conn(self) -> socket.socket:
-        return _refuse_private(super()._new_conn())
+        return _reject_private(super()._new_conn())
 
 
 class _PublicPool(HTTPConnectionPool):

@@ -1,4 +1,4 @@
-"""Test what was enqueued, and run it, without a worker."""
+"""Test helpers: check what was enqueued, and run it without a worker process."""
 
 from __future__ import annotations
 

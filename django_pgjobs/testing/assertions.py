@@ -1,4 +1,4 @@
-"""Assertions about what code under test has enqueued."""
+"""Assertions about the jobs that the code under test has enqueued."""
 
 from __future__ import annotations
 
@@ -23,109 +23,100 @@ from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
 from ..shards import shards_in_reach
 
-#: Jobs that a message lists.
+#: The most jobs that a failure message lists.
 _LISTED: Final = 20
 
 _DEFAULTS: Final = dataclasses.asdict(EnqueueOptions())
 
 
 def enqueued(job: JobRequest[...] | str) -> list[dict[str, Any]]:
-    """Return the arguments of each unfinished job of a kind, in the order of their enqueue.
+    """Return the arguments of each unfinished job of one kind, in enqueue order.
 
     ::
 
         assert enqueued(send_receipt) == [{"order_id": 1}, {"order_id": 2}]
 
-    Arguments that the caller has left to their defaults are not stored, and not returned.
+    Arguments that were left at their defaults are not stored, so they are not returned.
 
     Args:
-        job: what ``@job`` has made, perhaps with options by ``using``; or its name.
+        job: A ``@job`` function, optionally with options from ``using``, or a job name.
 
     Raises:
-        UnknownJob: no job of that name is registered.
+        UnknownJob: No job with that name is registered.
     """
     return [stored_arguments(row) for row in _unfinished(_request(job))]
 
 
 def assert_enqueued(job: JobRequest[...] | str, /, *args: Any, **kwargs: Any) -> None:
-    """Fail unless an unfinished job has these arguments and options.
+    """Assert that an unfinished job has these arguments and options.
 
-    It is written as the enqueue that it expects. What is left out may be anything::
+    Write it like the enqueue that you expect. Anything that you leave out matches any value::
 
         assert_enqueued(send_receipt, order_id=1)
         assert_enqueued(send_receipt.using(queue="email", delay=timedelta(days=1)))
 
     Args:
-        job: what ``@job`` has made, perhaps with options by ``using``; or its name.
-        *args: arguments of the handler, as for ``enqueue``.
-        **kwargs: likewise.
+        job: A ``@job`` function, optionally with options from ``using``, or a job name.
+        *args: The handler's positional arguments, as for ``enqueue``.
+        **kwargs: The handler's keyword arguments.
 
     Raises:
-        AssertionError: there is none. The message lists the unfinished jobs.
-        InvalidPayload: the handler takes no such argument.
-        UnknownJob: no job of that name is registered.
+        AssertionError: No job matches. The message lists the unfinished jobs.
+        InvalidPayload: The handler has no such parameter.
+        UnknownJob: No job with that name is registered.
     """
     __tracebackhide__ = True
     request = _request(job)
     wanted = _bind(request.definition, args, kwargs)
     if not _is_enqueued(request, wanted):
-        sentence = f"No unfinished job is like {_call_of(request, wanted)}."
+        sentence = f"No unfinished job matches {_call_of(request, wanted)}."
         raise AssertionError(f"{sentence} {_list_unfinished()}{_explain_callbacks()}")
 
 
 def assert_not_enqueued(
     job: JobRequest[...] | str | None = None, /, *args: Any, **kwargs: Any
 ) -> None:
-    """Fail if an unfinished job has these arguments and options.
+    """Assert that no unfinished job has these arguments and options.
 
     ::
 
         assert_not_enqueued()               # nothing at all
         assert_not_enqueued(send_receipt)
 
-    Args:
-        job: what ``@job`` has made, perhaps with options by ``using``; or its name. None for any.
-        *args: arguments of the handler, as for ``enqueue``.
-        **kwargs: likewise.
-
-    Raises:
-        AssertionError: there is one. The message lists the unfinished jobs.
-        InvalidPayload: the handler takes no such argument.
-        UnknownJob: no job of that name is registered.
+    The arguments and errors are those of ``assert_enqueued``. Without ``job``, any job matches.
     """
     __tracebackhide__ = True
     if job is None:
         if _of_all_shards(ActiveJob.objects.all()[:1]):
-            raise AssertionError(f"There are unfinished jobs. {_list_unfinished()}")
+            raise AssertionError(f"Expected no unfinished jobs. {_list_unfinished()}")
         return
     request = _request(job)
     wanted = _bind(request.definition, args, kwargs)
     if _is_enqueued(request, wanted):
-        sentence = f"An unfinished job is like {_call_of(request, wanted)}."
+        sentence = f"An unfinished job matches {_call_of(request, wanted)}."
         raise AssertionError(f"{sentence} {_list_unfinished()}")
 
 
-def _request(job: Any) -> JobRequest[...]:
+def _request(job: object) -> JobRequest[...]:
     if isinstance(job, JobRequest):
         return job
     if isinstance(job, str):
         return JobRequest(registry.get(job), EnqueueOptions())
-    raise TypeError(f"Expected what @job returned, or the name of a job, not {job!r}.")
+    raise TypeError(f"Expected a @job function or a job name, not {job!r}.")
 
 
 def _bind(
     definition: JobDefinition, args: tuple[Any, ...], kwargs: dict[str, Any]
 ) -> dict[str, Any]:
-    """Return some of a handler's arguments by name.
+    """Map some of a handler's arguments to their names.
 
-    One that it does not take is an error: else a misspelt name would make a test pass that
-    expects no job.
+    An unknown argument is an error. Otherwise a typo would make ``assert_not_enqueued`` pass.
     """
     try:
         definition.signature.bind_partial(*args, **kwargs)
     except TypeError as error:
         raise definition.misfit(kwargs, error) from None
-    # There are no parameters that take a position only.
+    # Handlers have no positional-only parameters.
     return dict(zip(definition.signature.parameters, args, strict=False)) | kwargs
 
 
@@ -137,7 +128,7 @@ def _is_enqueued(request: JobRequest[...], wanted: Mapping[str, Any]) -> bool:
 
 
 def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
-    """Return the unfinished jobs with the options that a request names."""
+    """Return the unfinished jobs that match the request's options."""
     options = request.options
     expires = options.expires
     columns = {
@@ -157,7 +148,7 @@ def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     named = {column: value for column, value in columns.items() if value is not None}
     jobs: JobQuerySet = ActiveJob.objects.of_job(request.definition.name).filter(**named)
     for parent in options.dependencies:
-        # They have no model.
+        # The dependencies table has no model.
         waiting = RawSQL(
             "SELECT job_id FROM job_dependencies WHERE parent_id = %s AND wants = %s",
             [parent.parent_id, parent.wants],
@@ -166,8 +157,8 @@ def _unfinished(request: JobRequest[...]) -> list[ActiveJob]:
     return _of_all_shards(jobs.order_by("id"))
 
 
-def _of_all_shards(jobs: QuerySet[Any]) -> list[ActiveJob]:
-    """Return jobs of all shards, in the order in which they were enqueued."""
+def _of_all_shards(jobs: QuerySet[ActiveJob]) -> list[ActiveJob]:
+    """Return the jobs from all shards, in enqueue order."""
     found = [jobs.using(alias) for alias in shards_in_reach()]
     return list(merge(*found, key=lambda job: job.created_at))
 
@@ -190,13 +181,13 @@ def _call_of(request: JobRequest[...], wanted: Mapping[str, Any]) -> str:
 def _list_unfinished() -> str:
     rows = _of_all_shards(ActiveJob.objects.order_by("id")[: _LISTED + 1])
     if not rows:
-        return "There are none at all."
+        return "There are no unfinished jobs."
     lines = [f"\n  {_describe(row)}" for row in rows[:_LISTED]]
-    return f"There are:{''.join(lines)}" + ("\n  …" if len(rows) > _LISTED else "")
+    return f"Unfinished jobs:{''.join(lines)}" + ("\n  …" if len(rows) > _LISTED else "")
 
 
 def _describe(row: ActiveJob) -> str:
-    """Return the enqueue that a row comes from, as code."""
+    """Return the code that would enqueue this job."""
     options = {
         "queue": row.queue_name,
         "priority": row.priority,
@@ -227,13 +218,13 @@ def _keywords(values: Mapping[str, Any]) -> str:
 
 
 def _explain_callbacks() -> str:
-    """Return a hint where the enqueue may wait for a commit that never comes."""
+    """Return a hint if the enqueue may be in an ``on_commit`` callback that will never run."""
     used = connections.all(initialized_only=True)
     alias = next((connection.alias for connection in used if connection.run_on_commit), None)
     if alias is None:
         return ""
     return (
-        "\nFunctions wait for transaction.on_commit(), which never calls them in the transaction "
-        "of a test. An enqueue needs none: it is part of the transaction on its database. Or have "
-        f"them called by captureOnCommitCallbacks(using={alias!r}, execute=True)."
+        "\nThere are pending transaction.on_commit() callbacks, which never run inside a test's "
+        "transaction. An enqueue doesn't need on_commit(), because it is already transactional. "
+        f"To run the callbacks, use captureOnCommitCallbacks(using={alias!r}, execute=True)."
     )

@@ -1,7 +1,7 @@
-"""Time travel for tests: rows get older, and no clock is changed.
+"""Time travel for tests: move the timestamps of existing rows into the past.
 
-Whatever looks at them afterwards, in this process or in another one, finds that their time has
-come, while new rows begin at the present.
+No clock is changed. Any process that reads the rows afterward finds them due, while new rows still
+get the current time.
 """
 
 from __future__ import annotations
@@ -52,19 +52,19 @@ _AGING: Final = (
 
 
 def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | str] = ()) -> None:
-    """Let time pass for jobs: delays, backoffs, leases and expiries run out.
+    """Simulate the passage of time, so that delays, backoffs, leases and expiry times elapse.
 
-    Nothing runs meanwhile; ``run_jobs`` runs what is due then. Python's clock stays as it is.
+    No jobs run; call ``run_jobs`` to run those that are now due. Python's clock is not changed.
 
     Args:
-        duration: a timedelta above zero, or text such as ``"90s"``, ``"2 hours"`` or ``"1d 12h"``.
-        schedules: cron schedules that enqueue a job for each slot that comes meanwhile: jobs that
-            declare one, or names. The others do not fire, so that no test meets the jobs of a
-            schedule that it has nothing to do with.
+        duration: A positive timedelta, or a string like ``"90s"``, ``"2 hours"`` or ``"1d 12h"``.
+        schedules: The cron schedules that enqueue a job for each scheduled time in that period,
+            given as schedule names or as the jobs that declare them. Other schedules don't fire,
+            so that a test never sees unrelated jobs.
 
     Raises:
-        ValueError: that is no such duration.
-        LookupError: there is no such schedule.
+        ValueError: The duration is invalid.
+        LookupError: There is no such schedule.
     """
     passed = parse_duration(duration)
     ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
@@ -74,18 +74,18 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
 def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
     for model in _AGING:
         make_older(model.objects.all(), passed)
-    # A period of a limit is counted a little longer than declared.
+    # A rate limit counts each use for slightly longer than its declared period.
     LimitUse.objects.update(used_at=models.F("used_at") - 1.02 * passed)
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
         fired, ahead = fire_schedules(schedules, passed)
-        # Their slots are to come, and for the test they have passed.
+        # The jobs are scheduled in the future, but for the test that time has passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
     count_for_quotas()
 
 
 def count_for_quotas() -> None:
-    """Count the waiting jobs of all quotas, as maintenance does every second."""
+    """Update the job counts of all quotas, as the maintenance process does every second."""
     settings = get_settings()
     if settings.quotas and (quotas := Quota.objects.update(counted_at=None)):
         count_pending_jobs(connections[settings.database], limit=quotas)
@@ -93,7 +93,7 @@ def count_for_quotas() -> None:
 
 
 def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
-    """Move every instant of some rows into the past."""
+    """Move all timestamps of the rows into the past."""
     instants = [
         field.name
         for field in rows.model._meta.concrete_fields
@@ -103,15 +103,11 @@ def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
 
 
 def parse_duration(duration: timedelta | str) -> timedelta:
-    """Return a duration above zero, which may be given as text.
-
-    Raises:
-        ValueError: it is none.
-    """
+    """Parse a positive duration from a timedelta or a string, or raise ValueError."""
     parsed = duration if isinstance(duration, timedelta) else _read(duration)
     if parsed is None or parsed <= timedelta(0):
         raise ValueError(
-            f"A duration must be a timedelta above zero, or text such as '90s' or '2h 30m', "
+            f"A duration must be a positive timedelta, or a string such as '90s' or '2h 30m', "
             f"not {duration!r}."
         )
     return parsed

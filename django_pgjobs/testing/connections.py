@@ -1,11 +1,11 @@
-"""Autocommit inside the transaction of a test, emulated with savepoints.
+"""Emulate autocommit inside a test's transaction, using savepoints.
 
-A worker's handlers run in autocommit mode: each query is a transaction of its own, and so is each
-outermost ``atomic`` block. A ``TestCase`` runs in one transaction that is never committed, where
-code behaves differently: one failed query spoils all that follow, ``on_commit`` never calls back,
-``select_for_update`` is allowed anywhere, and references are not checked before the test ends.
+In a worker, handlers run in autocommit mode: each query, and each outermost ``atomic`` block, is
+its own transaction. A ``TestCase`` runs in one transaction that never commits, where code behaves
+differently: a failed query breaks all later ones, ``on_commit`` callbacks never run,
+``select_for_update`` is allowed anywhere, and foreign keys aren't checked until the test ends.
 
-So handlers get connections that begin, commit and roll back savepoints of the test's connection.
+So handlers get connections whose transactions are savepoints on the test's connection.
 """
 
 from __future__ import annotations
@@ -22,15 +22,15 @@ from django.db.backends.utils import debug_transaction
 
 _SAVEPOINT: Final = "pgjobs_transaction"
 
-#: What a commit checks and a savepoint does not.
+#: A commit checks deferred constraints, but releasing a savepoint doesn't.
 _CHECK_CONSTRAINTS: Final = "SET CONSTRAINTS ALL IMMEDIATE; SET CONSTRAINTS ALL DEFERRED; "
 
 
 @contextmanager
 def worker_connections() -> Iterator[None]:
-    """Let this thread see each database as a worker's thread does: in autocommit mode.
+    """Put this thread's connections in autocommit mode, as they would be in a worker.
 
-    What is done there is part of the test's transaction, if there is one.
+    The changes are still part of the test's transaction, if there is one.
     """
     lenders = [one for one in connections.all(initialized_only=True) if one.connection is not None]
     for lender in lenders:
@@ -45,7 +45,7 @@ def worker_connections() -> Iterator[None]:
 
 
 class _QueryLog(deque[Any]):
-    """The log of the test's connection, by which it may count queries: no worker empties it."""
+    """Forwards to the test's query log, so that the worker's cleanup can't clear that."""
 
     def __init__(self, log: deque[Any]) -> None:
         super().__init__(maxlen=log.maxlen)
@@ -63,7 +63,7 @@ class _Borrower(BaseDatabaseWrapper):
         super().__init__(lender.settings_dict, lender.alias)
         self._lender = lender
         self._is_nested = lender.in_atomic_block or not lender.get_autocommit()
-        self._has_begun = False
+        self._has_savepoint = False
         self.queries_log = _QueryLog(lender.queries_log)
         self.force_debug_cursor = lender.force_debug_cursor
         self.execute_wrappers = [*lender.execute_wrappers, self._execute]
@@ -73,34 +73,34 @@ class _Borrower(BaseDatabaseWrapper):
         return self._lender.connection
 
     def _close(self) -> None:
-        # As the server does with a transaction that was left open.
+        # Roll back an open transaction, as the server would on disconnect.
         if self._is_nested:
             self._undo()
         elif not self.autocommit:
-            self._usual._rollback()
-            self._usual._set_autocommit(True)
+            self._base._rollback()
+            self._base._set_autocommit(True)
 
     def _set_autocommit(self, autocommit: bool) -> None:
         if not self._is_nested:
-            self._usual._set_autocommit(autocommit)
+            self._base._set_autocommit(autocommit)
 
     def _commit(self) -> None:
         if not self._is_nested:
-            self._usual._commit()
+            self._base._commit()
             return
         with debug_transaction(self, "COMMIT"), self.wrap_database_errors:
             self._keep()
 
     def _rollback(self) -> None:
         if not self._is_nested:
-            self._usual._rollback()
+            self._base._rollback()
             return
         with debug_transaction(self, "ROLLBACK"), self.wrap_database_errors:
             self._undo()
 
     @property
-    def _usual(self) -> Any:
-        # The stubs know nothing of what backends override.
+    def _base(self) -> Any:
+        # Typed as Any, because django-stubs lacks these private methods.
         return super()
 
     def _execute(
@@ -111,11 +111,11 @@ class _Borrower(BaseDatabaseWrapper):
         many: bool,
         context: Mapping[str, Any],
     ) -> Any:
-        """Execute a query, in a transaction of its own if none is open: a wrapper of Django's."""
-        if not self._is_nested or self._has_begun:
+        """Execute a query, in its own emulated transaction if none is open."""
+        if not self._is_nested or self._has_savepoint:
             return execute(sql, params, many, context)
         self._send(f"SAVEPOINT {_SAVEPOINT}")
-        self._has_begun = True
+        self._has_savepoint = True
         if not self.autocommit:
             return execute(sql, params, many, context)
         try:
@@ -128,19 +128,19 @@ class _Borrower(BaseDatabaseWrapper):
         return result
 
     def _keep(self) -> None:
-        if self._has_begun:
+        if self._has_savepoint:
             check = _CHECK_CONSTRAINTS if self.vendor == "postgresql" else ""
             self._send(f"{check}RELEASE SAVEPOINT {_SAVEPOINT}")
-            self._has_begun = False
+            self._has_savepoint = False
 
     def _undo(self) -> None:
-        if self._has_begun:
-            self._has_begun = False
+        if self._has_savepoint:
+            self._has_savepoint = False
             self._send(f"ROLLBACK TO SAVEPOINT {_SAVEPOINT}")
             self._send(f"RELEASE SAVEPOINT {_SAVEPOINT}")
 
     def _send(self, sql: str) -> None:
-        # Past Django's cursors: a test that counts queries does not count these.
+        # Bypass Django's cursors, so that a test that counts queries doesn't count these.
         cursor = self._lender.connection.cursor()
         try:
             cursor.execute(sql)
@@ -149,15 +149,15 @@ class _Borrower(BaseDatabaseWrapper):
 
 
 class _SqliteBorrower(_Borrower):
-    """Of SQLite, where Django begins a transaction by itself."""
+    """For SQLite, where Django starts transactions explicitly."""
 
     def _start_transaction_under_autocommit(self) -> None:
         if not self._is_nested:
-            self._usual._start_transaction_under_autocommit()
+            self._base._start_transaction_under_autocommit()
 
 
 @cache
 def _borrowing_class(kind: Any) -> Callable[..., BaseDatabaseWrapper]:
-    """Return a class of wrappers like ``kind`` that borrow their connection."""
+    """Return a subclass of the wrapper class ``kind`` that borrows its connection."""
     borrower = _SqliteBorrower if kind.vendor == "sqlite" else _Borrower
     return type(f"Borrowed{kind.__name__}", (borrower, kind), {})

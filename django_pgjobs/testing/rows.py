@@ -1,4 +1,4 @@
-"""Jobs in any state, for tests of code that shows or counts them."""
+"""Create jobs in any state, to test code that displays or counts them."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
 from ..store.finish import Ending, Success, complete_jobs, end_attempts
 
-#: How long a job waits that was delayed, has failed or was snoozed.
+#: How long a delayed, retrying or snoozed job waits.
 _WAIT: Final = timedelta(hours=1)
 
-#: Where a claim finds one job only, and neither a pause nor a cap.
-_APART: Final[dict[str, Any]] = {"queue_name": "django_pgjobs.make_job", "tenant_id": -(2**62)}
+#: A job is moved here to be claimed, away from other jobs, paused queues and tenant caps.
+_ISOLATED: Final[dict[str, Any]] = {"queue_name": "django_pgjobs.make_job", "tenant_id": -(2**62)}
 
 _ERROR: Final = {
     "error_class": "builtins.Exception",
@@ -31,7 +31,7 @@ _ERROR: Final = {
     "fingerprint": "0" * 16,
 }
 
-#: How the attempt of a job has ended that is in one of these states.
+#: The ending that puts a running job into each of these states.
 _ENDINGS: Final[dict[JobStatus, dict[str, Any]]] = {
     JobStatus.FAILED: {"outcome": Outcome.FAILED, "delay": _WAIT, **_ERROR},
     JobStatus.RETRYABLE: {"outcome": Outcome.SNOOZED, "delay": _WAIT},
@@ -42,22 +42,22 @@ _ENDINGS: Final[dict[JobStatus, dict[str, Any]]] = {
 def make_job(
     job: JobRequest[...], status: str = JobStatus.PENDING, /, *args: Any, **kwargs: Any
 ) -> ActiveJob | CompletedJob:
-    """Return a job in a given state. Its handler does not run.
+    """Create and return a job with the given status, without running its handler.
 
-    The rows are written by the statements that write them in production, so that they are as they
-    would be there, and the history is complete::
+    The rows are written by the same statements as in production, so they are realistic and the
+    job's history is complete::
 
         make_job(send_receipt.using(tenant=7), "dead", order_id=1)
 
     Args:
-        job: what ``@job`` has made, perhaps with options by ``using``.
-        status: of the job.
-        *args: arguments of the handler, as for ``enqueue``.
-        **kwargs: likewise.
+        job: A ``@job`` function, optionally with options from ``using``.
+        status: The status that the job should have.
+        *args: The handler's positional arguments, as for ``enqueue``.
+        **kwargs: The handler's keyword arguments.
 
     Raises:
-        ValueError: there is no such status.
-        InvalidPayload: the arguments do not fit the handler, or cannot be stored.
+        ValueError: There is no such status.
+        InvalidPayload: The arguments don't match the handler, or cannot be serialized.
     """
     wanted = JobStatus(status)
     if wanted == JobStatus.SCHEDULED and not (job.options.delay or job.options.at):
@@ -85,7 +85,7 @@ def _put_into(wanted: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:
 
 
 def _run(job_id: JobId, wanted: JobStatus) -> None:
-    """Begin an attempt and, unless the job is to be running, end it."""
+    """Start an attempt, and finish it unless the job should stay running."""
     settings = get_settings()
     connection, worker_id = connections[settings.database], WorkerId(new_process_id())
     claimed = _claim(job_id, worker_id)
@@ -105,12 +105,12 @@ def _run(job_id: JobId, wanted: JobStatus) -> None:
 
 def _claim(job_id: JobId, worker_id: WorkerId) -> ClaimedJob:
     settings, rows = get_settings(), ActiveJob.objects.filter(pk=job_id)
-    (own,) = rows.values(*_APART)
-    rows.update(status=JobStatus.PENDING, **_APART)
+    (own,) = rows.values(*_ISOLATED)
+    rows.update(status=JobStatus.PENDING, **_ISOLATED)
     (claimed,) = claim_jobs_of_tenant(
         connections[settings.database],
-        queue=_APART["queue_name"],
-        tenant_id=_APART["tenant_id"],
+        queue=_ISOLATED["queue_name"],
+        tenant_id=_ISOLATED["tenant_id"],
         worker_id=worker_id,
         limit=1,
         lease=settings.lease_duration,

@@ -17,6 +17,7 @@ from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.errors import BETWEEN
 from ..definitions.registry import registry
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
+from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
 from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
@@ -27,22 +28,22 @@ from .worker import InlineWorker
 #: More attempts than any test needs.
 MOST_RUNS: Final = 1_000
 
-#: What may be a failure of the handler. A worker takes KeyboardInterrupt for one too, and what
-#: pytest raises to end a test.
-_OF_HANDLERS: Final = (Exception, SystemExit, CancelledError)
+#: The exceptions that ``raise_errors=False`` suppresses. A worker also records others as failures,
+#: such as KeyboardInterrupt and pytest's own outcomes, but those must end the test.
+_HANDLER_ERRORS: Final = (Exception, SystemExit, CancelledError)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class JobRun:
-    """An attempt that ``run_jobs`` has made.
+    """One attempt made by ``run_jobs``.
 
     Attributes:
-        id: of the job.
-        name: of its definition.
-        arguments: of the handler, by name.
-        attempt: from 1.
-        outcome: how the attempt has ended, such as ``"completed"`` or ``"failed"``.
-        error: by which it has failed, or None.
+        id: The job's id.
+        name: The job's registered name.
+        arguments: The handler's arguments by name.
+        attempt: The attempt number, starting at 1.
+        outcome: How the attempt ended, such as ``"completed"`` or ``"failed"``.
+        error: The exception that failed the attempt, or None.
     """
 
     id: int
@@ -53,43 +54,42 @@ class JobRun:
     error: BaseException | None = field(default=None, compare=False)
 
     @property
-    def job(self) -> Any:
-        """The job as it is now, with its ``status``: an ActiveJob or a CompletedJob."""
+    def job(self) -> ActiveJob | CompletedJob | None:
+        """The job's current row, with its ``status``. None if it has been deleted."""
         return ask_for(self.id, lambda: find_job(self.id))
 
     @property
     def result(self) -> Any:
-        """What the handler returned, as it is kept with the job."""
+        """The handler's return value, as it was stored."""
         return decode_stored(getattr(self.job, "result", None))
 
 
 def run_jobs(
     *, raise_errors: bool = True, crash_after: Literal["claim", "handler"] | None = None
 ) -> list[JobRun]:
-    """Run every job that may run now, and those that they enqueue, until there are no more.
+    """Run all jobs that are due, including those that they enqueue, until none are left.
 
-    They run in this thread and, if the test has one, in its transaction; apart from that as in a
-    worker, with the same claims, middleware, signals and endings. First it does what maintenance
-    does: due jobs become pending, expired ones are cancelled, and attempts end whose leases have
-    run out.
+    Jobs run in the calling thread, and inside the test's transaction if there is one. Everything
+    else works as in a worker: claims, middleware, signals and outcomes. Maintenance runs first:
+    due jobs become pending, expired jobs are cancelled, and attempts with expired leases end.
 
-    In one call a job runs once. One that has failed or was snoozed waits, as a delayed one does,
-    until ``advance`` has let enough time pass.
+    Each job runs at most once per call. A job that failed or was snoozed waits, like a delayed
+    job, until you ``advance`` the time far enough.
 
     Args:
-        raise_errors: let an error of a handler fail the test at once, after its attempt was
-            recorded. False to go on, and to look at what is returned.
-        crash_after: have the worker die with every job in its hands: when they have been claimed
-            (``"claim"``), or when their handlers have ended and that is not on record
-            (``"handler"``). The leases end with it, so that the next call runs them again.
+        raise_errors: Re-raise a handler's exception as soon as its attempt is recorded. Pass False
+            to continue, and inspect the returned attempts instead.
+        crash_after: Simulate a worker crash during every job: right after the ``"claim"``, or
+            after the ``"handler"`` has run but before its outcome is recorded. The leases expire
+            immediately, so the next call runs those jobs again.
 
     Returns:
-        The attempts, in order.
+        The attempts, in the order in which they ran.
 
     Raises:
-        Exception: what a handler has raised, with its traceback.
-        UnknownJob: a job is enqueued that no code declares.
-        AssertionError: jobs enqueue jobs without end; or there was none to crash with.
+        Exception: Whatever a handler raised, with its traceback.
+        UnknownJob: An enqueued job is not declared in the code.
+        AssertionError: Jobs keep enqueueing more jobs, or ``crash_after`` found no job to run.
     """
     __tracebackhide__ = True
     runs: list[JobRun] = []
@@ -106,23 +106,23 @@ def run_jobs(
             )
             for run in latest:
                 if run.error is not None and (
-                    raise_errors or not isinstance(run.error, _OF_HANDLERS)
+                    raise_errors or not isinstance(run.error, _HANDLER_ERRORS)
                 ):
                     run.error.add_note(_explain(run))
                     raise run.error.with_traceback(_handler_traceback(run.error))
             runs += latest
             if len(runs) >= MOST_RUNS:
                 raise AssertionError(
-                    f"run_jobs() has run {len(runs)} jobs, and there are more. Does "
+                    f"run_jobs() has run {len(runs)} jobs and there are still more. Does "
                     f"{runs[-1].name} enqueue itself?"
                 )
     if crash_after is not None and not runs:
-        raise AssertionError("There is no job with which a worker could die: none may run now.")
+        raise AssertionError("run_jobs(crash_after=…) cannot simulate a crash: no job is due.")
     return runs
 
 
 def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:
-    """Yield attempts until no shard has one: a job of the last may enqueue on the first."""
+    """Yield attempts until no shard has any. A job may enqueue on a shard that was empty."""
     for worker in workers:
         worker.maintain()
     while claimed := next(((one, attempt) for one in workers if (attempt := one.claim())), None):
@@ -130,7 +130,7 @@ def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt
 
 
 def _run(worker: InlineWorker, attempt: Attempt) -> list[JobRun]:
-    with _errors_noted() as errors:
+    with _collect_errors() as errors:
         ended = worker.execute(attempt)
     worker.finish(ended)
     return [_run_of_ended(one, outcome, errors) for one, outcome in ended]
@@ -141,7 +141,7 @@ def _run_of_ended(
 ) -> JobRun:
     if attempt.is_lost:
         error = LeaseLost(
-            f"Something has ended the attempt of job {attempt.job.id} while it ran.",
+            f"Job {attempt.job.id} lost its lease: something ended its attempt while it ran.",
             job_id=attempt.job.id,
             fence_token=attempt.job.fence_token,
         )
@@ -152,8 +152,8 @@ def _run_of_ended(
 def _crash(worker: InlineWorker, attempt: Attempt, point: str) -> list[JobRun]:
     failures: dict[Attempt, BaseException | None] = {}
     if point == "handler":
-        with _errors_noted() as errors:
-            ended = worker.execute_in_vain(attempt)
+        with _collect_errors() as errors:
+            ended = worker.execute_uncommitted(attempt)
         failures = {one: _failure(one, outcome, errors) for one, outcome in ended}
     worker.abandon(attempt)
     return [_run_of(one, Outcome.LOST, failures.get(one)) for one in attempt.together]
@@ -166,14 +166,14 @@ def _outcome_of(outcome: AttemptOutcome) -> Outcome:
 def _failure(
     attempt: Attempt, outcome: AttemptOutcome, errors: Mapping[int, BaseException]
 ) -> BaseException | None:
-    """Return the error by which an attempt has failed; None if it has not."""
+    """Return the exception that failed an attempt, or None if it didn't fail."""
     match _outcome_of(outcome):
         case Outcome.FAILED | Outcome.TIMEOUT:
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(errors.get(attempt.job.id), StorageUnavailable):
             return errors[attempt.job.id]
         case Outcome.RELEASED if isinstance(outcome, Ending):
-            # Else only what nobody declares is given back.
+            # The only other reason for a requeue here is a job that this code can't run.
             return UnknownJob(outcome.error_message)
     return None
 
@@ -183,7 +183,7 @@ def _run_of(attempt: Attempt, outcome: Outcome, error: BaseException | None = No
     try:
         arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
     except AttemptError:
-        # The error of the attempt says it.
+        # The attempt's own error already reports this.
         arguments = {}
     return JobRun(
         id=job.id,
@@ -196,8 +196,8 @@ def _run_of(attempt: Attempt, outcome: Outcome, error: BaseException | None = No
 
 
 @contextmanager
-def _errors_noted() -> Iterator[dict[int, BaseException]]:
-    """Yield a dict that receives by which error a job has failed: its ending has only the text."""
+def _collect_errors() -> Iterator[dict[int, BaseException]]:
+    """Collect the exception of each failed job by job id, since an ending has only its text."""
     errors: dict[int, BaseException] = {}
 
     def note(*, error: BaseException | None, context: JobContext, **named: Any) -> None:
@@ -214,12 +214,12 @@ def _errors_noted() -> Iterator[dict[int, BaseException]]:
 def _explain(run: JobRun) -> str:
     return (
         f"Raised by attempt {run.attempt} of {run.name}, enqueued with {run.arguments!r}. "
-        "run_jobs(raise_errors=False) returns it instead."
+        "Use run_jobs(raise_errors=False) to return the error instead of raising it."
     )
 
 
 def _handler_traceback(error: BaseException) -> TracebackType | None:
-    """Return an exception's traceback without the frames between a worker and a handler."""
+    """Return an exception's traceback without the worker's own frames at the top."""
     trace = error.__traceback__
     while trace is not None and trace.tb_frame.f_code.co_filename.startswith(BETWEEN):
         trace = trace.tb_next

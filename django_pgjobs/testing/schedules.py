@@ -1,11 +1,11 @@
-"""Fire the slots that cron schedules have in a span of time."""
+"""Fire cron schedules for every scheduled time in a period."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Final
 
 from django.db.models import Max, Min, Q, QuerySet
 
@@ -23,17 +23,15 @@ from .session import CallersSession
 _ALL: Final = 1_000_000
 
 
-def fire_schedules(rows: QuerySet[Any], duration: timedelta) -> tuple[list[JobId], timedelta]:
-    """Enqueue a job for each slot that comes within ``duration``, as maintenance does in time.
+def fire_schedules(
+    rows: QuerySet[CronSchedule], duration: timedelta
+) -> tuple[list[JobId], timedelta]:
+    """Enqueue a job for each scheduled time within ``duration``, as maintenance would.
 
-    A schedule goes on from where it has got to in earlier calls.
-
-    Args:
-        rows: of the schedules.
-        duration: that passes.
+    A schedule continues from where earlier calls left it.
 
     Returns:
-        The jobs, and how far the schedules have got ahead of the clock.
+        The job ids, and how far the schedules are now ahead of the real clock.
     """
     settings = get_settings()
     connection = CallersSession(settings.database).connection
@@ -56,11 +54,7 @@ def fire_schedules(rows: QuerySet[Any], duration: timedelta) -> tuple[list[JobId
 
 
 def find_schedules(schedule: JobRequest[...] | str) -> list[int]:
-    """Return the ids of the schedules of a name, or of a job.
-
-    Raises:
-        LookupError: there is none.
-    """
+    """Return the ids of the schedules with a name, or of a job's. Raises LookupError if none."""
     is_meant = (
         Q(name=schedule) if isinstance(schedule, str) else Q(job_name=schedule.definition.name)
     )
@@ -69,15 +63,15 @@ def find_schedules(schedule: JobRequest[...] | str) -> list[int]:
     if not found:
         known = ", ".join(CronSchedule.objects.order_by("name").values_list("name", flat=True))
         raise LookupError(
-            f"There is no schedule of {schedule!r} in the test database, or it is paused. Is the "
-            f"database older than the declaration? Known: {known or 'none'}."
+            f"The test database has no active schedule for {schedule!r}. It may be paused, or "
+            f"declared after the database was created. Known schedules: {known or 'none'}."
         )
     return [row.pk for row in found]
 
 
 @contextmanager
-def _alone(rows: QuerySet[Any]) -> Iterator[None]:
-    """Have no other schedule fire."""
+def _alone(rows: QuerySet[CronSchedule]) -> Iterator[None]:
+    """Temporarily disable all other schedules."""
     others = CronSchedule.objects.filter(enabled=True).exclude(pk__in=rows)
     ids = list(others.values_list("pk", flat=True))
     others.update(enabled=False)

@@ -1,4 +1,4 @@
-"""The connection of a test, for the statements of workers and maintenance."""
+"""Run the statements of workers and maintenance on the test's own connection."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ from ..store.connections.sessions import Session
 
 
 class CallersSession(Session):
-    """The connection that the caller has in Django, for the statements of a worker."""
+    """A worker session that uses the caller's Django connection."""
 
     def __init__(self, alias: str) -> None:
         super().__init__(alias, "run_jobs")
-        # Connects, and fails where a test may not use the database.
+        # This connects, and fails if the test isn't allowed to use the database.
         with connections[alias].cursor():
             self._lent: Any = _LentConnection(
                 connections[alias].connection, keeps_state=get_shards()[alias].settings.keeps_state
@@ -26,7 +26,7 @@ class CallersSession(Session):
 
     @property
     def connection(self) -> psycopg.Connection[Any]:
-        """The connection, with as much of its interface as statements need."""
+        """The connection. It supports only what our statements need."""
         connection: psycopg.Connection[Any] = self._lent
         return connection
 
@@ -36,7 +36,7 @@ class CallersSession(Session):
 
 
 class _LentConnection:
-    """Executes statements past Django's cursors: who counts queries counts those of handlers."""
+    """Bypasses Django's cursors, so that a test that counts queries counts only the handlers'."""
 
     def __init__(self, connection: psycopg.Connection[Any], *, keeps_state: bool) -> None:
         self._connection = connection
@@ -51,17 +51,17 @@ class _LentConnection:
 
 
 class _PreparingCursor(psycopg.ClientCursor[Any]):
-    """Prepares each statement once for all tests: planning takes most of the time.
+    """Prepares each statement once for all tests, because planning takes most of the time.
 
-    psycopg would prepare them anew in each test, since it drops what is prepared at a rollback.
+    psycopg would prepare them again in each test: it drops its prepared statements on rollback.
     """
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
-        """As in psycopg, with ``query`` a text and ``params`` a mapping."""
+        """Execute a query that is a string with named parameters."""
         text, names = numbered(query)
         name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
-        # Asked each time: once enqueues are prepared, psycopg drops all statements of the session
-        # at any rollback, also at that of a handler.
+        # Check every time. If the project has enabled psycopg's prepared statements, any rollback,
+        # including a handler's, deallocates all of the session's statements.
         super().execute("SELECT FROM pg_prepared_statements WHERE name = %s", [name])
         if not self.rowcount:
             super().execute(f"PREPARE {name} AS ".encode() + text)

@@ -1,7 +1,7 @@
-"""A single-threaded worker for tests, driven step by step.
+"""A single-threaded worker that a test drives step by step.
 
-It is the worker of production in other surroundings: claimer and finisher use the connection of
-the caller, and so the transaction of a test, and handlers run in the caller's thread.
+It is the production worker with two changes: the claimer and finisher use the caller's connection,
+and so the test's transaction, and handlers run in the caller's thread.
 """
 
 from __future__ import annotations
@@ -47,19 +47,19 @@ from .clock import count_for_quotas
 from .connections import worker_connections
 from .session import CallersSession
 
-#: An attempt that has ended, and how.
+#: A finished attempt and its outcome.
 Ended = tuple[Attempt, AttemptOutcome]
 
-#: Rows of one statement: more than a test has.
+#: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
 
 
 class _InlineFeed(Feed):
-    """A feed whose parts all use the connection of the caller."""
+    """A feed whose parts all use the caller's connection."""
 
     @cached_property
     def session(self) -> CallersSession:
-        """That connection."""
+        """The caller's connection."""
         return CallersSession(self._settings.database)
 
     def _new_order(self, registry: Registry) -> QueueOrder:
@@ -70,12 +70,7 @@ class _InlineFeed(Feed):
 
 
 class InlineWorker(Worker):
-    """Claims, executes and finishes one job at a time, in the thread that calls it.
-
-    Args:
-        settings: of the project, with the database to work on.
-        registry: the definitions it can run.
-    """
+    """Claims, runs and finishes one job at a time in the calling thread, on one database."""
 
     _feed_class = _InlineFeed
     _pools: _Waiting
@@ -91,7 +86,7 @@ class InlineWorker(Worker):
             until_empty=True,
             shards=[settings.database],
         )
-        # With the same order of tenants each time.
+        # A fixed seed, so that tenants are served in the same order in every run.
         super().__init__(options, registry, random=Random(0))  # noqa: S311
         self._feed = cast(_InlineFeed, self._feeds[0])
         self._session = self._feed.session
@@ -99,18 +94,19 @@ class InlineWorker(Worker):
         self._log_capture = LogCapture.start(settings, registry)
 
     def maintain(self) -> None:
-        """Do what maintenance does for jobs that may run now.
+        """Do the maintenance work that makes jobs runnable.
 
-        A job runs once at most: what becomes due from now on is left alone.
+        This also freezes the claimer's clock, so a job that becomes due later, such as a retry,
+        doesn't run in the same call of ``run_jobs``.
         """
         connection = self._session.connection
-        # What ends here has its hooks.
+        # Store the declared failure hooks first, so that jobs that die below run theirs.
         self._feed.admission.prepare(connection)
         self._feed.claimer.now = now = read_clock(connection).now
         lost = reap_leases(
             connection,
             limit=_ALL,
-            # No jitter: what was lost runs again at once, however often.
+            # No backoff, so that a job whose lease expired always runs again immediately.
             backoff_base=timedelta(0),
             backoff_cap=timedelta(0),
             has_shards=bool(self._settings.shards),
@@ -123,13 +119,13 @@ class InlineWorker(Worker):
         stage_jobs(connection, limit=_ALL, now=now)
 
     def claim(self) -> Attempt | None:
-        """Begin the next attempt; return None when no job is left that may run now."""
+        """Claim the next attempt, or return None if no job can run now."""
         connection = self._session.connection
         while True:
             self._feed.order.add(list_queues(connection, limit=_ALL))
             self._is_empty = not self._feed.order.names
             if not self._is_empty:
-                # What needs a transaction of its own joins this one.
+                # Steps that would open their own transaction join this one.
                 with connection.transaction():
                     self._feed.claimer.take_step()
             if self._pools.attempts:
@@ -139,9 +135,10 @@ class InlineWorker(Worker):
                 return None
 
     def execute(self, attempt: Attempt) -> Sequence[Ended]:
-        """Run the handler of an attempt; return its outcome, and those of its chunk.
+        """Run an attempt's handler, and return the outcome of each job in its chunk.
 
-        In a context of its own, as in a worker: without the language and time zone of the test.
+        As in a worker, the handler gets fresh context variables, without the test's language and
+        time zone.
         """
         execute = self._execute_async if attempt.pool == ASYNC else self._execute
         with worker_connections():
@@ -155,11 +152,11 @@ class InlineWorker(Worker):
             [(attempt, self._with_longest_backoff(attempt, outcome)) for attempt, outcome in ended]
         )
         self._feed.finisher.take_step()
-        # A breaker opens, and a retry budget is spent, after the same attempts each time.
+        # Flush the counts now, so that breakers and retry budgets react deterministically.
         self._feed.tally.exchange(self._session.connection)
 
-    def execute_in_vain(self, attempt: Attempt) -> Sequence[Ended]:
-        """As ``execute``, but roll back the transaction of an atomic job: it never commits."""
+    def execute_uncommitted(self, attempt: Attempt) -> Sequence[Ended]:
+        """Like ``execute``, but roll back an atomic job's transaction, as a crash would."""
         definition, alias = self._registry.find(attempt.job.job_name), self._settings.database
         if definition is None or not definition.atomic:
             return self.execute(attempt)
@@ -169,19 +166,19 @@ class InlineWorker(Worker):
         return ended
 
     def abandon(self, attempt: Attempt) -> None:
-        """Leave an attempt and its chunk as a worker does that dies, and end the leases."""
+        """Drop an attempt and its chunk as a crashed worker would, and expire their leases."""
         self._feed.in_flight.remove(attempt.together)
         ids = [one.job.id for one in attempt.together]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
         rows.update(lease_expires=F("locked_at"))
 
     def close(self) -> None:
-        """End the thread that watches timeouts, if there is one, and capture no more logs."""
+        """Stop the timeout thread, if it was started, and stop capturing logs."""
         self._watch.stop()
         self._log_capture.stop()
 
     def _with_longest_backoff(self, attempt: Attempt, ending: AttemptOutcome) -> AttemptOutcome:
-        """Return the ending of a failure without jitter: a test must not depend on chance."""
+        """Replace a failure's random backoff with its maximum, to keep tests deterministic."""
         if not isinstance(ending, Ending) or ending.delay is not None:
             return ending
         if ending.outcome not in {Outcome.FAILED, Outcome.TIMEOUT}:
@@ -189,12 +186,12 @@ class InlineWorker(Worker):
         settings = self._settings
         base = settings.backoff_base if ending.backoff_base is None else ending.backoff_base
         cap = settings.backoff_cap if ending.backoff_cap is None else ending.backoff_cap
-        # As in end_attempts. In seconds, which cannot overflow.
+        # The formula of end_attempts, in seconds so that it can't overflow.
         seconds = base.total_seconds() * 2 ** min(attempt.job.attempt - 1, 29)
         return replace(ending, delay=timedelta(seconds=min(cap.total_seconds(), seconds)))
 
     def _release_held(self) -> bool:
-        """Do what maintenance does for blocked jobs; return True if some may run."""
+        """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
         if self._feed.unblocker.unblock_all(connection):
             return True
@@ -210,7 +207,7 @@ class InlineWorker(Worker):
     @cached_property
     def _execution(self) -> Execution:
         needs = self._pool_dependencies(self._registry)
-        # Nobody could take the place of a thread that hangs.
+        # If the test's own thread hangs, there is no other thread to replace it.
         return new_execution(
             self._capacity.loads[THREADS], needs, self._watch, on_overdue=lambda attempt: None
         )
@@ -238,7 +235,7 @@ class InlineWorker(Worker):
 
 
 class _QueuesWithJobs(QueueOrder):
-    """The queues that have jobs just now, in alphabetical order: the same at each run."""
+    """The queues that currently have jobs, in alphabetical order so that runs are repeatable."""
 
     def __init__(self) -> None:
         super().__init__({})
@@ -254,22 +251,18 @@ class _QueuesWithJobs(QueueOrder):
         return self._found
 
     def add(self, queues: Iterable[str]) -> None:
-        """Serve these queues, and no others."""
+        """Serve only these queues."""
         self._found = sorted(queues)
         super().add(self._found)
 
 
 class _Waiting(PoolGroup):
-    """Attempts that the caller is going to execute.
-
-    Attributes:
-        attempts: from a claim, and not begun.
-    """
+    """Stands in for the pools: collects claimed attempts for the caller to run."""
 
     def __init__(self) -> None:
         super().__init__({}, DeadlineWatch())
         self.attempts: list[Attempt] = []
 
     def submit(self, attempts: Sequence[Attempt]) -> None:
-        """Keep attempts."""
+        """Collect attempts without running them."""
         self.attempts.extend(attempts)

@@ -33,7 +33,7 @@ pytestmark = pytest.mark.usefixtures("tables")
 
 
 class ListingBackend(PgJobsBackend):
-    """Our backend, with what tests ask of Django's ``DummyBackend`` beside the contract."""
+    """Our backend, plus the extras that Django's tests expect of ``DummyBackend``."""
 
     @property
     def results(self):
@@ -45,12 +45,12 @@ class ListingBackend(PgJobsBackend):
         """Do nothing: each test begins with empty tables."""
 
     def get_result(self, result_id):
-        """Some tests call this in an event loop, where Django's ORM refuses to work."""
+        """Some tests call this in an event loop, where Django's ORM can't be used."""
         return in_a_thread(lambda: super(ListingBackend, self).get_result(result_id))
 
 
 class WaitingBackend(ListingBackend):
-    """Our backend, with results that have finished, as those of ``ImmediateBackend`` have."""
+    """Our backend, returning finished results as ``ImmediateBackend`` does."""
 
     def enqueue(self, task, args, kwargs):
         """Return the result when a worker has run the task."""
@@ -83,7 +83,7 @@ CHANGES_DUMMY = "It changes a result in the memory of a DummyBackend."
 
 
 def left_out(reason):
-    """Return a test that stands for one that only another backend can pass."""
+    """Return a placeholder for a test that only another backend can pass."""
 
     def test(self):
         pytest.skip(reason)
@@ -108,7 +108,7 @@ class TestTasks(test_tasks.TaskTestCase):
 
 @override_settings(TASKS={"default": {"BACKEND": LISTING, "QUEUES": []}})
 class TestEnqueued(test_dummy_backend.DummyBackendTestCase):
-    """Tasks that nobody runs."""
+    """Tasks that are enqueued but not run."""
 
     databases = ("default",)
 

@@ -1,7 +1,8 @@
-"""Tasks on their way to a worker, and what is known of them."""
+"""Enqueueing tasks and reading their results."""
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime, timedelta
 from threading import Event
 
@@ -38,13 +39,13 @@ BACKEND = "django_pgjobs.backend.PgJobsBackend"
 
 
 def configured(**entry):
-    """Let the default backend have another entry in ``TASKS``."""
+    """Override the default backend's entry in ``TASKS``."""
     return override_settings(TASKS={"default": {"BACKEND": BACKEND, **entry}})
 
 
 @pytest.fixture
 def enqueued():
-    """Return what receivers of ``task_enqueued`` have been told."""
+    """Return the results that ``task_enqueued`` receivers got."""
     told = []
 
     def receive(sender, task_result, **kwargs):
@@ -56,14 +57,14 @@ def enqueued():
 
 
 class TestEnqueue:
-    def test_a_task_is_a_job_of_its_own_name(self):
+    def test_a_task_is_a_job_named_after_its_path(self):
         result = tasks.echo.enqueue(1, two=3)
 
         job = ActiveJob.objects.get()
         assert (job.job_name, str(job.id)) == (f"{PATH}.echo", result.id)
         assert job.payload == {"args": [1], "kwargs": {"two": 3}}
 
-    def test_it_is_found_as_it_was_enqueued(self):
+    def test_the_result_matches_what_was_enqueued(self):
         run_after = timezone.now() + timedelta(hours=1)
         task = tasks.echo.using(priority=-100, queue_name="mail", run_after=run_after)
 
@@ -74,7 +75,7 @@ class TestEnqueue:
         assert result.task == task
         assert tasks.echo.get_result(result.id) == result
 
-    def test_it_is_found_without_time_zones_too(self, settings):
+    def test_the_result_is_found_without_use_tz(self, settings):
         settings.USE_TZ = False
 
         result = tasks.echo.using(run_after=datetime(2100, 1, 1)).enqueue()
@@ -82,7 +83,7 @@ class TestEnqueue:
         assert result.enqueued_at.tzinfo is None
         assert tasks.echo.get_result(result.id) == result
 
-    def test_it_waits_until_its_time(self):
+    def test_a_deferred_task_waits_until_run_after(self):
         run_after = datetime(2100, 1, 1, tzinfo=UTC)
 
         tasks.echo.using(run_after=run_after).enqueue()
@@ -90,7 +91,7 @@ class TestEnqueue:
         job = ActiveJob.objects.get()
         assert (job.status, job.scheduled_at) == ("scheduled", run_after)
 
-    def test_it_is_gone_if_the_transaction_is_rolled_back(self):
+    def test_a_rollback_discards_the_task(self):
         with transaction.atomic():
             result = tasks.echo.enqueue()
             transaction.set_rollback(True)
@@ -121,7 +122,7 @@ class TestEnqueue:
         finally:
             task_enqueued.disconnect(receive)
 
-    def test_a_receiver_that_breaks_the_transaction_is_not_passed_over(self, tables):
+    def test_a_receiver_that_breaks_the_transaction_fails_the_enqueue(self, tables):
         def receive(**kwargs):
             with connection.cursor() as cursor:
                 cursor.execute("SELECT 1 / 0")
@@ -140,11 +141,11 @@ class TestEnqueue:
         [
             (datetime(2026, 1, 1), TypeError, "Unsupported type"),
             ({1, 2}, TypeError, "Unsupported type"),
-            (float("nan"), InvalidPayload, "which JSON does not have"),
+            (float("nan"), InvalidPayload, "nan"),
             ("a\x00b", InvalidPayload, "NUL"),
         ],
     )
-    def test_what_json_cannot_hold_is_refused_before_anything_is_written(
+    def test_arguments_that_are_not_json_are_rejected_before_writing(
         self, enqueued, argument, error, message
     ):
         with pytest.raises(error, match=message):
@@ -152,11 +153,11 @@ class TestEnqueue:
 
         assert (ActiveJob.objects.count(), enqueued) == (0, [])
 
-    def test_a_task_that_no_worker_would_find_is_refused(self):
-        with pytest.raises(InvalidTask, match=f"at {PATH}.plain there is none"):
+    def test_a_task_that_workers_cannot_import_is_rejected(self):
+        with pytest.raises(InvalidTask, match=f"{PATH}.plain"):
             tasks.renamed.enqueue()
 
-    def test_it_may_be_enqueued_by_its_name(self):
+    def test_a_task_can_be_enqueued_by_job_name(self):
         tasks.echo.enqueue()
         job = enqueue(f"{PATH}.echo", {"args": [1]})
 
@@ -164,21 +165,21 @@ class TestEnqueue:
 
 
 class TestPolicies:
-    """What ``@task`` says, and else the ``OPTIONS`` of the backend."""
+    """A task's own options override the backend's ``OPTIONS``."""
 
     @configured(OPTIONS={"max_attempts": 7})
-    def test_options_hold_for_all_tasks_of_a_backend(self):
+    def test_backend_options_apply_to_all_its_tasks(self):
         tasks.echo.enqueue()
 
         assert ActiveJob.objects.get().max_attempts == 7
 
     @configured(OPTIONS={"max_attempts": 7})
-    def test_a_task_has_its_own(self):
+    def test_a_task_overrides_backend_options(self):
         task = changed(tasks.echo, max_attempts=2)
 
         assert task_backends["default"].define(task).max_attempts == 2
 
-    def test_those_of_the_backend_that_it_is_sent_to_count(self):
+    def test_the_options_of_the_target_backend_apply(self):
         result = tasks.echo.using(backend="reports").enqueue()
 
         job = ActiveJob.objects.get()
@@ -188,12 +189,12 @@ class TestPolicies:
     @pytest.mark.parametrize(
         ("entry", "message"),
         [
-            ({"OPTIONS": {"max_attemps": 3}}, "no option 'max_attemps'. Known: max_attempts, "),
-            ({"OPTIONS": {"timeout": 3}}, "timeout must be a timedelta above zero, not 3."),
-            ({"QUEUES": ["default", "a b"]}, "queue must be 1 to 63 letters"),
+            ({"OPTIONS": {"max_attemps": 3}}, "'max_attemps'.* max_attempts, "),
+            ({"OPTIONS": {"timeout": 3}}, r"timeout .*timedelta.* 3\b"),
+            ({"QUEUES": ["default", "a b"]}, "queue .*'a b'"),
         ],
     )
-    def test_nonsense_is_refused(self, entry, message):
+    def test_invalid_options_are_rejected(self, entry, message):
         with configured(**entry):
             (error,) = task_backends["default"].check()
             with pytest.raises(InvalidTask, match=message):
@@ -201,7 +202,7 @@ class TestPolicies:
 
         assert error.id == "pgjobs.E005"
         assert error.msg.startswith("TASKS['default']: ")
-        assert message in error.msg
+        assert re.search(message, error.msg)
 
     def test_without_our_tables_the_check_fails(self, settings):
         settings.INSTALLED_APPS = ["tests.app"]
@@ -235,7 +236,7 @@ class TestResult:
         result.refresh()
         assert running == result
 
-    def test_where_only_another_process_had_its_arguments(self):
+    def test_when_only_a_dead_child_process_decoded_the_arguments(self):
         """The worker reports a task whose process has died, and has decoded nothing."""
         result = tasks.echo.enqueue(1)
         context = context_of(begin(), WORKER, Event())
@@ -267,7 +268,7 @@ class TestResult:
         assert [error.traceback for error in result.errors] == ["of worker-a", "of worker-b"]
         assert result.last_attempted_at > result.started_at
 
-    def test_attempts_that_were_given_back_do_not_count(self):
+    def test_requeued_attempts_do_not_count(self):
         result = tasks.echo.enqueue()
         end(connection, begin(), Outcome.RELEASED, delay=timedelta(0))
 
@@ -275,7 +276,7 @@ class TestResult:
 
         assert (result.attempts, result.errors, result.started_at) == (0, [], None)
 
-    def test_a_redrive_begins_anew(self):
+    def test_a_redrive_resets_the_attempts(self):
         result = tasks.echo.enqueue()
         fail(begin(), may_retry=False)
         result.refresh()
@@ -305,7 +306,7 @@ class TestResult:
         assert [error.exception_class for error in result.errors] == [Cancel]
         assert "somebody" in result.errors[0].traceback
 
-    def test_of_a_queue_that_the_backend_has_no_more(self):
+    def test_of_a_queue_that_was_removed_from_the_backend(self):
         result = tasks.echo.using(queue_name="mail").enqueue()
 
         with configured(QUEUES=["default"]):

@@ -1,4 +1,4 @@
-"""Tasks in a worker: what they get, what becomes of them, and the signals about them."""
+"""Tasks in a worker: their arguments, outcomes and signals."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ pytestmark = pytest.mark.usefixtures("worker")
 
 @pytest.fixture(autouse=True)
 def told():
-    """Return what receivers of Django's signals have been told, in order."""
+    """Return what the receivers of Django's signals got, in order."""
     told = []
 
     def receive(signal, sender, task_result, **kwargs):
@@ -57,7 +57,7 @@ def run(task, *args, **kwargs):
 
 
 @pytest.mark.parametrize("task", [tasks.echo, tasks.echo_async, tasks.echo_of_backport])
-def test_it_returns_what_json_makes_of_it(task, told):
+def test_the_return_value_goes_through_json(task, told):
     result = run(task, (1, 2), three={"four": None})
 
     assert result.return_value == [[[1, 2]], {"three": {"four": None}}]
@@ -68,7 +68,7 @@ def test_it_returns_what_json_makes_of_it(task, told):
     ]
 
 
-def test_it_knows_its_result(worker):
+def test_a_task_gets_its_result_in_the_context(worker):
     result = run(tasks.describe)
 
     assert result.return_value == [result.id, 1, [worker.worker_id], 0, []]
@@ -80,7 +80,7 @@ def test_a_coroutine_knows_its_result():
     assert result.return_value == [result.id, 1]
 
 
-def test_it_is_tried_again(told, worker):
+def test_a_failed_task_is_retried(told, worker):
     result = run(tasks.describe, succeeds_at=3)
 
     assert result.return_value == [result.id, 3, [worker.worker_id] * 3, 2, []]
@@ -98,7 +98,7 @@ def test_it_is_tried_again(told, worker):
     ("task", "error"),
     [(tasks.fail, tasks.Broken), (tasks.fail_async, tasks.Broken), (tasks.leave, SystemExit)],
 )
-def test_when_it_has_failed_for_good_its_error_is_at_hand(told, task, error):
+def test_receivers_see_the_exception_of_the_final_failure(told, task, error):
     with options(max_attempts=2):
         result = run(task)
 
@@ -133,14 +133,14 @@ def test_a_task_has_a_timeout(told, task):
     ("name", "error"),
     [("function", TypeError), ("nan", InvalidPayload), ("large", PayloadTooLarge)],
 )
-def test_what_cannot_be_returned_is_a_failure_that_does_not_repeat_the_work(told, name, error):
+def test_an_unstorable_return_value_fails_without_a_retry(told, name, error):
     result = run(tasks.give, name)
 
     assert [each.exception_class for each in result.errors] == [error]
     assert told[-1] == ("finished", "FAILED", 1, error)
 
 
-def test_what_an_atomic_task_has_written_is_gone_if_it_fails():
+def test_a_failed_atomic_task_is_rolled_back():
     with options(atomic=True, max_attempts=1):
         assert run(tasks.add_group, "one").status == TaskResultStatus.SUCCESSFUL
         assert run(tasks.add_group, "two", then="broken").status == TaskResultStatus.FAILED
@@ -149,6 +149,6 @@ def test_what_an_atomic_task_has_written_is_gone_if_it_fails():
 
 
 def options(**policies):
-    """Let tasks have policies that they do not declare."""
+    """Give tasks options that they don't declare."""
     entry = {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "OPTIONS": policies}
     return override_settings(TASKS={"default": entry})

@@ -1,4 +1,4 @@
-"""From the name of a job to its task."""
+"""Looking up a task by its job name."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests import app
 from tests.app import tasks
 from tests.fix_workers import wait_until
 
-#: The module of a task, whose import takes until somebody opens the gate.
+#: A task module whose import blocks until the test opens the gate.
 MODULE = """
 from tests.app.tasks import task
 from tests.backend import test_tasks
@@ -32,7 +32,7 @@ begun, gate = threading.Event(), threading.Event()
 
 @pytest.fixture
 def modules(tmp_path, monkeypatch):
-    """Put a module into the app of the tests, and one beside all apps."""
+    """Create one module inside the test app and one outside of all apps."""
     for name in ("late_tasks", "stray_tasks"):
         (tmp_path / f"{name}.py").write_text(MODULE)
     monkeypatch.setattr(app, "__path__", [*app.__path__, str(tmp_path)])
@@ -66,7 +66,7 @@ def test_a_task_is_found_by_the_name_of_its_jobs(task):
         "os.abort",
     ],
 )
-def test_nothing_else_is(name):
+def test_only_tasks_are_found(name):
     assert find_task(name) is None
 
 
@@ -88,8 +88,8 @@ def test_no_other_module_is_imported(modules):
     assert find_task("stray_tasks.send") is stray_tasks.send
 
 
-def test_threads_wait_for_an_import_that_another_has_begun(modules, background):
-    """The module is there already, and its task is not."""
+def test_a_lookup_waits_for_an_import_in_another_thread(modules, background):
+    """The module is already in sys.modules, but its task isn't defined yet."""
     gate.clear()
     first = background(find_task, "tests.app.late_tasks.send")
     begun.wait()

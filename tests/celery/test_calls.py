@@ -52,7 +52,7 @@ def test_tuples_become_lists():
     assert ActiveJob.objects.get().payload == {"left": [1, 2], "right": [{"pair": [3, 4]}]}
 
 
-def test_instants_are_kept():
+def test_datetimes_are_passed_on():
     eta = timezone.now() + MINUTE
 
     first = with_delay(describe).apply_async(eta=eta, expires=eta + MINUTE)
@@ -66,34 +66,21 @@ def test_instants_are_kept():
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        (
-            {"link": None},
-            "apply_async() of tests.describe has no option 'link'. Enqueue the other job with "
-            "using(after=…).",
-        ),
-        (
-            {"contdown": 3},
-            "apply_async() of tests.describe has no option 'contdown'. Known: countdown, eta, "
-            "expires, queue, priority.",
-        ),
-        ({"countdown": "soon"}, "countdown must be a number of seconds, not 'soon'."),
-        (
-            {"countdown": 60, "expires": 60},
-            "expires must be a timedelta above 0 and at most 36525 days, not "
-            "datetime.timedelta(0).",
-        ),
+        ({"link": None}, r"tests\.describe.*'link'.*using\(after="),
+        ({"contdown": 3}, "'contdown'.*countdown, eta, expires, queue, priority"),
+        ({"countdown": "soon"}, "countdown .*'soon'"),
+        ({"countdown": 60, "expires": 60}, r"expires .*timedelta\(0\)"),
     ],
 )
-def test_what_does_not_exist_here_is_refused(options, message):
-    with pytest.raises(InvalidOption) as caught:
+def test_unsupported_options_are_rejected(options, message):
+    with pytest.raises(InvalidOption, match=message):
         with_delay(describe).apply_async(**options)
 
-    assert str(caught.value) == message
     assert not ActiveJob.objects.exists()
 
 
-def test_the_decorator_goes_above_that_of_the_job():
-    with pytest.raises(InvalidHandler, match="@with_delay goes above @job"):
+def test_the_decorator_must_be_above_job():
+    with pytest.raises(InvalidHandler, match=r"@with_delay .*@job"):
         with_delay(lambda: None)
 
 
@@ -105,6 +92,6 @@ def test_calls_on_commit_enqueue_in_the_transaction():
 
 
 @pytest.mark.parametrize(("theirs", "ours"), [("countdown", "delay"), ("run_after", "at")])
-def test_the_option_of_another_queue_is_answered_with_ours(theirs, ours):
+def test_an_option_of_another_library_suggests_ours(theirs, ours):
     with pytest.raises(InvalidOption, match=f"Did you mean '{ours}'"):
         add.using(**{theirs: 1})

@@ -1,4 +1,4 @@
-"""Cron expressions are due when crontabs and intervals of Celery are."""
+"""Converting Celery's crontabs and intervals to cron expressions."""
 
 from __future__ import annotations
 
@@ -58,8 +58,8 @@ def test_both_days_have_to_match():
     ]
 
 
-def test_days_that_cron_cannot_name_are_refused():
-    with pytest.raises(InvalidSchedule, match="days 13 of the month if they are days 5 of the"):
+def test_days_that_cron_cannot_express_are_rejected():
+    with pytest.raises(InvalidSchedule, match=r"month \(13\).*week \(5\)"):
         expression_of(crontab(day_of_month={13}, day_of_week={5}))
 
 
@@ -77,7 +77,7 @@ def test_days_that_cron_cannot_name_are_refused():
         ({"weeks": 1}, "47 18 * * 0"),
     ],
 )
-def test_an_interval_goes_on_as_before(every, expression):
+def test_an_interval_keeps_its_alignment(every, expression):
     since, interval = datetime(2026, 2, 1, 18, 47, 35, tzinfo=UTC), timedelta(**every)
 
     assert expression_every(interval, since=since) == expression
@@ -88,6 +88,6 @@ def test_an_interval_goes_on_as_before(every, expression):
 @pytest.mark.parametrize(
     "every", [{"seconds": 45}, {"minutes": 90}, {"hours": 5}, {"days": 2}, {"microseconds": 1}]
 )
-def test_an_interval_that_cron_cannot_name_is_refused(every):
-    with pytest.raises(InvalidSchedule, match="No cron expression is due every"):
+def test_an_interval_that_cron_cannot_express_is_rejected(every):
+    with pytest.raises(InvalidSchedule, match=str(timedelta(**every))):
         expression_every(timedelta(**every), since=START)

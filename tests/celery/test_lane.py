@@ -1,4 +1,4 @@
-"""The way out, with the guide's app, real brokers and real workers of Celery."""
+"""The Celery lane, with the guide's app, real brokers and real Celery workers."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class Lane:
 @pytest.fixture
 def lane(broker, processes, settings, tmp_path, monkeypatch):  # noqa: F811
     name = f"shop_{uuid4().hex}"
-    blocks = blocks_of(DOCS / "how-to" / "hand-a-queue-to-a-broker.md")
+    blocks = blocks_of(DOCS / "operate" / "scaling.md")
     (code,) = [block.code for block in blocks if "app = Celery" in block.code]
     (tmp_path / f"{name}.py").write_text(code)
     monkeypatch.syspath_prepend(tmp_path)
@@ -91,7 +91,7 @@ def lane(broker, processes, settings, tmp_path, monkeypatch):  # noqa: F811
     lane = Lane(name, broker.server, processes, settings)
     yield lane
     for process in lane.consumers:
-        # So that it takes its children along.
+        # So that its children are killed with it.
         process.send(signal.SIGTERM)
         process.wait()
     lane.app.pool.resize(lane.app.pool.limit, reset=True)
@@ -126,7 +126,7 @@ def test_the_broker_gets_arguments_as_they_are_stored(lane):
 
 
 @with_redis
-def test_what_needs_its_row_stays(lane, declare):
+def test_a_job_that_needs_a_row_stays_in_postgresql(lane, declare):
     def plain():
         return "here"
 
@@ -219,7 +219,7 @@ def test_a_queue_is_handed_over_whole_and_taken_back(lane, processes):
 
 @with_each
 @pytest.mark.thorough
-def test_what_fails_in_celery_goes_on_in_postgresql(lane, processes):
+def test_a_job_that_fails_in_celery_is_retried_in_postgresql(lane, processes):
     for how in ("raise", "kill"):
         send(misbehave_in_celery.using(tenant=7, tags=["vip"]).prepare(how, secret=how))
 
@@ -264,4 +264,4 @@ def test_jobs_stay_while_the_broker_is_down(lane, caplog):
 
     lane.server.start()
     assert results() == [1, 2]
-    assert caplog.text.count("The broker has not taken") == 1
+    assert caplog.text.count("Could not send a job to the broker") == 1

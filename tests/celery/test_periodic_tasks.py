@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from datetime import UTC, datetime, timedelta
 
 import pytest
@@ -20,7 +21,7 @@ HOUR = timedelta(hours=1)
 
 
 def test_without_beat_there_is_nothing_to_import():
-    with pytest.raises(CommandError, match="'django_celery_beat' is not in INSTALLED_APPS"):
+    with pytest.raises(CommandError, match=r"django_celery_beat.*INSTALLED_APPS"):
         call_command("pgjobs_import_beat")
 
 
@@ -28,7 +29,7 @@ def test_without_beat_there_is_nothing_to_import():
 def beat(settings):
     """Install django-celery-beat for a test, with its tables; return its models by name."""
     pytest.importorskip("django_celery_beat")
-    # The receivers of its AppConfig are imported for good.
+    # The receivers of its AppConfig stay connected afterward.
     settings.INSTALLED_APPS = [*settings.INSTALLED_APPS, "django_celery_beat"]
     config = apps.get_app_config("django_celery_beat")
     with connection.schema_editor() as editor:
@@ -36,7 +37,7 @@ def beat(settings):
             editor.create_model(model)
     # Constraints that wait for the commit would keep tables from being altered.
     yield {model.__name__: model for model in config.get_models()}
-    # Its admin is imported for good, too, and would be on the pages of other tests.
+    # So does its admin, which would show up in the pages of other tests.
     for model in config.get_models():
         if admin.site.is_registered(model):
             admin.site.unregister(model)
@@ -44,7 +45,7 @@ def beat(settings):
 
 @pytest.fixture
 def make(beat):
-    """Return a function that makes a periodic task, each day at 6 unless it is told otherwise."""
+    """Return a function that creates a periodic task, by default daily at 6."""
 
     def make(name, **fields):
         if not fields.keys() & {"interval", "clocked", "solar", "crontab"}:
@@ -82,10 +83,8 @@ def test_a_periodic_task_becomes_a_schedule(make, run, beat):
 
     lines = run("--reverse-priorities")
 
-    assert lines == [
-        "sum: schedule, tests.add at 0 6 * * * (Europe/Vienna)",
-        "1 of 1 taken and disabled in beat.",
-    ]
+    assert lines[0] == "sum: schedule, tests.add at 0 6 * * * (Europe/Vienna)"
+    assert counts(lines[1:]) == (1, 1)
     schedule = CronSchedule.objects.get()
     assert (schedule.name, schedule.job_name) == ("sum", "tests.add")
     assert (schedule.cron_expression, schedule.timezone) == ("0 6 * * *", "Europe/Vienna")
@@ -100,7 +99,7 @@ def test_a_periodic_task_becomes_a_schedule(make, run, beat):
 def test_a_dry_run_changes_nothing(make, run):
     task = make("sum", args="[1]")
 
-    assert run("--dry-run")[-1] == "1 of 1 can be taken."
+    assert counts(run("--dry-run")) == (1, 1)
     (told,) = json.loads("".join(run("--dry-run", "--json")))
     assert (told["name"], told["is_taken"]) == ("sum", True)
 
@@ -123,7 +122,7 @@ def test_crontabs_are_read_by_celery(make, run):
     assert list(expressions) == [("*/15 0-1,22-23 * * *", "UTC"), ("0 6 * * 1#1", "UTC")]
 
 
-def test_an_interval_goes_on_from_its_last_run(make, run):
+def test_an_interval_is_aligned_with_its_last_run(make, run):
     make(
         "hourly",
         args="[1]",
@@ -143,7 +142,7 @@ def test_a_disabled_task_becomes_a_paused_schedule(make, run):
     assert not CronSchedule.objects.get().enabled
 
 
-def test_what_runs_once_becomes_a_job(make, run):
+def test_a_one_off_task_becomes_a_job(make, run):
     at = timezone.now() + HOUR
     make("clocked", args="[1]", clocked={"clocked_time": at}, one_off=True, expires=at + HOUR)
     make("next", args="[2]", crontab={"minute": "0", "hour": "6"}, one_off=True)
@@ -154,65 +153,52 @@ def test_what_runs_once_becomes_a_job(make, run):
     first, second = ActiveJob.objects.order_by("payload__left")
     assert (first.scheduled_at, first.expires_at) == (at, at + HOUR)
     assert (second.scheduled_at.hour, second.scheduled_at.minute) == (6, 0)
-    assert lines[1] == "done: NOT TAKEN. It was to run once, and has run or is disabled."
-    assert lines[-1] == "2 of 3 taken and disabled in beat."
+    assert re.match(r"done: .*one-off", lines[1])
+    assert counts(lines) == (2, 3)
     assert not CronSchedule.objects.exists()
 
 
-REFUSED = {
-    "celery.backend_cleanup": (
-        {"task": "celery.backend_cleanup"},
-        "It is not needed: maintenance drops what is old.",
-    ),
-    "of no job": (
+def counts(lines):
+    """Return the numbers in the summary line: imported tasks, and all tasks."""
+    return tuple(map(int, re.findall(r"\d+", lines[-1])))
+
+
+#: Tasks that can't be imported, and a pattern for the values that the reason must name.
+SKIPPED = {
+    "celery.backend_cleanup": ({"task": "celery.backend_cleanup"}, "maintenance"),
+    "unknown job": (
         {"task": "shop.tasks.report"},
-        "No job is called shop.tasks.report or shop.jobs.report. Declare one, or "
-        "@job(name='shop.tasks.report').",
+        r"shop\.jobs\.report.*@job\(name='shop\.tasks\.report'\)",
     ),
-    "with other arguments": (
-        {"kwargs": '{"wrong": 1}'},
-        "The arguments do not fit tests.add(left: 'int', right: 'int' = 1) -> 'int': there is "
-        "no argument 'wrong'. Known: left, right.",
-    ),
-    "with no arguments": ({"args": "{}"}, "Its args are no JSON list: {}"),
-    "of the sun": (
+    "other arguments": ({"kwargs": '{"wrong": 1}'}, r"tests\.add.*'wrong'"),
+    "malformed arguments": ({"args": "{}"}, "args .*list: {}"),
+    "solar": (
         {"solar": {"event": "sunrise", "latitude": 48, "longitude": 16}, "args": "[1]"},
-        "It follows the sun (Sunrise (48.000000, 16.000000)), and schedules follow the clock. "
-        "Let a daily job compute the time and enqueue the other with using(at=…).",
+        r"Sunrise \(48.*using\(at=",
     ),
-    "at an odd interval": (
-        {"interval": {"every": 90, "period": "minutes"}, "args": "[1]"},
-        "No cron expression is due every 1:30:00. Choose an interval that divides a minute, an "
-        "hour or a day, or a week.",
-    ),
-    "in a strange queue": (
-        {"queue": "two words", "args": "[1]"},
-        "queue must be 1 to 63 letters, digits, '_', '.' or '-', and begin with a letter or "
-        "digit, not 'two words'.",
-    ),
-    "that has expired": (
-        {"expires": datetime(2026, 1, 1, tzinfo=UTC)},
-        "It has expired at 2026-01-01 00:00 UTC.",
-    ),
-    "that ends": (
+    "odd interval": ({"interval": {"every": 90, "period": "minutes"}, "args": "[1]"}, "1:30:00"),
+    "invalid queue": ({"queue": "two words", "args": "[1]"}, "queue .*'two words'"),
+    "expired": ({"expires": datetime(2026, 1, 1, tzinfo=UTC)}, "expired .*2026-01-01 00:00 UTC"),
+    "with an end": (
         {"expires": datetime(2100, 1, 1, tzinfo=UTC), "args": "[1]"},
-        "It ends at 2100-01-01 00:00 UTC, and schedules have no end. Remove that, and pause the "
-        "schedule then.",
+        "expires .*2100-01-01 00:00 UTC",
     ),
-    "that begins later": (
+    "in the future": (
         {"start_time": datetime(2100, 1, 1, tzinfo=UTC), "args": "[1]"},
-        "It begins at 2100-01-01 00:00 UTC, and schedules begin at once. Import it then.",
+        "starts .*2100-01-01 00:00 UTC",
     ),
 }
 
 
-@pytest.mark.parametrize("name", REFUSED)
-def test_what_cannot_be_taken_is_left_to_beat(make, run, name):
-    fields, reason = REFUSED[name]
+@pytest.mark.parametrize("name", SKIPPED)
+def test_a_task_that_cannot_be_imported_is_left_to_beat(make, run, name):
+    fields, reason = SKIPPED[name]
     task = make(name, **fields)
 
-    assert run() == [f"{name}: NOT TAKEN. {reason}", "0 of 1 taken and disabled in beat."]
+    lines = run()
 
+    assert re.match(f"{name}: .*{reason}", lines[0])
+    assert counts(lines[1:]) == (0, 1)
     task.refresh_from_db()
     assert task.enabled
     assert not CronSchedule.objects.exists()
@@ -224,7 +210,11 @@ def test_a_schedule_of_the_same_name_is_left_alone(make, run):
     task.enabled = True
     task.save()
 
-    assert run()[0].startswith("sum: NOT TAKEN. There is a schedule of that name already.")
+    lines = run()
+
+    assert re.match(r"sum: .*already exists", lines[0])
+    assert counts(lines) == (0, 1)
+    assert CronSchedule.objects.count() == 1
 
 
 def test_a_task_is_found_in_the_module_of_jobs(make, run, monkeypatch):

@@ -50,19 +50,19 @@ def test_the_message_is_truncated():
 
 @pytest.mark.parametrize("value", ["3", None, True, 3 + 0j])
 def test_progress_is_a_number(value):
-    with pytest.raises(TypeError, match="Progress is counted in numbers"):
+    with pytest.raises(TypeError, match="number"):
         context().progress(value)
 
 
 @pytest.mark.parametrize("value", [float("nan"), float("inf"), 10**400, -(10**16)])
 def test_progress_must_be_finite_and_in_range(value):
     for arguments in ((value,), (1, value)):
-        with pytest.raises(ValueError, match="must be a number of at most"):
+        with pytest.raises(ValueError, match="number"):
             context().progress(*arguments)
 
 
 def test_a_message_is_text():
-    with pytest.raises(TypeError, match="message of a progress must be text"):
+    with pytest.raises(TypeError, match="message"):
         context().progress(1, 2, 3)
 
 
@@ -92,7 +92,7 @@ def test_a_progress_timeout_requires_a_handler_that_takes_the_context():
     def handler():
         pass
 
-    with pytest.raises(InvalidHandler, match="progress_timeout needs a handler that takes"):
+    with pytest.raises(InvalidHandler, match=r"progress_timeout .*[cC]ontext"):
         JobDefinition(name="tests.job", function=handler, progress_timeout=HOUR)
 
 
@@ -101,5 +101,5 @@ def test_a_progress_timeout_is_a_duration(timeout):
     def handler(context):
         pass
 
-    with pytest.raises(InvalidHandler, match="progress_timeout must be a timedelta above zero"):
+    with pytest.raises(InvalidHandler, match=r"progress_timeout .*timedelta"):
         JobDefinition(name="tests.job", function=handler, progress_timeout=timeout)

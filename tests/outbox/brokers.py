@@ -30,13 +30,13 @@ from tests.chaos.proxy import Proxy
 from tests.fix_workers import PATIENCE, wait_until
 from tools.machine import LOOPBACK, accepts_connections, free_port
 
-#: Events of ``make brokers``; 0 in other runs.
+#: The number of events for ``make brokers``; 0 in other runs.
 LONG_RUN = int(os.environ.get("PGJOBS_EVENTS", "0"))
 
-#: Of the dev extra.
+#: Installed by the dev extra.
 MOTO = Path(sys.executable).with_name("moto_server")
 
-#: Where Debian keeps the program itself. The one on the path wants to become another user.
+#: Debian's real executable. The one on PATH tries to switch to another user.
 RABBITMQ = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
 
 
@@ -84,7 +84,7 @@ class BrokerServer:
         assert popen.poll() is None, (self.folder / "log").read_text()
 
     def kill(self) -> None:
-        """Kill it with all that it has started."""
+        """Kill the server and its children."""
         if self._popen is not None:
             with suppress(ProcessLookupError):
                 os.killpg(self._popen.pid, signal.SIGKILL)

@@ -6,7 +6,7 @@ from django_pgjobs.outbox import AsyncTarget, Target
 
 
 class Shelf(Target):
-    """Keeps what it is sent; it refuses events whose data say so."""
+    """Records the events that it gets, and rejects those whose data says so."""
 
     def __init__(self, name, *, size=100):
         super().__init__(name)

@@ -34,7 +34,7 @@ def test_committed_events_arrive_in_order(broker, settings):
 
 @pytest.mark.thorough
 @pytest.mark.parametrize("broker", ["sqs"], indirect=True)
-def test_a_fifo_queue_drops_doubles_and_has_a_group_for_each_key(broker, settings):
+def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings):
     settings.PGJOBS = {"OUTBOX": {"events": broker.settings}}
     for number, key in enumerate(("Käufer 7", "Käufer 8", "Käufer 7", None, None)):
         publish("orders.placed", number, to="events", key=key)

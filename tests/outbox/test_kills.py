@@ -83,7 +83,7 @@ def test_none_is_lost_and_those_of_a_key_stay_in_order(broker, site, capsys):
             new_event("orders.placed", n, to="events", key=f"{n % KEYS}") for n in numbers
         )
         published |= zip((str(job.id) for job in jobs), numbers, strict=True)
-        # In the midst of its work.
+        # While it is working.
         site.wait_for(unsent=len(numbers) * 2 // 3)
         site.kill(victim)
     site.wait_for(unsent=0)
@@ -93,7 +93,7 @@ def test_none_is_lost_and_those_of_a_key_stay_in_order(broker, site, capsys):
     assert {event_id: event["data"] for event_id, event in received.items()} == published
     assert all(event == received[event["id"]] for event in deliveries)
     for key in range(KEYS):
-        # A second delivery does not change the place of the first.
+        # A duplicate delivery doesn't change the position of the first.
         in_order = [event["data"] for event in received.values() if event["subject"] == f"{key}"]
         assert in_order == list(range(key, EVENTS, KEYS))
     if LONG_RUN:

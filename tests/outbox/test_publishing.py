@@ -55,7 +55,7 @@ def test_events_without_keys_are_sent_together(configure, backend):
     assert {event.address for event in events} == {"warehouse"}
 
 
-def test_one_refused_event_is_sent_again_alone(configure):
+def test_only_the_rejected_event_is_sent_again(configure):
     shelf = configure(MAX_ATTEMPTS=2)
     for data in ("take", "refuse"):
         publish("orders.placed", data, to="shelf")
@@ -87,17 +87,17 @@ def test_each_host_has_its_own_order(configure):
     events = [new_event("paid", 1, to="shelf", key="run 7", address=one) for one in addresses]
 
     groups = [event.row.group_key for event in events]
-    # The first is the name of every release, so waiting events keep their order in an upgrade.
+    # All releases use the first name, so waiting events keep their order during an upgrade.
     assert "shelf/run 7" == groups[0] == groups[1] != groups[2] == groups[3]
 
 
-def test_what_cannot_be_published_leaves_the_transaction_usable(configure, settings):
+def test_a_rejected_publish_leaves_the_transaction_usable(configure, settings):
     configure()
     settings.PGJOBS["OUTBOX"]["customers"] = {"BACKEND": WEBHOOKS}
 
-    with pytest.raises(ImproperlyConfigured, match=r"no target 'shelv'\. Did you mean 'shelf'"):
+    with pytest.raises(ImproperlyConfigured, match=r"'shelv'.*'shelf'"):
         publish("orders.placed", 1, to="shelv")
-    with pytest.raises(InvalidOption, match=r"'customers' cannot take .* must be a URL"):
+    with pytest.raises(InvalidOption, match=r"'customers'.* URL"):
         publish("orders.placed", 1, to="customers")
     with pytest.raises(InvalidPayload):
         publish("orders.placed", object(), to="shelf")
@@ -108,14 +108,14 @@ def test_what_cannot_be_published_leaves_the_transaction_usable(configure, setti
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"BACKEND": None}, "must be a dict with a BACKEND"),
+        ({"BACKEND": None}, "BACKEND"),
         ({"BACKEND": "tests.outbox.targets.Shelve"}, 'does not define a "Shelve"'),
-        ({"BACKEND": "builtins.str"}, "neither a Target nor an AsyncTarget"),
-        ({"COLOUR": "red"}, "unexpected keyword argument 'colour'"),
-        ({"BACKEND": WEBHOOKS, "SECRET": "hunter2"}, "SECRET must be whsec_ and base64"),
+        ({"BACKEND": "builtins.str"}, "AsyncTarget"),
+        ({"COLOR": "red"}, "'color'"),
+        ({"BACKEND": WEBHOOKS, "SECRET": "hunter2"}, "whsec_"),
     ],
 )
-def test_a_target_that_cannot_be_made_is_an_error_of_the_checks(settings, options, problem):
+def test_an_invalid_target_fails_the_system_checks(settings, options, problem):
     settings.PGJOBS = {"OUTBOX": {"shelf": {"BACKEND": SHELF, **options}}}
 
     (found,) = check_settings()

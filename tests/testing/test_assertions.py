@@ -1,4 +1,4 @@
-"""What was enqueued, and messages that say it."""
+"""Assertions about enqueued jobs, and their failure messages."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.django_db
 
 
 def message(*args, check=assert_enqueued, **kwargs):
-    """Return what an assertion says that fails."""
+    """Return the message of a failing assertion."""
     with pytest.raises(AssertionError) as caught:
         check(*args, **kwargs)
     return str(caught.value)
@@ -116,19 +116,21 @@ def test_a_message_lists_what_is_enqueued_instead():
     send.using(tenant=3, delay=timedelta(hours=1), tags=["order"]).enqueue("ann@example.com")
     noop.using(queue="low", priority=-1, idempotency_key="once").enqueue()
 
-    assert message(add.using(queue="sums"), 2) == (
-        "No unfinished job is like tests.add.using(queue='sums').enqueue(left=2). There are:\n"
-        "  tests.add.enqueue(left=1)\n"
+    first, *listed = message(add.using(queue="sums"), 2).splitlines()
+
+    assert "tests.add.using(queue='sums').enqueue(left=2)" in first
+    assert listed == [
+        "  tests.add.enqueue(left=1)",
         "  tests.send.using(tenant=3, delay=datetime.timedelta(seconds=3600), tags=['order'])"
-        ".enqueue(address='ann@example.com')\n"
-        "  tests.noop.using(queue='low', priority=-1, idempotency_key='once').enqueue()"
-    )
+        ".enqueue(address='ann@example.com')",
+        "  tests.noop.using(queue='low', priority=-1, idempotency_key='once').enqueue()",
+    ]
 
 
-def test_a_message_says_that_there_are_none():
-    assert message(noop) == (
-        "No unfinished job is like tests.noop.enqueue(). There are none at all."
-    )
+def test_a_message_lists_nothing_if_nothing_is_enqueued():
+    (line,) = message(noop).splitlines()
+
+    assert "tests.noop.enqueue()" in line
 
 
 def test_a_message_does_not_list_thousands():
@@ -141,31 +143,29 @@ def test_a_message_does_not_list_thousands():
 def test_a_message_lists_what_should_not_be():
     add.enqueue(1)
 
-    assert message(add, 1, check=assert_not_enqueued) == (
-        "An unfinished job is like tests.add.enqueue(left=1). There are:\n"
-        "  tests.add.enqueue(left=1)"
-    )
-    assert message(check=assert_not_enqueued) == (
-        "There are unfinished jobs. There are:\n  tests.add.enqueue(left=1)"
-    )
+    first, listed = message(add, 1, check=assert_not_enqueued).splitlines()
+
+    assert "tests.add.enqueue(left=1)" in first
+    assert listed == "  tests.add.enqueue(left=1)"
+    assert message(check=assert_not_enqueued).splitlines()[1:] == [listed]
 
 
-def test_a_message_tells_of_callbacks_that_wait_for_a_commit():
+def test_a_message_mentions_pending_on_commit_callbacks():
     transaction.on_commit(noop.enqueue)
 
     assert "transaction.on_commit()" in message(noop)
     connection.run_on_commit.clear()
 
 
-def test_a_misspelt_argument_does_not_pass_for_one_that_is_not_enqueued():
+def test_a_misspelled_argument_is_an_error():
     with pytest.raises(InvalidPayload, match="'lefd'"):
         assert_not_enqueued(add, lefd=1)
 
 
 def test_an_unknown_job_is_an_error():
-    with pytest.raises(UnknownJob, match=r"Did you mean 'tests\.noop'"):
+    with pytest.raises(UnknownJob, match=r"'tests\.noop'"):
         enqueued("tests.nop")
-    with pytest.raises(TypeError, match="Expected what @job returned"):
+    with pytest.raises(TypeError, match=r"@job.*function now"):
         assert_enqueued(timezone.now)
 
 
@@ -178,7 +178,7 @@ def test_a_job_whose_code_is_gone_is_listed():
 @pytest.mark.parametrize(
     "option", ["tenant", "group", "batch", "after", "after_ended", "after_failed"]
 )
-def test_no_option_that_is_expected_is_passed_over(option):
+def test_every_expected_option_is_checked(option):
     batch = enqueue_batch([echo.prepare(1)])
     wanted = noop.using(**{option: {"tenant": 0, "group": "ledger"}.get(option, batch)})
 

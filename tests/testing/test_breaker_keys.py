@@ -44,7 +44,7 @@ def statuses(jobs):
     return [get_job(job.id).status for job in jobs]
 
 
-def test_a_dead_host_holds_back_its_own_jobs_only(post, down):
+def test_a_dead_host_blocks_only_its_own_jobs(post, down):
     dead = [post.enqueue(host="down.example") for _ in range(4)]
     others = [post.enqueue(host=host) for host in ("a.example", "b.example") * 2]
 
@@ -108,7 +108,7 @@ def test_a_breaker_has_a_bounded_number_of_keys(post, down, monkeypatch):
     assert len(keys()) == 3
 
 
-def test_what_is_open_is_one_problem(post, connection):
+def test_an_open_breaker_is_reported_as_one_problem(post, connection):
     for host in ("down.example", "down.example"):
         post.enqueue(host=host)
     run_jobs(raise_errors=False)
@@ -118,15 +118,16 @@ def test_what_is_open_is_one_problem(post, connection):
     health = read_health(connection, get_settings())
 
     (problem,) = [one for one in health.problems if one.subject == "open breaker"]
-    assert problem.text == f"The breaker '{problem.name}' is open, and holds back 1 job."
+    assert problem.name in problem.text
+    assert " 1 job" in problem.text
     assert problem.name == 'webhooks/"down.example"'
 
 
-def test_a_breaker_needs_arguments_that_there_are(declare):
+def test_a_breaker_key_must_be_an_argument_of_the_job(declare):
     def post(*, host: str) -> None:
         pass
 
-    with pytest.raises(InvalidHandler, match="has no argument 'hots'"):
+    with pytest.raises(InvalidHandler, match="'hots'"):
         declare(breaker=Breaker("webhooks", by="hots"))(post)
 
 

@@ -1,4 +1,4 @@
-"""The kit in Django's own test cases."""
+"""The test helpers in Django's own test case classes."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def make_group(name: str) -> None:
 
 
 class InATransaction(TestCase):
-    """What is enqueued once for all tests is there in each."""
+    """A job enqueued in setUpTestData exists in every test."""
 
     @classmethod
     def setUpTestData(cls):

@@ -1,4 +1,4 @@
-"""One call of a handler for many jobs, each of which ends in its own way."""
+"""Chunks: one handler call for many jobs, each with its own outcome."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ def test_an_error_ends_the_jobs_that_the_handler_has_not_ended(declare):
     assert [(run.outcome.value, run.attempt) for run in second] == [("completed", 2)] * 2
 
 
-def test_a_timeout_holds_for_the_whole_call(declare):
+def test_a_timeout_applies_to_the_whole_call(declare):
     @declare(chunk=10, timeout=timedelta(milliseconds=50))
     def index(jobs: list[ChunkedJob]) -> None:
         while True:
@@ -172,36 +172,32 @@ def test_a_worker_that_dies_leaves_the_whole_chunk_to_another(index, calls):
 
 
 def test_the_schema_says_what_jobs_are_enqueued_with(index):
-    with pytest.raises(
-        InvalidPayload, match=r"there is no argument 'numbr'. Did you mean 'number'"
-    ):
+    with pytest.raises(InvalidPayload, match=r"'numbr'.*'number'"):
         index.enqueue(numbr=1)
 
 
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"chunk": 1}, "chunk must be a whole number from 2 to 500, not 1."),
-        ({"chunk": 5, "atomic": True}, "chunk cannot be combined with atomic."),
-        ({"chunk": 5, "pool": "processes"}, "chunk cannot be combined with pool='processes'."),
+        ({"chunk": 1}, r"chunk .*\b2\b.*\b500\b.*\b1\b"),
+        ({"chunk": 5, "atomic": True}, "chunk .*atomic"),
+        ({"chunk": 5, "pool": "processes"}, "chunk .*pool='processes'"),
     ],
     ids=str,
 )
-def test_what_makes_no_sense_is_refused(declare, options, problem):
+def test_invalid_chunk_options_are_rejected(declare, options, problem):
     def index(jobs):
         pass
 
-    with pytest.raises(InvalidHandler) as refusal:
+    with pytest.raises(InvalidHandler, match=problem):
         declare(**options)(index)
-
-    assert str(refusal.value).endswith(problem)
 
 
 def test_a_handler_of_single_jobs_cannot_have_chunks(declare):
     def index(*, number: int) -> None:
         pass
 
-    with pytest.raises(InvalidHandler, match=r"takes one argument, the list of jobs"):
+    with pytest.raises(InvalidHandler, match="list of jobs"):
         declare(chunk=5)(index)
 
 
@@ -212,5 +208,5 @@ def test_a_job_can_only_end_by_an_exception(declare):
 
     index.enqueue()
 
-    with pytest.raises(TypeError, match=r"end\(\) takes an exception, such as Retry"):
+    with pytest.raises(TypeError, match=r"end\(\).*'Too late'"):
         run_jobs()

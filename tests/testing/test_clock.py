@@ -1,4 +1,4 @@
-"""Time passes for jobs."""
+"""Advancing time for jobs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.app.jobs import noop
 pytestmark = pytest.mark.django_db
 
 
-def test_every_instant_moves_by_the_duration():
+def test_every_timestamp_moves_by_the_duration():
     job = factories.running_job(expires_at=factories.server_now())
     before = {**vars(job)}
 
@@ -57,12 +57,12 @@ def test_a_duration_may_be_text(text, duration):
 @pytest.mark.parametrize(
     "value", ["", "2", "h", "2 months", "2mh", "-2h", "0s", 2, None, timedelta(0)], ids=repr
 )
-def test_anything_else_is_refused(value):
+def test_an_invalid_duration_is_rejected(value):
     with pytest.raises(ValueError, match="such as '90s'"):
         parse_duration(value)
 
 
-def test_a_pause_runs_out(db):
+def test_a_pause_expires(db):
     pause(None, "default", until=timezone.now() + timedelta(hours=1))
     noop.enqueue()
     assert run_jobs() == []

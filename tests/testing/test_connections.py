@@ -1,4 +1,4 @@
-"""Handlers in a test see the database as a worker's thread does, in whatever transaction."""
+"""In any kind of test, handlers see the database as they would in a worker."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def names():
     return sorted(Group.objects.values_list("name", flat=True))
 
 
-def test_a_query_that_fails_spoils_nothing():
+def test_a_failed_query_does_not_break_later_ones():
     with worker_connections():
         Group.objects.create(name="one")
         with pytest.raises(IntegrityError):
@@ -65,7 +65,7 @@ def test_an_atomic_block_commits_or_rolls_back_as_a_whole():
     assert names() == ["kept"]
 
 
-def test_a_savepoint_in_an_atomic_block_is_undone_alone():
+def test_a_savepoint_in_an_atomic_block_rolls_back_alone():
     with worker_connections(), transaction.atomic():
         Group.objects.create(name="kept")
         with undone():
@@ -112,7 +112,7 @@ def test_rows_are_locked_in_a_transaction_only():
             assert Group.objects.select_for_update().get().name == "one"
 
 
-def test_references_are_checked_at_commit():
+def test_foreign_keys_are_checked_at_commit():
     user = User.objects.create(username="somebody")
 
     with worker_connections():
@@ -120,7 +120,7 @@ def test_references_are_checked_at_commit():
             User.groups.through.objects.create(user=user, group_id=0)
         with pytest.raises(IntegrityError), transaction.atomic():
             User.groups.through.objects.create(user=user, group_id=0)
-        # The other way round, within a transaction, is right.
+        # The opposite order is valid inside a transaction.
         with transaction.atomic():
             User.groups.through.objects.create(user=user, group_id=2**30)
             Group.objects.create(pk=2**30, name="late")
@@ -128,7 +128,7 @@ def test_references_are_checked_at_commit():
     assert user.groups.get().name == "late"
 
 
-def test_a_transaction_that_is_left_open_is_undone():
+def test_a_transaction_left_open_is_rolled_back():
     with worker_connections():
         transaction.set_autocommit(False)
         Group.objects.create(name="kept")
@@ -138,7 +138,7 @@ def test_a_transaction_that_is_left_open_is_undone():
     assert names() == ["kept"]
 
 
-def test_closing_a_connection_leaves_that_of_the_test():
+def test_closing_a_connection_does_not_close_the_test_connection():
     Group.objects.create(name="before")
     own = connections["default"].connection
 
@@ -152,7 +152,7 @@ def test_closing_a_connection_leaves_that_of_the_test():
     assert names() == ["after", "before"]
 
 
-def test_rows_can_be_read_in_parts():
+def test_server_side_cursors_work():
     with worker_connections():
         found = [permission.pk for permission in Permission.objects.iterator(chunk_size=2)]
 
@@ -179,7 +179,7 @@ def test_a_wrapper_of_the_test_sees_the_queries():
     assert len(seen) == 1
 
 
-def test_an_error_in_the_block_comes_out():
+def test_an_error_in_the_block_propagates():
     with pytest.raises(DatabaseError), worker_connections():
         raise DatabaseError
 
@@ -188,7 +188,7 @@ def test_an_error_in_the_block_comes_out():
 
 @pytest.fixture
 def sqlite(monkeypatch, django_db_blocker):
-    """Return an alias of a database of another kind, with a transaction of the test's open."""
+    """Return the alias of a non-PostgreSQL database with an open test transaction."""
     configured = {**connections["default"].settings_dict, "NAME": ":memory:", "OPTIONS": {}}
     engine = "django.db.backends.sqlite3"
     monkeypatch.setitem(connections.settings, "in memory", {**configured, "ENGINE": engine})
@@ -202,7 +202,7 @@ def sqlite(monkeypatch, django_db_blocker):
         del connections["in memory"]
 
 
-def test_a_database_of_another_kind_is_treated_alike(sqlite):
+def test_other_database_backends_work_too(sqlite):
     def write(text):
         with connections[sqlite].cursor() as cursor:
             cursor.execute("INSERT INTO notes VALUES (%s)", [text])

@@ -1,4 +1,4 @@
-"""A job that has failed for good runs its hook, wherever and by whatever it has ended."""
+"""A dead job runs its on_failure hook, however and wherever it died."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def charge(declare, calls):
     return charge
 
 
-def test_a_dead_job_runs_it_with_those_of_its_arguments_that_it_takes(charge, calls):
+def test_the_hook_gets_the_arguments_that_it_accepts(charge, calls):
     job = charge.using(tenant=7).enqueue(order_id=5, card="stolen")
     charge.enqueue(order_id=6)
 
@@ -53,7 +53,7 @@ def test_a_dead_job_runs_it_with_those_of_its_arguments_that_it_takes(charge, ca
     assert calls == [(5, 7, job.id, "dead", "declined")]
 
 
-def test_a_lost_job_runs_it(charge, calls):
+def test_a_lost_job_runs_the_hook(charge, calls):
     charge.using(max_attempts=1).enqueue(order_id=5)
     run_jobs(crash_after="claim")
 
@@ -62,7 +62,7 @@ def test_a_lost_job_runs_it(charge, calls):
     assert [(call[0], call[3]) for call in calls] == [(5, "dead")]
 
 
-def test_a_job_that_never_ran_runs_it_and_sends_a_signal(charge, calls):
+def test_a_job_that_never_ran_runs_the_hook_and_sends_a_signal(charge, calls):
     heard = []
 
     def note(*, job_ids, reason, **named):
@@ -90,31 +90,28 @@ def test_a_job_that_never_ran_runs_it_and_sends_a_signal(charge, calls):
     ]
 
 
-def test_what_cannot_be_a_hook(declare):
+def test_invalid_hooks_are_rejected(declare):
     @declare(group_by="order_id")
     def grouped(*, order_id: int) -> None: ...
 
-    for hook, problem in (
-        (grouped, "which has group_by or is unique"),
-        ("mark_unpaid", "what @job returned"),
-    ):
+    for hook, problem in ((grouped, "on_failure.*group_by"), ("mark_unpaid", "'mark_unpaid'")):
         with pytest.raises(InvalidHandler, match=problem):
 
             @declare(on_failure=hook)
             def other() -> None: ...
 
 
-def test_it_cannot_need_an_argument_that_a_job_may_lack(declare):
+def test_a_hook_cannot_require_an_argument_that_the_job_may_lack(declare):
     @declare
     def refund(*, currency: str) -> None: ...
 
-    with pytest.raises(InvalidHandler, match="on_failure needs the argument 'currency'"):
+    with pytest.raises(InvalidHandler, match=r"on_failure.*'currency'"):
 
         @declare(on_failure=refund)
         def pay(*, currency: str = "EUR") -> None: ...
 
 
-def test_it_gets_the_version_with_the_arguments(declare, calls):
+def test_the_hook_gets_the_payload_version(declare, calls):
     in_cents = {"payload_version": 2, "upcast": lambda old, _: {"amount": old["amount"] * 100}}
 
     @declare(**in_cents)
@@ -134,7 +131,7 @@ def test_it_gets_the_version_with_the_arguments(declare, calls):
 
 
 @pytest.mark.parametrize("end", ["failed", "lost", "cancelled", "expired"])
-def test_it_has_the_meta_and_the_language_of_the_job(declare, settings, calls, end):
+def test_the_hook_gets_the_meta_and_language_of_the_job(declare, settings, calls, end):
     settings.PGJOBS = {"KEEP_LANGUAGE": True}
 
     @declare

@@ -38,7 +38,7 @@ def test_the_log_of_a_failed_attempt_is_kept(declare):
     assert second.endswith(" WARNING shop.stock: line 1")
 
 
-def test_an_async_handler_is_told_apart_from_others(declare):
+def test_concurrent_async_handlers_have_separate_logs(declare):
     @declare
     async def count(*, number: int) -> None:
         await asyncio.to_thread(logger.warning, "number %s", number)
@@ -62,7 +62,7 @@ def test_an_async_handler_is_told_apart_from_others(declare):
         ("all", "none", False),
     ],
 )
-def test_the_log_of_a_success_is_kept_where_that_is_wanted(declare, setting, option, is_kept):
+def test_the_log_of_a_success_is_kept_if_configured(declare, setting, option, is_kept):
     @declare(keep_logs=option)
     def count() -> None:
         logger.warning("done")
@@ -86,7 +86,7 @@ def test_nothing_is_written_where_logs_are_not_kept(declare):
     assert JobAttempt.objects.get().log is None
 
 
-def test_of_a_long_log_the_end_is_kept(declare):
+def test_a_long_log_keeps_its_end(declare):
     failing(declare).enqueue(lines=10 * MOST_ENTRIES)
 
     run_jobs(raise_errors=False)
@@ -114,7 +114,7 @@ def test_a_log_of_long_entries_has_a_bound_too(declare):
     assert log.endswith("no \\x00 NUL")
 
 
-def test_the_jobs_of_a_chunk_have_logged_together(declare):
+def test_the_jobs_of_a_chunk_share_their_log(declare):
     @declare(chunk=5)
     def count(jobs: list[ChunkedJob]) -> None:
         logger.warning("%s jobs", len(jobs))

@@ -8,7 +8,7 @@ from django.db import connection
 from tests.app.jobs import noop
 
 
-def test_a_fixture_has_the_kit_and_lets_a_test_use_the_database(pgjobs):
+def test_the_fixture_returns_the_helpers_and_allows_database_access(pgjobs):
     noop.enqueue()
 
     pgjobs.assert_enqueued(noop)

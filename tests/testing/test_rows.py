@@ -20,7 +20,7 @@ pytestmark = pytest.mark.django_db
 
 
 @pytest.mark.parametrize("status", JobStatus.values)
-def test_a_job_can_be_had_in_each_state(status):
+def test_a_job_can_be_created_in_each_state(status):
     job = make_job(add.using(queue="sums", tenant=3), status, 1, right=2)
 
     assert (job.status, job.queue_name, job.tenant_id) == (status, "sums", 3)
@@ -29,7 +29,7 @@ def test_a_job_can_be_had_in_each_state(status):
 
 
 @pytest.mark.parametrize("status", JobStatus.values)
-def test_nothing_is_made_that_could_not_be(status):
+def test_created_jobs_satisfy_the_invariants(status):
     make_job(noop, status)
 
     assert check_invariants(connection.connection) == []
@@ -41,14 +41,14 @@ def test_a_delayed_job_keeps_its_delay():
     assert job.scheduled_at - job.created_at == timedelta(days=2)
 
 
-def test_neither_a_pause_nor_a_cap_is_in_the_way():
+def test_pauses_and_caps_do_not_interfere():
     operations.pause(None, "default")
     factories.TenantConfigFactory(tenant_id=1, max_concurrent_jobs=0)
 
     assert make_job(noop.using(tenant=1), "running").status == "running"
 
 
-def test_a_job_goes_on_from_its_state():
+def test_a_job_continues_from_its_state():
     running = make_job(noop, "running")
     failed = make_job(noop, "failed")
 
@@ -57,7 +57,7 @@ def test_a_job_goes_on_from_its_state():
     assert {run.id: run.attempt for run in run_jobs()} == {running.id: 2, failed.id: 2}
 
 
-def test_what_cannot_be_is_refused():
+def test_invalid_input_is_rejected():
     with pytest.raises(ValueError, match="'done' is not a valid JobStatus"):
         make_job(noop, "done")
     with pytest.raises(InvalidPayload):

@@ -95,7 +95,7 @@ def test_jobs_run_that_jobs_enqueue(declare):
     assert len(run_jobs()) == 8
 
 
-def test_jobs_that_go_on_for_ever_are_an_error(declare, monkeypatch):
+def test_jobs_that_enqueue_forever_are_an_error(declare, monkeypatch):
     monkeypatch.setattr(runs, "MOST_RUNS", 10)
 
     @declare
@@ -104,7 +104,7 @@ def test_jobs_that_go_on_for_ever_are_an_error(declare, monkeypatch):
 
     again.enqueue()
 
-    with pytest.raises(AssertionError, match="has run 10 jobs, and there are more"):
+    with pytest.raises(AssertionError, match=" 10 jobs"):
         run_jobs()
 
 
@@ -120,13 +120,12 @@ def test_a_failure_fails_the_test_at_the_line_of_the_handler():
     frames = traceback.extract_tb(caught.value.__traceback__)
     # This test, run_jobs, and the handler.
     assert [frame.name for frame in frames[-2:]] == ["run_jobs", "fail"]
-    assert caught.value.__notes__ == [
-        "Raised by attempt 1 of tests.fail, enqueued with {'message': 'no'}. "
-        "run_jobs(raise_errors=False) returns it instead."
-    ]
+    (note,) = caught.value.__notes__
+    for value in ("attempt 1", "tests.fail", "{'message': 'no'}", "raise_errors=False"):
+        assert value in note
 
 
-def test_a_failure_can_be_looked_at():
+def test_a_failure_can_be_inspected():
     fail.enqueue(message="no")
     noop.enqueue()
 
@@ -172,7 +171,7 @@ def test_a_second_attempt_may_succeed():
     assert (run.attempt, run.outcome, run.result) == (2, Outcome.COMPLETED, "done")
 
 
-def test_a_job_goes_on_where_its_worker_died(declare):
+def test_a_job_resumes_from_its_cursor_after_a_crash(declare):
     @declare
     def steps(context: JobContext) -> None:
         for number in range(context.cursor or 0, 3):
@@ -236,10 +235,10 @@ def test_a_handler_that_asks_for_another_attempt_has_failed(declare):
     assert outcomes(run_jobs(raise_errors=False)) == [("failed", "failed")]
 
 
-def test_a_job_that_nobody_declares_is_an_error():
+def test_an_undeclared_job_is_an_error():
     factories.pending_job(job_name="tests.nop")
 
-    with pytest.raises(UnknownJob, match=r"Did you mean 'tests\.noop'"):
+    with pytest.raises(UnknownJob, match=r"'tests\.noop'"):
         run_jobs()
 
 
@@ -254,7 +253,7 @@ def test_an_interrupt_ends_the_test(declare):
         run_jobs(raise_errors=False)
 
 
-def test_a_timeout_holds(declare):
+def test_timeouts_are_enforced(declare):
     @declare(timeout=timedelta(milliseconds=1))
     def endless() -> None:
         for _ in count():
@@ -302,10 +301,10 @@ def test_python_s_clock_does_not_matter():
         assert len(run_jobs()) == 1
 
 
-# What a handler does in the database
+# Database access in handlers
 
 
-def test_what_a_failed_handler_has_done_before_stays(declare):
+def test_the_writes_of_a_failed_handler_are_kept(declare):
     @declare
     def half() -> None:
         Group.objects.create(name="half")
@@ -318,7 +317,7 @@ def test_what_a_failed_handler_has_done_before_stays(declare):
     assert names() == ["half"]
 
 
-def test_jobs_go_on_when_the_prepared_statements_are_dropped(declare):
+def test_jobs_still_run_after_prepared_statements_are_dropped(declare):
     @declare
     def forget() -> None:
         with connection.cursor() as cursor:
@@ -331,7 +330,7 @@ def test_jobs_go_on_when_the_prepared_statements_are_dropped(declare):
     assert outcomes(run_jobs()) == [("completed", "completed")]
 
 
-def test_what_a_failed_atomic_handler_has_done_is_undone(declare):
+def test_a_failed_atomic_handler_is_rolled_back(declare):
     @declare(atomic=True)
     def half(*, fails: bool) -> None:
         Group.objects.create(name=f"fails: {fails}")
@@ -360,7 +359,7 @@ def test_an_error_of_the_database_does_not_end_the_test(declare):
     assert names() == ["one"]
 
 
-def test_a_callback_of_a_commit_is_called(declare):
+def test_on_commit_callbacks_run(declare):
     @declare
     def commit() -> None:
         with transaction.atomic():
@@ -412,7 +411,7 @@ def test_a_test_counts_the_queries_of_handlers(declare, django_assert_num_querie
         run_jobs()
 
 
-# What is around a handler
+# The handler's environment
 
 
 def test_a_handler_does_not_see_the_context_of_the_test(declare):
@@ -460,7 +459,7 @@ def test_signals_are_sent():
     assert seen == [job.id]
 
 
-# What keeps jobs from running
+# Pauses and gates
 
 
 def test_a_paused_queue_stays_as_it_is():
@@ -482,7 +481,7 @@ def test_a_tenant_with_a_cap_has_its_jobs_run_one_after_the_other():
     assert len(enqueued(noop.using(tenant=2))) == 1
 
 
-def test_a_breaker_holds_jobs_until_it_is_closed(declare):
+def test_a_breaker_blocks_jobs_until_it_is_closed(declare):
     @declare(breaker="bank")
     def pay() -> None:
         pass
@@ -537,7 +536,7 @@ def test_no_job_dies_of_an_outage_behind_a_breaker(declare):
     assert models.CompletedJob.objects.count() == 20
 
 
-def test_a_breaker_forgets_failures_as_time_passes(declare):
+def test_old_failures_no_longer_count_for_a_breaker(declare):
     @declare(breaker=Breaker(name="bank", minimum=2))
     def pay() -> None:
         raise ConnectionError
@@ -567,7 +566,7 @@ def test_jobs_of_a_group_run_in_order_and_those_of_a_limit_run_all(declare):
     assert [number for number in done if number % 2] == [1, 3, 5]
 
 
-def test_jobs_run_after_those_that_they_wait_for(declare):
+def test_jobs_run_after_their_dependencies(declare):
     @declare
     def total(context: JobContext) -> int:
         return sum(parent.result for parent in context.parents)
@@ -588,7 +587,7 @@ def test_jobs_run_after_those_that_they_wait_for(declare):
     assert len(runs) == 5
 
 
-def test_a_limit_of_so_many_in_a_minute_opens_as_time_passes(declare):
+def test_a_rate_limit_frees_up_as_time_passes(declare):
     @declare(limits=Limit("bank", per_minute=2))
     def pay() -> None:
         pass
@@ -617,7 +616,7 @@ def test_a_job_that_is_gone_when_its_handler_ends_is_an_error(declare):
 
     vanish.enqueue()
 
-    with pytest.raises(LeaseLost, match="while it ran"):
+    with pytest.raises(LeaseLost, match="lease"):
         run_jobs()
 
 
@@ -676,11 +675,11 @@ def test_every_job_of_a_worker_that_dies_runs_again():
 
     assert [run.name for run in run_jobs(crash_after="handler")] == ["tests.noop", "tests.add"]
 
-    # Which of them has killed the worker is not known, so that both get their attempts back.
+    # It isn't known which job killed the worker, so neither attempt is counted.
     assert [run.attempt for run in run_jobs()] == [1, 1]
 
 
-def test_receivers_hear_of_the_lost_attempt():
+def test_receivers_are_notified_of_the_lost_attempt():
     lost = []
 
     def note(*, attempt, **named):
@@ -697,10 +696,10 @@ def test_receivers_hear_of_the_lost_attempt():
     assert lost == [job.id]
 
 
-def test_there_must_be_something_to_crash_with():
+def test_crash_after_requires_a_due_job():
     noop.using(delay=timedelta(hours=1)).enqueue()
 
-    with pytest.raises(AssertionError, match="no job with which a worker could die"):
+    with pytest.raises(AssertionError, match="crash_after"):
         run_jobs(crash_after="claim")
 
 

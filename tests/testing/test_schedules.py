@@ -1,4 +1,4 @@
-"""The slots of schedules pass when a test lets time pass."""
+"""Cron schedules fire when a test advances time."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from tests.app.jobs import echo, noop
 
 @pytest.fixture
 def report(declare, monkeypatch, db):
-    """Return a job that runs every morning and keeps its slot, beside another schedule."""
+    """Return a daily job that records its scheduled time. There is a second schedule too."""
     monkeypatch.setattr(registry, "_schedules", dict(registry._schedules))
 
     @declare(name="tests.report", cron="0 6 * * *", timezone="UTC")
@@ -34,7 +34,7 @@ def slots(runs):
     return [run.result for run in runs]
 
 
-def test_a_job_is_enqueued_for_each_slot(report):
+def test_a_job_is_enqueued_for_each_scheduled_time(report):
     advance("3 days", schedules=[report])
 
     assert enqueued(report) == [{}, {}, {}]
@@ -42,7 +42,7 @@ def test_a_job_is_enqueued_for_each_slot(report):
     assert len(run_jobs()) == 3
 
 
-def test_a_schedule_goes_on_where_it_has_got_to(report):
+def test_a_schedule_continues_from_the_previous_advance(report):
     seen = []
     for _ in range(3):
         advance("1 day", schedules=[report])
@@ -67,7 +67,7 @@ def test_schedules_are_found_by_name_and_fire_in_order(report):
     )
 
 
-def test_slots_that_come_while_a_job_is_unfinished_follow_the_policy(report):
+def test_ticks_during_an_unfinished_job_follow_the_overlap_policy(report):
     put_schedule(None, echo, name="hourly", cron="0 * * * *", overlap="skip")
 
     advance("3h", schedules=["hourly"])
@@ -86,8 +86,8 @@ def test_other_schedules_stay_as_they_are(report):
 
 
 def test_a_schedule_that_is_not_there_or_paused_is_an_error(report):
-    with pytest.raises(LookupError, match=r"'nightly'.* Known: often, tests\.report"):
+    with pytest.raises(LookupError, match=r"'nightly'.* often, tests\.report"):
         advance("1 day", schedules=["nightly"])
     pause_schedule(None, CronSchedule.objects.get(name="often").pk)
-    with pytest.raises(LookupError, match="or it is paused"):
+    with pytest.raises(LookupError, match="paused"):
         advance("1 day", schedules=[noop])

@@ -155,5 +155,5 @@ def test_an_atomic_coroutine_is_rejected():
     async def handler():
         pass
 
-    with pytest.raises(InvalidHandler, match=r"atomic.* def\b"):
+    with pytest.raises(InvalidHandler, match=r"atomic.*sync"):
         JobDefinition(name="tests.atomic", function=handler, atomic=True)
