@@ -1,8 +1,8 @@
 """Three schedulers in processes of their own, killed at random while a clock runs.
 
 ``python -m tests.maintenance.simulation SEED`` forks schedulers that take the time from a table,
-and moves that time on over a thousand minutes: in steps, some long, some of them backwards.
-At random moments it stops a scheduler, sees whether that has written and not committed, kills it,
+and advances that time by a thousand minutes, in steps that are sometimes long or backward.
+At random moments it stops a scheduler, checks whether it has uncommitted writes, kills it,
 and starts another. It prints how many it killed, and how many of them in a transaction.
 """
 
@@ -26,7 +26,7 @@ KILLS = 100
 
 
 def schedule_for_ever(conninfo: str) -> None:
-    """Fire what is due by the clock of the table, until killed."""
+    """Fire the schedules that are due by the simulated clock, until killed."""
     from django_pgjobs.definitions.registry import Registry
     from django_pgjobs.definitions.schedules.slots import Defaults
     from django_pgjobs.maintenance.scheduler import Scheduler
@@ -75,7 +75,7 @@ def times(chance: random.Random):
 
 
 def run(conninfo: str, seed: int) -> None:
-    """Run the clock and kill schedulers until every slot has come and enough were killed."""
+    """Run the clock and kill schedulers until every tick has passed and enough were killed."""
     chance = random.Random(seed)
     connection = psycopg.connect(conninfo, autocommit=True)
     pids = [fork(conninfo) for _ in range(SCHEDULERS)]

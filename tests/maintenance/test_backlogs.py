@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.maintenance.epochs import EpochKeeper
-from django_pgjobs.maintenance.pending_epochs import MOST_KEPT
+from django_pgjobs.maintenance.pending_epochs import MAX_KEPT
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.maintenance.epochs import (
     move_epoch,
@@ -27,7 +27,7 @@ LONG = 30
 
 @pytest.fixture
 def keep(connection, forgotten) -> EpochKeeper:
-    """Return a keeper that has begun, while something holds back vacuum."""
+    """Return a keeper that has already run while something holds back vacuum."""
     keep = keeper()
     keep.run_once(connection, batch_size=100)
     return keep
@@ -46,14 +46,14 @@ def claim(connection, limit: int) -> list[int]:
 
 
 def keep_backlog(keep, connection) -> None:
-    """Make a long backlog, and have it kept."""
+    """Create a long backlog, and make the keeper keep its epoch."""
     factories.pending_jobs(LONG)
     claims(connection, 20)
     keep.run_once(connection, batch_size=100)
     assert live(connection) == (2, 2)
 
 
-def test_it_stays_where_it_is_and_is_claimed_from_there(connection, keep):
+def test_a_long_backlog_stays_in_its_epoch_and_is_claimed_from_there(connection, keep):
     keep_backlog(keep, connection)
 
     assert set(ActiveJob.objects.values_list("epoch", flat=True)) == {1}
@@ -61,7 +61,7 @@ def test_it_stays_where_it_is_and_is_claimed_from_there(connection, keep):
     assert len(claim(connection, LONG)) == LONG
 
 
-def test_a_short_one_is_moved(connection, keep):
+def test_a_short_backlog_is_moved(connection, keep):
     factories.pending_jobs(15)
     claims(connection, 20)
 
@@ -71,7 +71,7 @@ def test_a_short_one_is_moved(connection, keep):
     assert kept(connection) == 0
 
 
-def test_one_more_is_kept_after_four_times_as_many_claims(connection, keep):
+def test_another_epoch_is_kept_after_four_times_as_many_claims(connection, keep):
     keep_backlog(keep, connection)
     factories.pending_jobs(2 * LONG)
     claims(connection, LONG)
@@ -84,8 +84,8 @@ def test_one_more_is_kept_after_four_times_as_many_claims(connection, keep):
     assert (live(connection), kept(connection)) == ((3, 3), 2)
 
 
-def test_there_are_never_more_than_a_few(connection, keep):
-    for _ in range(MOST_KEPT):
+def test_the_number_of_kept_epochs_is_bounded(connection, keep):
+    for _ in range(MAX_KEPT):
         factories.pending_job()
         written = write_floors(connection, epoch=move_epoch(connection))
         use_floors(connection, generation=written.generation)
@@ -97,10 +97,10 @@ def test_there_are_never_more_than_a_few(connection, keep):
     claims(connection, LONG)
     keep.run_once(connection, batch_size=100)
 
-    assert (live(connection), kept(connection)) == (low, MOST_KEPT)
+    assert (live(connection), kept(connection)) == (low, MAX_KEPT)
 
 
-def test_floors_are_written_again_when_there_have_been_claims(connection, keep):
+def test_floors_are_rewritten_after_claims(connection, keep):
     keep_backlog(keep, connection)
     before = generation(connection)
     keep.run_once(connection, batch_size=100)
@@ -113,7 +113,7 @@ def test_floors_are_written_again_when_there_have_been_claims(connection, keep):
     assert factories.query_value("SELECT count(DISTINCT generation) FROM claim_floors") == 1
 
 
-def test_once_it_has_been_claimed_nothing_of_it_is_kept(connection, keep):
+def test_a_fully_claimed_epoch_is_no_longer_kept(connection, keep):
     keep_backlog(keep, connection)
     claim(connection, LONG - 1)
     keep.run_once(connection, batch_size=100)
@@ -126,7 +126,7 @@ def test_once_it_has_been_claimed_nothing_of_it_is_kept(connection, keep):
     assert factories.query_value("SELECT count(*) FROM claim_floors") == 0
 
 
-def test_a_commit_before_its_floors_is_found(connect, connection, keep):
+def test_a_late_commit_below_the_floors_is_found(connect, connection, keep):
     producer = connect()
     producer.execute("BEGIN")
     (late,) = producer.execute(ENQUEUE).fetchone()
@@ -141,7 +141,7 @@ def test_a_commit_before_its_floors_is_found(connect, connection, keep):
     assert claim(connection, 1) == [late]
 
 
-def test_another_process_goes_on_with_an_epoch_that_was_begun(connection, keep):
+def test_another_process_continues_with_a_started_epoch(connection, keep):
     factories.pending_jobs(LONG)
     move_epoch(connection)
     other = keeper()
@@ -152,7 +152,7 @@ def test_another_process_goes_on_with_an_epoch_that_was_begun(connection, keep):
     assert len(claim(connection, LONG)) == LONG
 
 
-def test_another_process_goes_on_with_floors_that_were_not_used(connection, keep):
+def test_another_process_continues_with_unused_floors(connection, keep):
     factories.pending_jobs(LONG)
     write_floors(connection, epoch=move_epoch(connection))
     other = keeper()
@@ -163,8 +163,8 @@ def test_another_process_goes_on_with_floors_that_were_not_used(connection, keep
     assert len(claim(connection, LONG)) == LONG
 
 
-def test_whoever_finds_floors_of_somebody_else_looks_through_all(connection, keep):
-    """A leader that was paused, and has written floors that know less."""
+def test_finding_the_floors_of_another_process_causes_a_full_scan(connection, keep):
+    """A leader that was paused has written outdated floors."""
     keep_backlog(keep, connection)
     use_floors(connection, generation=generation(connection) + 5)
     assert claim(connection, 1) == []

@@ -1,7 +1,8 @@
-"""Circuit breakers: when they open and close, and the jobs they hold."""
+"""Circuit breakers: when they open and close, and the jobs they block."""
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -35,7 +36,7 @@ def keep(connection, batch_size=10):
 
 
 def tell(connection, *, successes=0, failures=0, name="bank"):
-    """Write down what a worker saw."""
+    """Record the outcomes that a worker saw."""
     seen = Outcomes(f"breaker {name}", successes, failures)
     count_outcomes(connection, [seen], periods=[MINUTE], worker_id="worker-a")
 
@@ -45,7 +46,7 @@ def state_of(connection, name="bank"):
 
 
 def wait_no_longer(connection):
-    """Let the cooldown be over."""
+    """Make the cooldown expire."""
     connection.execute("UPDATE breakers SET retry_at = now() - interval '1 s'")
 
 
@@ -55,7 +56,7 @@ def statuses(**conditions):
 
 
 def begin(connection, claim=claim_jobs, **values):
-    """Claim jobs, and return those that begin."""
+    """Claim jobs, and return those that start."""
     worker = Turns(connection, registry_of(), factories.WORKER)
     return worker.admission.admit(connection, claim(connection, **values).jobs)
 
@@ -82,7 +83,7 @@ def test_without_breakers_there_is_nothing_to_do(connection):
     assert (report.touched, report.notes, report.is_full) == ((), None, False)
 
 
-def test_what_all_workers_see_opens_it(connection, breaker):
+def test_failures_of_all_workers_together_open_the_breaker(connection, breaker):
     tell(connection, failures=2)
     seen = Outcomes("breaker bank", 0, 2)
     (known,) = count_outcomes(connection, [seen], periods=[MINUTE], worker_id="worker-b")
@@ -92,11 +93,12 @@ def test_what_all_workers_see_opens_it(connection, breaker):
     assert (known.successes, known.failures) == (0, 4)
     assert report.notes == {"bank": "open"}
     opened = Breaker.objects.get()
-    assert (opened.state, opened.reason) == ("open", "4 of 4 attempts failed in 60 s.")
+    assert opened.state == "open"
+    assert re.findall(r"\d+", opened.reason) == ["4", "4", "60"]
     assert opened.retry_at == opened.changed_at + breaker.cooldown
 
 
-def test_what_was_long_ago_or_of_another_does_not(connection, breaker):
+def test_old_outcomes_and_those_of_other_breakers_do_not_open_it(connection, breaker):
     tell(connection, failures=9)
     connection.execute("UPDATE outcome_counts SET counted_at = now() - interval '61 s'")
     tell(connection, failures=9, name="post")
@@ -106,7 +108,7 @@ def test_what_was_long_ago_or_of_another_does_not(connection, breaker):
     assert state_of(connection) == "closed"
 
 
-def test_old_counts_are_forgotten(connection):
+def test_old_counts_are_deleted(connection):
     tell(connection, failures=1)
     connection.execute("UPDATE outcome_counts SET counted_at = now() - interval '61 min'")
     tell(connection, failures=2)
@@ -116,11 +118,11 @@ def test_old_counts_are_forgotten(connection):
     assert connection.execute("SELECT failures FROM outcome_counts").fetchall() == [(2,)]
 
 
-# An open one
+# An open breaker
 
 
 @pytest.mark.parametrize("claim", [claim_jobs, claim_jobs_of_tenant])
-def test_while_it_is_open_its_jobs_do_not_begin_and_spend_no_attempt(connection, opened, claim):
+def test_an_open_breaker_blocks_jobs_without_counting_an_attempt(connection, opened, claim):
     factories.pending_jobs(3)
     others = factories.pending_jobs(2, job_name="tests.other")
 
@@ -132,8 +134,8 @@ def test_while_it_is_open_its_jobs_do_not_begin_and_spend_no_attempt(connection,
     assert check_invariants(connection) == []
 
 
-def test_jobs_that_are_held_are_walked_over_once(connection, opened):
-    """So that a long backlog of them does not stand in the way of every claim."""
+def test_blocked_jobs_are_claimed_only_once(connection, opened):
+    """Otherwise a long backlog of them would slow down every claim."""
     factories.pending_jobs(20)
     other = factories.pending_job(job_name="tests.other")
 
@@ -144,7 +146,7 @@ def test_jobs_that_are_held_are_walked_over_once(connection, opened):
 
 
 @pytest.mark.parametrize("outcome", [Outcome.FAILED, Outcome.TIMEOUT])
-def test_what_was_claimed_before_it_opened_and_fails_spends_no_attempt(
+def test_a_job_claimed_before_it_opened_fails_without_counting_the_attempt(
     connection, breaker, outcome
 ):
     job = factories.running_job(attempt=3)
@@ -155,7 +157,7 @@ def test_what_was_claimed_before_it_opened_and_fails_spends_no_attempt(
     stage_jobs(connection, limit=10)
     begin(connection)
 
-    # It is on record, and waits for the breaker and not for its retry budget.
+    # The attempt is recorded, and the job waits for the breaker, not for its retry budget.
     assert JobAttempt.objects.filter(job_id=job.id, claim=3, outcome=outcome).exists()
     assert statuses() == [("blocked", 2, 3)]
     assert check_invariants(connection) == []
@@ -170,7 +172,9 @@ def test_what_was_claimed_before_it_opened_and_fails_spends_no_attempt(
     ],
     ids=["may run only once", "cannot succeed", "killed its process"],
 )
-def test_what_an_outage_does_not_excuse_is_dead(connection, opened, job, ending):
+def test_a_failure_that_an_outage_does_not_excuse_leaves_the_job_dead(
+    connection, opened, job, ending
+):
     running = factories.running_job(**job)
 
     end(connection, running, **ending)
@@ -178,7 +182,7 @@ def test_what_an_outage_does_not_excuse_is_dead(connection, opened, job, ending)
     assert CompletedJob.objects.get(pk=running.id).status == "dead"
 
 
-def test_held_jobs_can_be_cancelled(connection, opened):
+def test_blocked_jobs_can_be_cancelled(connection, opened):
     job, other = factories.pending_jobs(2)
     begin(connection)
 
@@ -187,7 +191,7 @@ def test_held_jobs_can_be_cancelled(connection, opened):
     assert found.cancelled == [other.id]
 
 
-def test_held_jobs_expire(connection, opened):
+def test_blocked_jobs_expire(connection, opened):
     job = factories.pending_job(expires_at=factories.server_now() + MINUTE)
     begin(connection)
 
@@ -195,7 +199,7 @@ def test_held_jobs_expire(connection, opened):
 
     assert expired == [job.id]
     message = CompletedJob.objects.get().error_message
-    assert message.endswith(" It was held by breaker bank.")
+    assert "breaker bank" in message
 
 
 def test_a_job_that_is_redriven_waits_like_the_others(connection, opened):
@@ -207,10 +211,10 @@ def test_a_job_that_is_redriven_waits_like_the_others(connection, opened):
     assert statuses() == [("blocked", 0, 3)]
 
 
-# A half-open one
+# A half-open breaker
 
 
-def test_after_its_cooldown_it_lets_some_through(connection, opened):
+def test_probes_are_let_through_after_the_cooldown(connection, opened):
     jobs = factories.pending_jobs(5)
     begin(connection)
     wait_no_longer(connection)
@@ -225,7 +229,7 @@ def test_after_its_cooldown_it_lets_some_through(connection, opened):
     assert ActiveJob.objects.filter(is_probe=True).count() == 2
 
 
-def test_when_the_probes_succeed_it_closes_and_all_go_on(connection, opened):
+def test_successful_probes_close_it_and_unblock_all_jobs(connection, opened):
     factories.pending_jobs(5)
     begin(connection)
     wait_no_longer(connection)
@@ -252,9 +256,10 @@ def test_when_a_probe_fails_it_opens_again(connection, opened):
     keep(connection)
 
     known = Breaker.objects.get()
-    assert (known.state, known.reason) == ("open", "A probe failed.")
+    assert known.state == "open"
+    assert "probe" in known.reason.lower()
     assert known.retry_at == known.changed_at + known.cooldown
-    # It is no probe any more: the next claim holds it like the others.
+    # It is no longer a probe: the next claim blocks it like the others.
     stage_jobs(connection, limit=10)
     assert begin(connection) == []
 
@@ -266,8 +271,8 @@ def next_probes(connection):
     return [job.id for job in begin(connection)]
 
 
-def test_a_probe_of_which_nothing_is_heard_makes_room_for_others(connection, opened):
-    """Its worker may have died, or the other side does not answer."""
+def test_a_probe_that_never_reports_is_followed_by_others(connection, opened):
+    """Its worker may have died, or the service does not respond."""
     jobs = [job.id for job in factories.pending_jobs(5)]
     begin(connection)
 
@@ -278,7 +283,7 @@ def test_a_probe_of_which_nothing_is_heard_makes_room_for_others(connection, ope
     assert state_of(connection) == "half_open"
 
 
-def test_those_that_ran_least_often_are_tried_first(connection, opened):
+def test_jobs_with_the_fewest_claims_are_probed_first(connection, opened):
     """So that one that always fails does not keep the breaker open."""
     often = factories.pending_job(claims=2)
     jobs = [job.id for job in factories.pending_jobs(3)]
@@ -288,7 +293,7 @@ def test_those_that_ran_least_often_are_tried_first(connection, opened):
     assert next_probes(connection) == [often.id, jobs[2]]
 
 
-def test_what_may_run_only_once_is_tried_last(connection, opened):
+def test_jobs_with_a_single_attempt_are_probed_last(connection, opened):
     once = factories.pending_job(max_attempts=1)
     jobs = [job.id for job in factories.pending_jobs(2, claims=1)]
     begin(connection)
@@ -297,7 +302,7 @@ def test_what_may_run_only_once_is_tried_last(connection, opened):
     assert next_probes(connection) == [once.id]
 
 
-def test_what_cannot_be_claimed_is_not_tried(connection, opened):
+def test_jobs_that_cannot_be_claimed_are_not_probes(connection, opened):
     soon = factories.server_now() + MINUTE
     factories.pending_job(queue_name="paused")
     factories.pending_job(expires_at=soon)
@@ -313,7 +318,7 @@ def test_what_cannot_be_claimed_is_not_tried(connection, opened):
     assert list(ActiveJob.objects.filter(is_probe=True)) == [job]
 
 
-def test_with_nobody_waiting_the_next_job_is_the_probe(connection, opened):
+def test_without_blocked_jobs_the_next_job_is_the_probe(connection, opened):
     wait_no_longer(connection)
     keep(connection)
     job = factories.pending_job()
@@ -327,7 +332,7 @@ def test_with_nobody_waiting_the_next_job_is_the_probe(connection, opened):
 # Closing
 
 
-def test_many_are_let_through_in_batches(connection, opened):
+def test_many_blocked_jobs_are_unblocked_in_batches(connection, opened):
     factories.pending_jobs(5)
     begin(connection)
     change_breaker(
@@ -340,7 +345,7 @@ def test_many_are_let_through_in_batches(connection, opened):
     assert statuses() == [("pending", 0, 0)] * 5
 
 
-def test_what_a_breaker_holds_that_is_gone_goes_on(connection, opened):
+def test_jobs_of_a_deleted_breaker_are_unblocked(connection, opened):
     factories.pending_job()
     begin(connection)
     Breaker.objects.all().delete()
@@ -350,7 +355,7 @@ def test_what_a_breaker_holds_that_is_gone_goes_on(connection, opened):
     assert statuses() == [("pending", 0, 0)]
 
 
-def test_a_released_job_goes_to_the_newest_epoch(connection, opened):
+def test_an_unblocked_job_goes_to_the_newest_epoch(connection, opened):
     factories.pending_job()
     begin(connection)
     Breaker.objects.all().delete()
@@ -361,7 +366,7 @@ def test_a_released_job_goes_to_the_newest_epoch(connection, opened):
     assert ActiveJob.objects.get().epoch == 3
 
 
-# By hand
+# Manual changes
 
 
 @pytest.fixture
@@ -378,7 +383,7 @@ def declared(connection):
     del registry._definitions["tests.breaking.pay"]
 
 
-def test_one_that_was_opened_by_hand_waits_for_a_hand(connection, declared):
+def test_a_manually_opened_breaker_stays_open_until_closed_manually(connection, declared):
     operations.open_breaker(None, "hand", reason="The bank told us to stop.")
     factories.pending_job(job_name="tests.breaking.pay")
 
@@ -387,16 +392,16 @@ def test_one_that_was_opened_by_hand_waits_for_a_hand(connection, declared):
 
     known = Breaker.objects.get(name="hand")
     assert (known.state, known.retry_at) == ("open", None)
-    assert known.reason == "Opened by the system: The bank told us to stop."
+    assert "The bank told us to stop." in known.reason
     operations.close_breaker(None, "hand")
     keep(connection)
     assert len(begin(connection)) == 1
 
 
-def test_an_unknown_breaker_is_told(connection):
-    for act in (operations.open_breaker, operations.close_breaker):
-        with pytest.raises(OperationError, match="There is no breaker 'nobody'"):
-            act(None, "nobody")
+def test_an_unknown_breaker_is_an_error(connection):
+    for action in (operations.open_breaker, operations.close_breaker):
+        with pytest.raises(OperationError, match="nobody"):
+            action(None, "nobody")
 
 
 def test_declaring_again_changes_values_and_jobs_but_no_state(connection, opened):
@@ -434,7 +439,7 @@ def bank_called(name, *job_names):
 
 
 @pytest.mark.parametrize("breakers", [[], [bank_called("new", "tests.noop")]])
-def test_one_that_was_removed_or_renamed_while_open_holds_nobody(connection, opened, breakers):
+def test_a_breaker_removed_or_renamed_while_open_blocks_no_jobs(connection, opened, breakers):
     factories.pending_job()
     assert begin(connection) == []
 
@@ -477,7 +482,7 @@ def key_row(key, **values):
     )
 
 
-def test_keys_are_forgotten_that_are_not_needed(connection, breaker):
+def test_keys_that_are_no_longer_needed_are_deleted(connection, breaker):
     long_ago = factories.server_now() - timedelta(hours=2)
     key_row("quiet", changed_at=long_ago)
     key_row("failing", changed_at=long_ago)

@@ -45,13 +45,13 @@ def test_a_free_horizon_needs_no_new_epoch(connection):
     for _ in range(3):
         keep.run_once(connection, batch_size=100)
         claims(connection, 50)
-        # Anything that has committed lets the horizon pass.
+        # Any commit lets the horizon advance.
         factories.pending_job()
 
     assert live(connection) == (1, 1)
 
 
-def test_a_pinned_horizon_and_enough_claims_begin_a_new_epoch(connection, forgotten):
+def test_a_pinned_horizon_and_enough_claims_start_a_new_epoch(connection, forgotten):
     keep = keeper()
     keep.run_once(connection, batch_size=100)
     claims(connection, 20)
@@ -71,7 +71,7 @@ def test_few_claims_are_not_worth_a_new_epoch(connection, forgotten):
     assert live(connection) == (1, 1)
 
 
-def test_what_is_left_behind_is_moved_in_batches_before_the_old_epoch_is_left(
+def test_remaining_rows_are_moved_in_batches_before_the_old_epoch_is_dropped(
     connection, forgotten
 ):
     keep = keeper()
@@ -94,7 +94,7 @@ ENQUEUE = """
 """
 
 
-def test_a_commit_into_an_epoch_that_has_gone_is_found(connect, connection, forgotten):
+def test_a_commit_into_a_dropped_epoch_is_found(connect, connection, forgotten):
     keep, producer = keeper(), connect()
     keep.run_once(connection, batch_size=100)
     producer.execute("BEGIN")
@@ -127,10 +127,10 @@ def test_a_late_commit_is_found_by_a_process_that_knows_nothing_of_the_move(
     assert other.run_once(connection, batch_size=100).touched == [late]
 
 
-def test_a_late_commit_is_found_by_a_process_that_has_led_before_the_move(
+def test_a_late_commit_is_found_by_a_process_that_was_leader_before_the_move(
     connect, connection, forgotten
 ):
-    """Leadership comes back to it when the process that moved has died."""
+    """It becomes the leader again after the process that moved the epoch has died."""
     keep, before, producer = keeper(), keeper(), connect()
     before.run_once(connection, batch_size=100)
     keep.run_once(connection, batch_size=100)
@@ -155,8 +155,8 @@ def test_a_copy_is_known_as_a_writer_before_it_reads_the_epoch(connect, connecti
     assert list_writers(connection) == frozenset()
 
 
-def test_old_epochs_are_not_looked_through_again_and_again(connection, forgotten):
-    """A row that could not have come there stays where it is: nobody looks."""
+def test_old_epochs_are_not_scanned_repeatedly(connection, forgotten):
+    """A row that no known transaction could have written there is not found."""
     keep = keeper()
     keep.run_once(connection, batch_size=100)
     claims(connection, 20)
@@ -190,7 +190,7 @@ def test_a_transaction_that_has_written_pins_the_horizon_too(connect, connection
     assert live(connection) == (2, 2)
 
 
-def test_it_does_also_while_others_write(connect, connection):
+def test_a_transaction_that_has_written_pins_the_horizon_while_others_write(connect, connection):
     other, writer = connect(), connect()
     for began in (writer, other):
         began.execute("BEGIN")

@@ -1,4 +1,4 @@
-"""Maintenance unblocks jobs where something has changed, and looks nowhere else."""
+"""Maintenance unblocks jobs at the gates that have changed, and checks no others."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def pending():
     return list(ActiveJob.objects.filter(status="pending").values_list("id", flat=True))
 
 
-def test_every_statement_that_ends_a_job_does_the_follow_up_work():
+def test_every_statement_that_finishes_a_job_does_the_follow_up_work():
     ending = [
         file
         for file in FILES
@@ -56,7 +56,7 @@ def test_every_statement_that_ends_a_job_does_the_follow_up_work():
 
 
 @pytest.mark.parametrize("kind", ["job", "batch", "group", "limit"])
-def test_it_unblocks_what_a_dead_worker_has_left(connection, watch, kind):
+def test_it_unblocks_jobs_that_a_dead_worker_left_blocked(connection, watch, kind):
     worker = Turns(connection, registry_of(at_a_time=1 if kind == "limit" else None))
     options = {"group": "a"} if kind == "group" else {}
     first = enqueue_batch([noop.prepare()]) if kind == "batch" else noop.using(**options).enqueue()
@@ -117,7 +117,7 @@ def test_a_raised_limit_reaches_all_its_keys(connection, watch, monkeypatch):
     assert len(pending()) == 5
 
 
-def test_one_look_cancels_a_long_chain(connection, worker):
+def test_one_check_cancels_a_long_chain(connection, worker):
     chain = [noop.enqueue()]
     other = noop.using(delay=timedelta(days=1)).enqueue()
     with transaction.atomic():
@@ -152,9 +152,9 @@ def test_a_batch_waits_for_a_transaction_that_adds_to_it(connection, watch, work
     assert [job.id for job in worker.drain()] == ([late.id, callback] if commits else [callback])
 
 
-def test_an_empty_batch_whose_callback_was_let_go_takes_no_member(worker):
+def test_an_empty_batch_whose_callback_was_unblocked_accepts_no_members(worker):
     batch = enqueue_batch([], on_success=noop.prepare())
     assert len(worker.begin()) == 1
 
-    with pytest.raises(EnqueueError, match="has ended"):
+    with pytest.raises(EnqueueError, match=rf"\b{batch.id}\b"):
         noop.using(batch=batch).enqueue()

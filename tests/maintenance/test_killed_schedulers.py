@@ -1,4 +1,4 @@
-"""Each slot fires once, although the processes that fire it are killed all the time."""
+"""Each tick fires once, although the scheduler processes are constantly being killed."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def simulate(conninfo, seed):
 @pytest.mark.slow
 @pytest.mark.process
 @pytest.mark.thorough
-def test_three_schedulers_fire_a_thousand_slots_once_each(connection, conninfo, clock):
+def test_three_schedulers_fire_a_thousand_ticks_once_each(connection, conninfo, clock):
     names = {1: "* * * * *", 7: "*/7 * * * *", 60: "0 * * * *"}
     schedules = {
         step: factories.CronScheduleFactory(

@@ -22,7 +22,7 @@ from tests import factories
 
 @dataclass
 class Recording:
-    """A service that writes down its runs."""
+    """A service that counts its runs."""
 
     name: str = "recording"
     interval: timedelta = timedelta(0)
@@ -72,7 +72,7 @@ def test_once_runs_every_service_until_it_has_nothing_more_to_do(tables):
     assert (full.runs, other.runs) == (3, 1)
 
 
-def test_once_goes_on_after_a_service_that_fails(tables):
+def test_once_continues_after_a_service_fails(tables):
     error = psycopg.errors.UndefinedTable("no such table")
     broken = Recording(name="broken", reports=[error])
     other = Recording(name="other")
@@ -82,7 +82,7 @@ def test_once_goes_on_after_a_service_that_fails(tables):
     assert (failed, other.runs) == ({"broken": error}, 1)
 
 
-def test_the_services_of_a_site_run_once_on_an_empty_database(tables, connection):
+def test_the_default_services_run_once_on_an_empty_database(tables, connection):
     Maintainer.from_settings(PgJobsSettings(), Registry()).run_once()
 
     count = connection.execute(
@@ -99,16 +99,17 @@ def test_a_service_that_fails_is_run_again_and_stops_no_other(start, caplog):
     wait_for_runs(failing, 2)
     wait_for_runs(other, 2)
 
-    assert "The maintenance service 'failing' failed" in caplog.text
+    (record,) = [record for record in caplog.records if record.exc_info]
+    assert (record.args, record.exc_info[0]) == (("failing",), RuntimeError)
 
 
-def test_an_outage_ends_the_turn_and_not_the_loop(start, caplog):
+def test_an_outage_ends_the_pass_and_not_the_loop(start, caplog):
     service = Recording(reports=[psycopg.OperationalError("server closed the connection")])
 
     start(service)
     wait_for_runs(service, 2)
 
-    assert "Maintenance failed, will retry" in caplog.text
+    assert "server closed the connection" in caplog.text
 
 
 def test_only_the_leader_runs_the_services(start, connection):
@@ -124,7 +125,7 @@ def test_only_the_leader_runs_the_services(start, connection):
     wait_for_runs(other, 1)
 
 
-def test_a_leader_that_is_silent_is_replaced(start, connection):
+def test_a_leader_whose_term_has_expired_is_replaced(start, connection):
     connection.execute(
         "INSERT INTO maintenance_leader VALUES ('maintenance', 'dead', now() - interval '1 s')"
     )
@@ -133,9 +134,11 @@ def test_a_leader_that_is_silent_is_replaced(start, connection):
     start(service)
 
     wait_for_runs(service, 1)
+    (leader,) = connection.execute("SELECT leader_id FROM maintenance_leader").fetchone()
+    assert leader != "dead"
 
 
-def test_every_service_tells_what_it_did_by_a_signal(tables, connection):
+def test_every_service_reports_what_it_did_with_a_signal(tables, connection):
     heard = []
 
     def receiver(service, report, **kwargs):
@@ -165,7 +168,7 @@ def test_every_service_tells_what_it_did_by_a_signal(tables, connection):
     ]
 
 
-def test_a_reap_is_told_by_a_signal(tables, connection):
+def test_a_reaped_attempt_is_reported_with_a_signal(tables, connection):
     heard = []
 
     def receiver(service, report, **kwargs):

@@ -1,4 +1,4 @@
-"""An hour in which another service is down, in simulated time: its breaker, its jobs, a worker."""
+"""A simulated one-hour outage of an external service, with its breaker, jobs and a worker."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ class Site:
         return success
 
     def pass_time(self, step=STEP):
-        """Let ``step`` pass: all that was has been for longer."""
+        """Let ``step`` pass by moving all timestamps back."""
         self.connection.execute(
             "UPDATE jobs_active SET created_at = created_at - %(step)s, "
             "scheduled_at = scheduled_at - %(step)s, started_at = started_at - %(step)s",
@@ -97,7 +97,7 @@ def test_no_job_dies_of_an_hour_of_outage_and_all_run_after_it(connection):
         site.pass_time()
 
     assert not CompletedJob.objects.exists()
-    # Each failure is on record, and they are spread over the jobs.
+    # Each failure is recorded, and they are spread over the jobs.
     assert JobAttempt.objects.filter(outcome="failed").count() == runs
     claims = list(ActiveJob.objects.values_list("claims", flat=True))
     assert (len(claims), sum(claims)) == (20, runs)

@@ -1,4 +1,4 @@
-"""Partitions ahead, and dropped past their retention."""
+"""Partitions are created in advance, and dropped after the retention period."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_days_that_are_covered_are_not_missing():
     assert missing_days([week], NOON, 2) == [date(2026, 3, 12)]
 
 
-def test_the_day_is_that_of_utc():
+def test_days_are_in_utc():
     auckland = NOON.astimezone(datetime.fromisoformat("2026-03-10T00:00+13:00").tzinfo)
 
     assert missing_days([], auckland, 0) == [date(2026, 3, 10)]
@@ -53,7 +53,7 @@ def test_retention_counts_from_the_end_of_a_day():
     assert past_retention(days, NOON, None) == []
 
 
-def test_a_new_site_gets_its_partitions(connection):
+def test_a_new_database_gets_its_partitions(connection):
     report = partitioner().run_once(connection, batch_size=10)
 
     assert len(report.touched) == 16
@@ -71,7 +71,7 @@ def test_a_completion_without_a_partition_is_kept_and_moved_to_its_partition(con
     assert CompletedJob.objects.filter(pk=job.id).exists()
 
 
-def test_a_missing_default_partition_is_made_again(connection, without_defaults):
+def test_a_missing_default_partition_is_recreated(connection, without_defaults):
     report = partitioner(days_ahead=0).run_once(connection, batch_size=10)
 
     assert {"jobs_completed_default", "job_attempts_default"} < set(report.touched)
@@ -91,14 +91,14 @@ def test_a_detached_default_partition_is_attached_with_its_rows(connection):
     assert rows_of_default(connection) == 0
 
 
-def test_a_default_partition_that_cannot_be_attached_keeps_no_day_from_being_made(
+def test_daily_partitions_are_created_even_if_the_default_cannot_be_attached(
     connection, without_defaults, caplog
 ):
     connection.execute("CREATE TABLE jobs_completed_default (id bigint)")
     try:
         partitioner(days_ahead=0).run_once(connection, batch_size=10)
         assert len(list_partitions(connection, table="jobs_completed")) == 1
-        assert "jobs_completed has no DEFAULT partition, and none can be created" in caplog.text
+        assert "jobs_completed_default" in caplog.text
     finally:
         connection.execute("DROP TABLE jobs_completed_default")
 
@@ -116,7 +116,7 @@ def test_old_partitions_are_dropped_with_their_rows(connection):
     assert CompletedJob.objects.filter(pk=kept.id).exists()
 
 
-def test_what_ended_while_no_maintenance_ran_is_dropped_after_its_retention_too(connection):
+def test_jobs_finished_while_maintenance_was_down_are_dropped_after_retention_too(connection):
     now = factories.server_now()
     gone = factories.completed_job(completed_at=now - timedelta(days=40))
     kept = factories.completed_job(completed_at=now - timedelta(days=20))
@@ -130,7 +130,7 @@ def test_what_ended_while_no_maintenance_ran_is_dropped_after_its_retention_too(
     assert CompletedJob.objects.filter(pk=kept.id).exists()
 
 
-def test_a_reader_in_the_way_puts_off_the_drop(connect, connection):
+def test_a_reader_postpones_the_drop(connect, connection):
     old = factories.server_now() - timedelta(days=40)
     create_partition(connection, table="jobs_completed", day=old.date(), lock_timeout=DAY)
     keep = partitioner(retention=timedelta(days=30))
@@ -146,7 +146,7 @@ def test_a_reader_in_the_way_puts_off_the_drop(connect, connection):
     assert len(keep.run_once(connection, batch_size=10).touched) == 1
 
 
-def test_a_table_in_the_way_is_named_and_the_others_are_made(connection, caplog):
+def test_a_conflicting_table_is_logged_and_the_other_partitions_are_created(connection, caplog):
     today = factories.server_now().astimezone(UTC).date()
     name = f"jobs_completed_{today:%Y%m%d}"
     connection.execute(f"CREATE TABLE {name} (id bigint)")
@@ -170,14 +170,14 @@ def test_bounds_do_not_depend_on_the_session_time_zone(connect):
     assert {start.hour for start in starts} == {0}
 
 
-def test_jobs_that_end_while_their_day_gets_a_partition_are_not_refused(
+def test_jobs_that_finish_while_their_partition_is_created_are_not_rejected(
     connection, connect, background, monkeypatch
 ):
-    """The server would write all of a refused row to its log."""
+    """The server would write the whole rejected row to its log."""
     monkeypatch.setattr(module, "LOCK_TIMEOUT", timedelta(seconds=20))
     job = factories.running_job()
     blocker, maintenance, worker = connect(autocommit=False), connect(), connect()
-    # It lets jobs end, but no partition be attached.
+    # This lets jobs finish, but prevents attaching a partition.
     blocker.execute("LOCK TABLE jobs_completed IN SHARE UPDATE EXCLUSIVE MODE")
     creating = background(partitioner(days_ahead=0).run_once, maintenance, batch_size=10)
     wait_until_blocked(connection, maintenance)

@@ -1,4 +1,4 @@
-"""A forgotten transaction does not make claims slower and slower.
+"""A long-running transaction does not make claims slower and slower.
 
 Not timed: what a claim costs is counted in pages, which do not depend on the machine.
 """
@@ -69,7 +69,7 @@ def pages_of_a_claim(name: str = "claim/claim_jobs") -> int:
 
 
 def put_through(connection, keeper: EpochKeeper | None) -> int:
-    """Put jobs through, a hundred or two pending all the time; return what a claim costs then."""
+    """Run jobs with 100 to 200 pending at all times; return what a claim costs afterward."""
     claims = claimer()
     fill(connection, 0, BATCH)
     for _ in range(ROUNDS):
@@ -89,7 +89,7 @@ def test_with_epochs_a_claim_costs_no_more_than_at_first(connection, forgotten):
     assert last < 3 * first
 
 
-def test_without_epochs_it_would(connection, forgotten):
+def test_without_epochs_claims_get_slower(connection, forgotten):
     fill(connection, 0, BATCH)
     first = pages_of_a_claim()
 
@@ -126,7 +126,7 @@ def test_with_floors_a_long_backlog_costs_a_claim_nothing(connection, forgotten,
 
 
 @pytest.mark.parametrize("tenants", [1, 20])
-def test_without_floors_it_would(connection, forgotten, tenants):
+def test_without_floors_claims_get_slower(connection, forgotten, tenants):
     first, last = work_off(connection, None, tenants=tenants)
 
     assert last > 3 * first
@@ -164,7 +164,7 @@ def test_with_a_floor_staging_costs_no_more_than_at_first(connection, forgotten)
     assert last < 3 * first
 
 
-def test_without_a_floor_it_would(connection, forgotten):
+def test_without_a_floor_staging_gets_slower(connection, forgotten):
     first, last = stage_all(connection, None)
 
     assert last > 3 * first

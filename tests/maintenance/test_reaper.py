@@ -1,4 +1,4 @@
-"""The reaper returns the jobs of dead workers, and only those."""
+"""The reaper requeues the jobs of dead workers, and only those."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_nothing_to_do(connection, reaper):
     assert (report.touched, report.is_full, report.notes) == ([], False, None)
 
 
-def test_a_job_whose_lease_has_expired_is_returned(connection, reaper):
+def test_a_job_whose_lease_has_expired_is_requeued(connection, reaper):
     job = factories.running_job(lease_expired_by=EXPIRED)
 
     report = reaper.run_once(connection, batch_size=10)
@@ -64,7 +64,7 @@ def test_lost_attempts_are_counted(connection, reaper):
     assert (sum(hour.failed), sum(hour.dead)) == (1, 1)
 
 
-def test_reporters_of_errors_hear_of_lost_attempts(connection, reaper):
+def test_error_reporters_are_notified_of_lost_attempts(connection, reaper):
     job = factories.running_job(attempt=3, max_attempts=3, lease_expired_by=EXPIRED)
     heard = []
 
@@ -102,7 +102,7 @@ def test_more_than_one_batch(connection, reaper):
     assert (len(second.touched), second.is_full) == (1, False)
 
 
-def test_after_a_start_of_the_server_every_lease_gets_a_grace(connection):
+def test_after_a_server_start_every_lease_gets_a_grace_period(connection):
     reaper = make_reaper(lease=timedelta(days=3650))
     job = factories.running_job(lease_expired_by=EXPIRED)
 
@@ -114,7 +114,7 @@ def test_after_a_start_of_the_server_every_lease_gets_a_grace(connection):
     assert job.lease_expires > factories.server_now() + timedelta(days=3649)
 
 
-def test_after_an_error_of_its_own_every_lease_gets_a_grace(connect, connection, reaper):
+def test_after_a_reaper_error_every_lease_gets_a_grace_period(connect, connection, reaper):
     job = factories.running_job(lease_expired_by=EXPIRED)
     broken = connect()
     broken.close()

@@ -1,4 +1,4 @@
-"""Reindexer: bloated and invalid indexes are built again, one at a time."""
+"""Reindexer: bloated and invalid indexes are rebuilt, one at a time."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def reindexer():
     keeper.wait()
 
 
-def mended(reindexer, connection):
+def rebuilt(reindexer, connection):
     """Run it once; return the names of the indexes that were due."""
     report = reindexer.run_once(connection, batch_size=1)
     reindexer.wait()
@@ -38,33 +38,33 @@ def invalid_indexes(connection):
 
 @pytest.fixture
 def impatient(monkeypatch):
-    """Let it wait for others for a tenth of a second."""
+    """Shorten the lock timeout to a tenth of a second."""
     monkeypatch.setattr(module, "LOCK_TIMEOUT", timedelta(milliseconds=100))
 
 
 @pytest.fixture
 def bloated(connection):
-    """Leave indexes of 5,000 jobs behind, of which there are 10."""
+    """Leave indexes sized for 5,000 jobs, of which 10 remain."""
     fill(connection, 0, 5_000)
     connection.execute("DELETE FROM jobs_active WHERE id % 500 <> 0")
     connection.execute("VACUUM jobs_active")
 
 
-def test_bloated_indexes_are_built_again_one_at_a_time(reindexer, connection, bloated):
-    first = mended(reindexer, connection)
-    second = mended(reindexer, connection)
+def test_bloated_indexes_are_rebuilt_one_at_a_time(reindexer, connection, bloated):
+    first = rebuilt(reindexer, connection)
+    second = rebuilt(reindexer, connection)
 
     assert len(first) == len(second) == 1
     assert first != second
     assert size_of(connection, first[0]) <= 16_384
 
 
-def test_an_index_with_long_keys_is_not_built_again_and_again(reindexer, connection):
+def test_an_index_with_long_keys_is_not_rebuilt_repeatedly(reindexer, connection):
     fill(connection, 0, 5_000)
     connection.execute("VACUUM ANALYZE jobs_active")
     reindexer.entry_bytes = 1
 
-    names = [name for _ in range(10) for name in mended(reindexer, connection)]
+    names = [name for _ in range(10) for name in rebuilt(reindexer, connection)]
 
     assert names
     assert len(names) == len(set(names))
@@ -74,30 +74,30 @@ def test_full_indexes_are_left_alone(reindexer, connection):
     fill(connection, 0, 5_000)
     connection.execute("VACUUM ANALYZE jobs_active")
 
-    assert mended(reindexer, connection) == ()
+    assert rebuilt(reindexer, connection) == ()
 
 
 @pytest.mark.usefixtures("bloated", "impatient")
-def test_what_an_interrupted_reindex_has_left_is_removed(reindexer, connection, connect, caplog):
+def test_the_leftover_of_an_interrupted_reindex_is_removed(reindexer, connection, connect, caplog):
     with connect(autocommit=False) as reader:
         reader.execute("SELECT FROM jobs_active")
-        (name,) = mended(reindexer, connection)
-    assert "index not mended, will retry" in caplog.text
-    # The new one or the old one: by when it had to wait for the reader.
+        (name,) = rebuilt(reindexer, connection)
+    assert any(log.levelname == "WARNING" and name in log.args for log in caplog.records)
+    # The new or the old index, depending on the phase in which it waited for the reader.
     (leftover,) = invalid_indexes(connection)
     assert leftover in {f"{name}_ccnew", f"{name}_ccold"}
 
-    assert mended(reindexer, connection) == [leftover]
+    assert rebuilt(reindexer, connection) == [leftover]
 
     assert invalid_indexes(connection) == []
-    assert mended(reindexer, connection)
+    assert rebuilt(reindexer, connection)
 
 
 @pytest.mark.usefixtures("bloated")
-def test_nothing_is_begun_while_a_transaction_is_open_for_long(reindexer, connection, connect):
+def test_no_rebuild_starts_during_a_long_transaction(reindexer, connection, connect):
     reindexer.longest = timedelta(0)
     with connect(autocommit=False) as reader:
         reader.execute("SELECT")
-        assert mended(reindexer, connection) == ()
+        assert rebuilt(reindexer, connection) == ()
 
-    assert mended(reindexer, connection)
+    assert rebuilt(reindexer, connection)

@@ -1,4 +1,4 @@
-"""Epochs of running rows: nobody counts past a claim that is under way."""
+"""Epochs of running rows: the lowest epoch never passes a claim that is in progress."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .test_epochs import ENQUEUE, claims, forgotten, keeper, running
 __all__ = ["forgotten"]
 
 
-def test_they_move_on_however_long_the_backlog_is(connection, forgotten):
+def test_they_advance_however_long_the_backlog_is(connection, forgotten):
     keep = keeper()
     keep.run_once(connection, batch_size=100)
     factories.pending_jobs(30)
@@ -41,7 +41,7 @@ def test_the_lowest_waits_for_a_claim_that_has_read_it(connect, connection, forg
     assert running(connection) == (2, 2)
 
 
-def test_a_process_that_has_just_begun_waits_for_every_claim(connect, connection, forgotten):
+def test_a_newly_started_process_waits_for_every_claim(connect, connection, forgotten):
     worker = connect()
     factories.pending_job()
     with worker.transaction():
@@ -54,7 +54,7 @@ def test_a_process_that_has_just_begun_waits_for_every_claim(connect, connection
         assert running(connection) == (1, 2)
 
 
-def test_it_does_not_wait_for_a_forgotten_transaction_that_has_enqueued(connect, connection):
+def test_it_does_not_wait_for_an_open_transaction_that_only_enqueued(connect, connection):
     keep, producer = keeper(), connect()
     producer.execute("BEGIN")
     producer.execute(ENQUEUE)

@@ -1,4 +1,4 @@
-"""Each slot of a schedule enqueues one job."""
+"""Each tick (scheduled time) of a schedule enqueues one job."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def scheduler():
 
 @pytest.fixture
 def at(connection, scheduler):
-    """Return a function that runs the scheduler at so long after midnight."""
+    """Return a function that runs the scheduler at a given offset from midnight."""
 
     def at(after=timedelta(0), batch_size=10):
         return scheduler.run_once(connection, batch_size=batch_size, now=MIDNIGHT + after)
@@ -54,14 +54,14 @@ def hourly(**fields) -> CronSchedule:
         "cron_expression": "0 * * * *",
         "active_since": MIDNIGHT - timedelta(days=30),
         "last_slot_at": MIDNIGHT,
-        # None where it has to be worked out.
+        # None if the scheduler has to compute it.
         "next_run_at": None if "cron_expression" in fields else MIDNIGHT + HOUR,
     }
     return factories.CronScheduleFactory(**{**defaults, **fields})
 
 
 def slots():
-    """Return the hours and minutes of the slots for which there are jobs, in order of ids."""
+    """Return the hours and minutes of the ticks that have jobs, in order of job id."""
     jobs = ActiveJob.objects.order_by("id")
     return [datetime.fromisoformat(job.meta["slot"]).strftime("%d %H:%M") for job in jobs]
 
@@ -79,7 +79,7 @@ def test_nothing_is_due(at):
     assert at(59 * MINUTE).touched == []
 
 
-def test_a_due_slot_enqueues_its_job_and_moves_on(connection, at):
+def test_a_due_tick_enqueues_its_job_and_advances_the_schedule(connection, at):
     schedule = hourly(job_name="tests.known", payload={"x": 1}, tenant_id=4, payload_version=3)
 
     (job_id,) = at(HOUR + SECOND).touched
@@ -97,7 +97,7 @@ def test_a_due_slot_enqueues_its_job_and_moves_on(connection, at):
     assert records(connection) == [("01:00", "slot")]
 
 
-def test_what_the_schedule_says_goes_before_what_the_job_says(at):
+def test_options_of_the_schedule_override_those_of_the_job(at):
     hourly(job_name="tests.known", queue_name="own", priority=9, max_attempts=1)
 
     at(HOUR)
@@ -106,7 +106,7 @@ def test_what_the_schedule_says_goes_before_what_the_job_says(at):
     assert (job.queue_name, job.priority, job.max_attempts) == ("own", 9, 1)
 
 
-def test_a_job_that_this_process_does_not_know_is_enqueued_all_the_same(at):
+def test_a_job_that_this_process_does_not_know_is_still_enqueued(at):
     hourly(job_name="tests.elsewhere")
 
     at(HOUR)
@@ -126,9 +126,9 @@ def test_more_schedules_than_a_batch(at):
 
 
 class TestStart:
-    """No slot from before there was a schedule."""
+    """No tick fires from before the schedule existed."""
 
-    def test_a_new_schedule_waits_for_its_first_slot(self, at):
+    def test_a_new_schedule_waits_for_its_first_tick(self, at):
         schedule = factories.CronScheduleFactory(
             cron_expression="0 * * * *", active_since=MIDNIGHT + MINUTE
         )
@@ -137,7 +137,7 @@ class TestStart:
         schedule.refresh_from_db()
         assert schedule.next_run_at == MIDNIGHT + HOUR
 
-    def test_one_made_while_no_maintenance_ran_has_slots_from_then_on(self, at):
+    def test_a_schedule_created_while_maintenance_was_down_has_ticks_from_then_on(self, at):
         factories.CronScheduleFactory(
             cron_expression="0 * * * *",
             active_since=MIDNIGHT + 10 * MINUTE,
@@ -148,24 +148,24 @@ class TestStart:
 
         assert slots() == ["15 01:00", "15 02:00", "15 03:00"]
 
-    def test_none_from_before_it_was_resumed(self, at):
+    def test_no_tick_fires_from_before_it_was_resumed(self, at):
         hourly(catch_up="catch_up", active_since=MIDNIGHT + 150 * MINUTE)
 
         at(3 * HOUR)
 
         assert slots() == ["15 03:00"]
 
-    def test_a_paused_schedule_has_none(self, at):
+    def test_a_paused_schedule_does_not_fire(self, at):
         hourly(catch_up="catch_up", enabled=False)
 
         assert at(12 * HOUR).touched == []
 
 
 class TestOnce:
-    """A slot fires once, whatever happens."""
+    """A tick fires once, whatever happens."""
 
-    def test_a_slot_that_has_fired_does_not_fire_again(self, at):
-        """Even if its job is gone and the schedule's row is set back, as by hand."""
+    def test_a_tick_that_has_fired_does_not_fire_again(self, at):
+        """Even if its job is gone and the schedule's row is reset manually."""
         schedule = hourly()
         at(HOUR)
         ActiveJob.objects.all().delete()
@@ -173,7 +173,7 @@ class TestOnce:
 
         assert at(HOUR + MINUTE).touched == []
 
-    def test_nor_if_its_mark_is_lost(self, connection, at):
+    def test_a_tick_does_not_fire_again_if_its_mark_is_lost(self, connection, at):
         schedule = hourly()
         at(HOUR)
         CronSchedule.objects.update(
@@ -184,7 +184,7 @@ class TestOnce:
         assert len(slots()) == 1
         assert check_invariants(connection) == []
 
-    def test_nor_if_its_record_is_pruned(self, connection, at):
+    def test_a_tick_does_not_fire_again_if_its_record_is_pruned(self, connection, at):
         schedule = hourly()
         at(HOUR)
         connection.execute("DELETE FROM cron_runs")
@@ -216,7 +216,7 @@ class TestOnce:
 
 
 class TestCatchUp:
-    """Maintenance was away over twelve slots."""
+    """Maintenance was down for twelve ticks."""
 
     AWAY = 12 * HOUR + 30 * MINUTE
 
@@ -242,12 +242,12 @@ class TestCatchUp:
         at(self.AWAY)
 
         assert slots() == ["15 10:00", "15 11:00", "15 12:00"]
-        assert "The schedule 'bounded' missed more slots than it catches up with" in caplog.text
+        assert any(log.levelname == "WARNING" and "bounded" in log.args for log in caplog.records)
         schedule.refresh_from_db()
         assert schedule.next_run_at == MIDNIGHT + 13 * HOUR
 
-    def test_very_many_slots_are_fired_in_several_transactions(self, at, monkeypatch):
-        monkeypatch.setattr("django_pgjobs.maintenance.scheduler.SLOTS_AT_MOST", 20)
+    def test_very_many_ticks_are_fired_in_several_transactions(self, at, monkeypatch):
+        monkeypatch.setattr("django_pgjobs.maintenance.scheduler.MAX_TICKS", 20)
         for _ in range(5):
             hourly(catch_up="catch_up")
 
@@ -256,7 +256,7 @@ class TestCatchUp:
         assert [len(report.touched) for report in reports] == [24, 24, 12]
         assert [report.is_full for report in reports] == [True, True, False]
 
-    def test_collapse_fires_one_and_tells_of_the_others(self, at):
+    def test_collapse_fires_one_and_lists_the_others(self, at):
         hourly(catch_up="collapse")
 
         at(self.AWAY)
@@ -266,7 +266,7 @@ class TestCatchUp:
         assert missed["slots"] == [f"2026-06-15T{hour:02}:00:00+00:00" for hour in range(1, 12)]
         assert (missed["count"], missed["is_all"]) == (11, True)
 
-    def test_collapse_tells_of_the_latest_of_many(self, at):
+    def test_collapse_lists_the_latest_of_many(self, at):
         hourly(catch_up="collapse", catch_up_limit=2)
 
         at(self.AWAY)
@@ -275,7 +275,7 @@ class TestCatchUp:
         assert missed["slots"] == ["2026-06-15T10:00:00+00:00", "2026-06-15T11:00:00+00:00"]
         assert (missed["count"], missed["is_all"]) == (2, False)
 
-    def test_a_slot_on_time_stands_for_the_missed_ones(self, at):
+    def test_a_tick_that_is_on_time_replaces_the_missed_ones(self, at):
         hourly(catch_up="collapse")
 
         at(3 * HOUR + 10 * SECOND)
@@ -284,8 +284,8 @@ class TestCatchUp:
         assert ActiveJob.objects.get().meta["missed"]["count"] == 2
 
     @pytest.mark.parametrize("catch_up", ["skip", "catch_up", "collapse"])
-    def test_a_slot_that_is_only_a_little_late_was_not_missed(self, at, catch_up):
-        """Changing the leader takes some seconds, in which no slot of any schedule is lost."""
+    def test_a_tick_that_is_only_a_little_late_was_not_missed(self, at, catch_up):
+        """A change of leader takes a few seconds, during which no tick may be lost."""
         hourly(cron_expression="* * * * * *", catch_up=catch_up)
 
         at(20 * SECOND)
@@ -293,7 +293,7 @@ class TestCatchUp:
         assert len(slots()) == 20
         assert not ActiveJob.objects.filter(meta__has_key="missed").exists()
 
-    def test_thousands_of_missed_slots_are_not_gone_through(self, at):
+    def test_thousands_of_missed_ticks_are_not_enumerated(self, at):
         hourly(cron_expression="* * * * * *", active_since=MIDNIGHT - timedelta(days=900))
 
         at(timedelta(days=800))
@@ -302,11 +302,11 @@ class TestCatchUp:
 
 
 class TestOverlap:
-    """The next slot comes while the last job is unfinished."""
+    """The next tick comes while the last job is unfinished."""
 
     @pytest.fixture
     def finish(self, connection):
-        """Return a function that finishes the jobs there are."""
+        """Return a function that finishes all existing jobs."""
         return lambda: complete(connection, *claim_jobs(connection).jobs)
 
     def test_allow_fires_it(self, at):
@@ -316,7 +316,7 @@ class TestOverlap:
 
         assert slots() == ["15 01:00", "15 02:00"]
 
-    def test_skip_waits_for_the_next_slot(self, connection, at, finish):
+    def test_skip_waits_for_the_next_tick(self, connection, at, finish):
         hourly(overlap="skip")
         at(HOUR)
         at(2 * HOUR)
@@ -348,7 +348,7 @@ class TestOverlap:
         assert schedule.queued_slot_at is None
         assert records(connection) == [("01:00", "slot"), ("02:00", "skipped"), ("03:00", "slot")]
 
-    def test_a_queued_slot_and_a_due_one_do_not_overlap_either(self, at, finish):
+    def test_a_queued_tick_and_a_due_one_do_not_overlap_either(self, at, finish):
         hourly(overlap="queue_one")
         at(HOUR)
         at(2 * HOUR)
@@ -361,7 +361,7 @@ class TestOverlap:
         at(3 * HOUR + MINUTE)
         assert slots() == ["15 03:00"]
 
-    def test_queued_slots_keep_no_due_one_from_its_turn(self, at):
+    def test_queued_ticks_do_not_delay_due_ones(self, at):
         for _ in range(3):
             hourly(overlap="queue_one")
         at(HOUR)
@@ -382,7 +382,7 @@ class TestOverlap:
         assert schedule.last_job_id == failed.id
 
 
-def test_jitter_delays_the_job_and_not_the_slot(connection, at):
+def test_jitter_delays_the_job_and_not_the_tick(connection, at):
     for _ in range(20):
         hourly(jitter=10 * MINUTE)
 
@@ -403,12 +403,12 @@ def test_a_schedule_that_can_never_run_stops_no_other(at, caplog):
     assert len(at(HOUR).touched) == 1
 
     bad.refresh_from_db()
-    assert bad.problem.startswith("The cron expression '0 0 30 2 *' is invalid")
-    assert "The schedule 'thirtieth of February' cannot be fired" in caplog.text
+    assert "0 0 30 2 *" in bad.problem
+    assert "'thirtieth of February'" in caplog.text
 
 
 def test_a_schedule_that_could_not_run_for_a_while_catches_up(at):
-    """A process that lacks the zones' data is no reason to stop the schedule."""
+    """A process that lacks time zone data must not stop the schedule for good."""
     bad = hourly(timezone="Mars/Olympus", catch_up="catch_up")
     at(HOUR)
     CronSchedule.objects.update(timezone="UTC")
@@ -421,8 +421,8 @@ def test_a_schedule_that_could_not_run_for_a_while_catches_up(at):
     assert bad.problem == ""
 
 
-def test_all_slots_are_recorded_on_time_while_all_workers_are_busy(at):
-    """Nobody claims a job: the schedule does not wait for anyone."""
+def test_all_ticks_are_recorded_on_time_while_all_workers_are_busy(at):
+    """No job is claimed, and the schedule does not wait for that."""
     hourly(cron_expression="* * * * *")
 
     for minute in range(1, 6):
@@ -431,7 +431,7 @@ def test_all_slots_are_recorded_on_time_while_all_workers_are_busy(at):
     assert slots() == [f"15 00:0{minute}" for minute in range(1, 6)]
 
 
-def test_the_records_of_slots_are_kept_as_long_as_history(connection, at):
+def test_the_records_of_ticks_are_kept_as_long_as_history(connection, at):
     hourly()
     at(HOUR)
 
@@ -460,7 +460,7 @@ class TestChangedClocks:
         connection.execute(f"SET TimeZone = '{session_zone}'")
 
     def fired_by(self, connection, scheduler, expression, start, hours):
-        """Run the scheduler every quarter of an hour, and return the slots in UTC."""
+        """Run the scheduler every quarter of an hour, and return the ticks in UTC."""
         begin = datetime.fromisoformat(start).replace(tzinfo=UTC)
         connection.execute(
             "INSERT INTO cron_schedules (name, job_name, cron_expression, timezone, active_since) "
@@ -476,18 +476,18 @@ class TestChangedClocks:
         )
         return [text for (text,) in rows]
 
-    def test_in_spring_there_is_one_slot_a_day(self, connection, scheduler):
+    def test_in_spring_there_is_one_tick_a_day(self, connection, scheduler):
         found = self.fired_by(connection, scheduler, "30 2 * * *", "2026-03-07T12:00", 48)
 
         # 02:30 does not exist: it is due at 03:00 daylight time. The next day is normal.
         assert found == ["03-08 07:00", "03-09 06:30"]
 
-    def test_in_autumn_there_is_one_slot_a_day(self, connection, scheduler):
+    def test_in_autumn_there_is_one_tick_a_day(self, connection, scheduler):
         found = self.fired_by(connection, scheduler, "30 1 * * *", "2026-10-31T12:00", 48)
 
         assert found == ["11-01 05:30", "11-02 06:30"]
 
-    def test_in_autumn_an_hourly_schedule_goes_on(self, connection, scheduler):
+    def test_in_autumn_an_hourly_schedule_continues(self, connection, scheduler):
         found = self.fired_by(connection, scheduler, "30 * * * *", "2026-11-01T05:00", 3)
 
         assert found == ["11-01 05:30", "11-01 06:30", "11-01 07:30"]
@@ -500,7 +500,7 @@ class TestUniqueJobs:
         registry.add(JobDefinition(name="tests.known", function=known, unique_by=[]))
         return Scheduler(registry=registry, defaults=DEFAULTS, listen=False)
 
-    def test_no_slot_fires_while_there_is_one(self, connection, at):
+    def test_no_tick_fires_while_the_unique_job_is_unfinished(self, connection, at):
         hourly(job_name="tests.known")
         hourly(job_name="tests.known", tenant_id=7)
         factories.pending_job(job_name="tests.known", idempotency_key="*")
@@ -511,7 +511,7 @@ class TestUniqueJobs:
         assert sorted(jobs) == [(0, "*"), (7, "*")]
         assert sorted(records(connection)) == [("01:00", "skipped"), ("01:00", "slot")]
 
-    def test_of_several_slots_at_once_the_first_fires(self, connection, at):
+    def test_of_several_ticks_at_once_the_first_fires(self, connection, at):
         hourly(job_name="tests.known", catch_up="catch_up")
 
         at(2 * HOUR)

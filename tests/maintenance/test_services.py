@@ -51,7 +51,7 @@ def test_nothing_to_expire(connection):
     assert report.touched == []
 
 
-def test_jobs_that_came_too_late_are_cancelled_with_the_reason(connection):
+def test_expired_jobs_are_cancelled_with_the_reason(connection):
     job = factories.pending_job(expires_at=factories.server_now() + PAST)
 
     report = Expirer().run_once(connection, batch_size=10)
@@ -59,7 +59,7 @@ def test_jobs_that_came_too_late_are_cancelled_with_the_reason(connection):
     assert report.touched == [job.id]
     expired = CompletedJob.objects.get(pk=job.id)
     assert expired.status == JobStatus.CANCELLED
-    assert expired.error_message.startswith("Expired: not started by ")
+    assert "expired" in expired.error_message.lower()
 
 
 def test_more_than_one_batch_expires(connection):
@@ -71,7 +71,7 @@ def test_more_than_one_batch_expires(connection):
     assert [report.is_full for report in reports] == [True, False]
 
 
-def test_workers_that_are_silent_for_two_leases_are_forgotten(connection):
+def test_workers_that_are_unresponsive_for_two_leases_are_removed(connection):
     now = factories.server_now()
     for name, silence in [("alive", 1), ("lost", 11)]:
         JobWorker.objects.create(

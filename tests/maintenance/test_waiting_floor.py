@@ -27,7 +27,7 @@ SCHEDULE = """
 
 @pytest.fixture
 def keep(connection, forgotten) -> EpochKeeper:
-    """Return a keeper that has begun, while something holds back vacuum."""
+    """Return a keeper that has already run while something holds back vacuum."""
     keep = keeper()
     keep.run_once(connection, batch_size=100)
     return keep
@@ -69,7 +69,7 @@ def test_it_does_not_rise_over_a_job_that_waits(connection, keep):
     assert stage_jobs(connection, limit=10).staged == 1
 
 
-def test_it_waits_for_whoever_is_writing(connect, connection, keep):
+def test_it_waits_for_transactions_that_are_writing(connect, connection, keep):
     producer = connect()
     with producer.transaction():
         producer.execute(SCHEDULE)
@@ -118,7 +118,7 @@ def test_it_goes_back_when_the_clock_does(connection, keep):
     assert floor(connection) == 1
 
 
-def test_a_process_that_has_just_begun_does_not_believe_it(connection, keep):
+def test_a_newly_started_process_does_not_trust_the_floor(connection, keep):
     set_waiting_floor(connection, floor=1_000_000)
 
     keeper().run_once(connection, batch_size=100)

@@ -1,4 +1,4 @@
-"""Named constraints: the database refuses invalid rows, whatever writes them."""
+"""Named constraints: the database rejects invalid rows, whatever writes them."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ import psycopg
 import pytest
 from django.db import IntegrityError, connection, transaction
 
+from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.schedules import fire_slots
 from tests import factories
 from tests.store.calls import firing
@@ -144,7 +145,7 @@ def rows():
 
 
 @pytest.mark.parametrize(("name", "statement"), VIOLATIONS)
-def test_a_row_that_makes_no_sense_is_refused(rows, name, statement):
+def test_an_invalid_row_is_rejected(rows, name, statement):
     with pytest.raises(IntegrityError) as refused, transaction.atomic():
         execute(statement)
 
@@ -153,7 +154,7 @@ def test_a_row_that_makes_no_sense_is_refused(rows, name, statement):
     assert cause.diag.constraint_name == name
 
 
-def test_every_check_has_a_row_that_it_refuses():
+def test_every_check_has_a_row_that_it_rejects():
     with connection.cursor() as cursor:
         cursor.execute(
             "SELECT DISTINCT conname FROM pg_constraint "
@@ -171,15 +172,17 @@ def test_every_check_has_a_row_that_it_refuses():
     assert (checks | rules) - {name for name, _ in VIOLATIONS} == {"jobs_active_rules"}
 
 
-def test_a_refused_job_is_not_quoted():
+def test_the_error_does_not_quote_a_rejected_job():
     with pytest.raises(IntegrityError) as refused, transaction.atomic():
         factories.pending_job(max_attempts=0, payload={"salary": "confidential"})
 
     assert "confidential" not in str(refused.value)
 
 
-def test_the_first_attempt_of_the_last_allowed_number_may_wait():
+def test_a_job_may_wait_for_its_last_attempt():
     factories.failed_job(attempt=2, max_attempts=3)
+
+    assert ActiveJob.objects.get().attempt == 2
 
 
 def test_two_tenants_and_two_jobs_may_use_the_same_key():
@@ -187,11 +190,15 @@ def test_two_tenants_and_two_jobs_may_use_the_same_key():
     factories.pending_job(idempotency_key="k", tenant_id=2)
     factories.scheduled_job(idempotency_key="k", tenant_id=2, job_name="tests.other")
 
+    assert ActiveJob.objects.filter(idempotency_key="k").count() == 3
+
 
 def test_a_finished_job_holds_no_key():
     factories.completed_job(idempotency_key="k", created_at=factories.server_now())
 
-    factories.scheduled_job(idempotency_key="k", due_in=timedelta(0))
+    job = factories.scheduled_job(idempotency_key="k", due_in=timedelta(0))
+
+    assert ActiveJob.objects.get(idempotency_key="k").id == job.id
 
 
 def execute(statement):

@@ -1,4 +1,4 @@
-"""A migration neither stalls the site behind a long transaction, nor deadlocks with it."""
+"""A migration neither stalls the project behind a long transaction, nor deadlocks with it."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def migrate():
         connections["default"].close()
 
 
-def test_it_gives_way_and_tries_again(connect, background):
+def test_it_backs_off_and_retries(connect, background):
     request, observer = connect(), connect()
     request.execute("SET lock_timeout = '10s'")
 
@@ -37,7 +37,7 @@ def test_it_gives_way_and_tries_again(connect, background):
     assert observer.execute("SELECT tenant_id FROM tenant_config").fetchall() == [(7,)]
 
 
-def test_in_the_end_it_gives_up_without_a_change(connection, monkeypatch):
+def test_it_eventually_gives_up_without_a_change(connection, monkeypatch):
     monkeypatch.setattr(_sql, "LOCK_TIMEOUTS", (0.01, 0.01))
 
     with connection.transaction():

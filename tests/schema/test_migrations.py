@@ -1,4 +1,4 @@
-"""The migration goes forwards and backwards, anywhere."""
+"""The migration runs forward and backward, in any schema and database."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def migrate(alias, *target):
 
 
 @pytest.mark.slow
-def test_backwards_leaves_nothing_and_forwards_makes_the_same_again(transactional_db, alias):
+def test_reversing_leaves_nothing_and_reapplying_gives_the_same_schema(transactional_db, alias):
     migrate(alias)
     made = relations(address_of(alias))
 

@@ -1,4 +1,4 @@
-"""The models agree with the catalogue."""
+"""The models agree with the system catalog."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ def default_values(table):
 
 
 def test_every_table_has_a_model():
-    """Or dumpdata and flush would skip it."""
+    """Otherwise dumpdata and flush would skip it."""
     with connection.cursor() as cursor:
         cursor.execute(
             "SELECT relname FROM pg_class WHERE relkind IN ('r', 'p') AND NOT relispartition "

@@ -1,4 +1,4 @@
-"""Statements of operators: cancel and redrive."""
+"""Statements behind operator actions: cancel and redrive."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ class TestCancelJobs:
         job.refresh_from_db()
         assert (job.status, job.cancel_requested) == (JobStatus.RUNNING, True)
 
-    def test_a_finished_or_unknown_job_is_not_in_the_answer(self):
+    def test_a_finished_or_unknown_job_is_not_in_the_result(self):
         job = factories.completed_job()
 
         assert cancel(connection, job) == {}
@@ -92,7 +92,7 @@ class TestCancelJobs:
 class TestRedriveJobs:
     """Dead and cancelled jobs that should run again."""
 
-    def test_the_row_moves_back_under_its_id_with_all_attempts(self):
+    def test_the_row_moves_back_with_its_id_and_a_reset_attempt_count(self):
         job = factories.dead_job(
             tenant_id=5, queue_name="mail", priority=3, payload={"order": 7}, generation=1
         )
@@ -125,10 +125,10 @@ class TestRedriveJobs:
 
         assert dict(ActiveJob.objects.values_list("id", "losses")) == {pill.id: 2, other.id: 0}
 
-    def test_a_successful_job_cannot(self):
+    def test_a_completed_job_cannot_be_redriven(self):
         assert redrive(connection, factories.completed_job()) == {}
 
-    def test_an_unknown_or_active_job_is_not_in_the_answer(self):
+    def test_an_unknown_or_active_job_is_not_in_the_result(self):
         assert redrive(connection, factories.pending_job()) == {}
         assert redrive_jobs(connection, [0]) == []
 
@@ -147,7 +147,7 @@ class TestRedriveJobs:
         assert sorted(answer.values()) == [False, True]
         assert CompletedJob.objects.count() == 1
 
-    def test_its_attempts_go_on_counting(self, connect):
+    def test_its_attempts_keep_counting(self, connect):
         job = factories.dead_job()
         raw = connect()
         redrive(raw, job)
@@ -164,7 +164,7 @@ class TestRedriveJobs:
         ]
         assert check_invariants(raw) == []
 
-    def test_two_at_once_redrive_it_once(self, connect):
+    def test_two_concurrent_redrives_move_it_once(self, connect):
         job = factories.dead_job()
         first, second = connect(), connect()
         with first.transaction():

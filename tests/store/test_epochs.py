@@ -52,7 +52,7 @@ def running_epochs():
 
 
 class TestReadEpochs:
-    """What decides whether to move."""
+    """The values that decide whether to start a new epoch."""
 
     def test_claims_grow_by_one_with_each_claim(self):
         factories.pending_jobs(3)
@@ -83,7 +83,7 @@ class TestReadEpochs:
 
 
 class TestMoveEpoch:
-    """The beginning of a new epoch of pending rows."""
+    """Starting a new epoch of pending rows."""
 
     def test_new_rows_take_the_new_epoch_and_old_ones_are_still_claimed(self):
         enqueue_job(connection, new_job())
@@ -106,9 +106,9 @@ class TestMoveEpoch:
 
 
 class TestMoveRunningEpoch:
-    """The beginning of a new epoch of running rows."""
+    """Starting a new epoch of running rows."""
 
-    def test_what_is_claimed_takes_the_new_epoch(self):
+    def test_claimed_rows_take_the_new_epoch(self):
         factories.pending_job()
 
         assert move_running_epoch(connection) == 2
@@ -158,7 +158,7 @@ class TestRestampPending:
 
         assert [len(restamp_pending(connection, limit=3)) for _ in range(3)] == [3, 1, 0]
 
-    def test_a_row_that_somebody_has_locked_is_passed_over(self, connect):
+    def test_a_locked_row_is_skipped(self, connect):
         job = factories.pending_job()
         raw, other = connect(), connect()
         move_epoch(raw)
@@ -201,7 +201,7 @@ class TestRestampRunning:
 
         assert [len(restamp_running(connection, limit=2)) for _ in range(3)] == [2, 1, 0]
 
-    def test_a_row_that_somebody_has_locked_is_passed_over(self, connect):
+    def test_a_locked_row_is_skipped(self, connect):
         factories.running_job()
         raw, other = connect(), connect()
         move_running_epoch(raw)
@@ -222,7 +222,7 @@ class TestRaiseEpochLow:
         assert raise_epoch_low(connection, epoch=2)
         assert pending_epochs() == (2, 2)
 
-    def test_an_epoch_with_rows_goes_on(self):
+    def test_an_epoch_with_rows_stays_open(self):
         factories.pending_job(epoch=1)
         factories.pending_job(epoch=2)
         move_epoch(connection)
@@ -261,8 +261,8 @@ class TestRaiseEpochLow:
         assert len(claim_jobs(raw).jobs) == 1
         assert check_invariants(raw, quiet=True) == []
 
-    def test_who_comes_late_does_not_reopen_an_epoch(self):
-        """A leader that lost its office between the restamp and the raise."""
+    def test_a_late_call_does_not_reopen_an_epoch(self):
+        """A process that lost leadership between the restamp and the raise."""
         factories.query_value("SELECT setval('jobs_epoch', 3)")
         raise_epoch_low(connection, epoch=3)
 
@@ -282,14 +282,14 @@ class TestRaiseRunningEpochLow:
         assert raise_running_epoch_low(connection, epoch=2)
         assert running_epochs() == (2, 2)
 
-    def test_an_epoch_with_rows_goes_on(self):
+    def test_an_epoch_with_rows_stays_open(self):
         factories.running_job(epoch=1)
         move_running_epoch(connection)
 
         assert not raise_running_epoch_low(connection, epoch=2)
         assert running_epochs() == (1, 2)
 
-    def test_who_comes_late_does_not_reopen_an_epoch(self):
+    def test_a_late_call_does_not_reopen_an_epoch(self):
         factories.query_value("SELECT setval('jobs_running_epoch', 3)")
         raise_running_epoch_low(connection, epoch=3)
 
@@ -299,9 +299,9 @@ class TestRaiseRunningEpochLow:
 
 
 class TestListWriters:
-    """Who may still write into the epoch that was the newest."""
+    """Transactions that may still write into the previous epoch."""
 
-    def test_whoever_has_enqueued_is_listed_until_the_transaction_ends(self, connect):
+    def test_a_transaction_that_has_enqueued_is_listed_until_it_ends(self, connect):
         raw, producer = connect(), connect()
         with producer.transaction():
             enqueue_job(producer, new_job())
@@ -309,7 +309,7 @@ class TestListWriters:
 
         assert list_writers(raw) == frozenset()
 
-    def test_whoever_only_reads_is_not(self, connect):
+    def test_a_read_only_transaction_is_not_listed(self, connect):
         raw, reader = connect(), connect()
         with reader.transaction():
             reader.execute("SELECT FROM jobs_active")
@@ -318,7 +318,7 @@ class TestListWriters:
 
 
 class TestListClaims:
-    """Who may still claim into the epoch that was the newest."""
+    """Transactions that may still claim into the previous epoch."""
 
     @pytest.mark.parametrize("claim", [claim_jobs, claim_jobs_of_tenant])
     def test_a_claim_is_listed_until_its_transaction_ends(self, connect, claim):
@@ -329,7 +329,7 @@ class TestListClaims:
 
         assert list_claims(raw) == frozenset()
 
-    def test_a_forgotten_transaction_that_has_enqueued_is_not(self, connect):
+    def test_an_open_transaction_that_only_enqueued_is_not_listed(self, connect):
         raw, producer = connect(), connect()
         with producer.transaction():
             enqueue_job(producer, new_job())
@@ -338,7 +338,7 @@ class TestListClaims:
 
 
 class TestFindWaitingFloor:
-    """Before which time no job waits."""
+    """The time before which no waiting job is due."""
 
     def test_it_is_the_time_of_the_first_waiting_job(self):
         for minutes in (3, 1, 2):
@@ -363,9 +363,9 @@ class TestFindWaitingFloor:
 
 
 class TestSetWaitingFloor:
-    """Where the stager begins to look."""
+    """Where the stager's scan starts."""
 
-    def test_what_is_below_is_not_staged_and_what_is_on_it_is(self):
+    def test_jobs_below_the_floor_are_not_staged_and_those_on_it_are(self):
         below, on = [factories.scheduled_job(due_in=-n * MINUTE) for n in (9, 5)]
         floor = int(on.scheduled_at.timestamp()) * 10**6 + on.scheduled_at.microsecond
 
@@ -377,7 +377,7 @@ class TestSetWaitingFloor:
             (on.id, "pending"),
         }
 
-    def test_the_beginning_is_one(self):
+    def test_the_lowest_floor_is_one(self):
         factories.scheduled_job(due_in=-9 * MINUTE)
 
         assert set_waiting_floor(connection, floor=1) == 1

@@ -1,4 +1,4 @@
-"""Kept epochs: what is left in them is found by its floors."""
+"""Kept epochs: their remaining rows are found through floors."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def database_access(request):
 
 
 def keep(to=connection):
-    """Keep what is pending now; return the newest epoch."""
+    """Keep the epoch of the pending jobs; return the newest epoch."""
     epoch = move_epoch(to)
     use_floors(to, generation=write_floors(to, epoch=epoch).generation)
     assert raise_epoch_low(to, epoch=epoch)
@@ -44,7 +44,7 @@ def keep(to=connection):
 
 
 def write_again(to=connection):
-    """Write the floors anew, as maintenance does."""
+    """Rewrite the floors, as maintenance does."""
     written = write_floors(to, epoch=read_epochs(to).epoch_low)
     use_floors(to, generation=written.generation)
     forget_floors(to)
@@ -69,7 +69,7 @@ def of_tenants(claim):
 
 
 class TestWriteFloors:
-    """Where each tenant's rows begin."""
+    """Where each tenant's rows start."""
 
     def test_each_queue_and_tenant_has_a_floor_at_its_first_job(self):
         later = factories.pending_job(tenant_id=1)
@@ -86,7 +86,7 @@ class TestWriteFloors:
         ]
         assert later.id not in {job_id for *_, job_id in floors()}
 
-    def test_jobs_of_one_instant_begin_at_the_lowest_id(self):
+    def test_jobs_with_the_same_time_start_at_the_lowest_id(self):
         now = factories.server_now()
         first, *_ = [factories.pending_job(scheduled_at=now) for _ in range(3)]
 
@@ -125,8 +125,8 @@ class TestWriteFloors:
         assert floors() == [(1, "default", 0, first.id), (2, "default", 0, second.id)]
         assert read_epochs(connection).kept == 2
 
-    def test_who_begins_again_after_a_crash_ends_well(self):
-        """Written, and nothing else: the generation is not in use."""
+    def test_writing_again_after_a_crash_succeeds(self):
+        """The generation was written, but never put into use."""
         job = factories.pending_job()
         write_floors(connection, epoch=move_epoch(connection))
         claim_jobs_of_tenant(connection)
@@ -153,9 +153,9 @@ class TestUseFloors:
 
 
 class TestForgetFloors:
-    """What nobody reads any more."""
+    """Floors that are no longer read."""
 
-    def test_older_generations_and_empty_epochs_go(self):
+    def test_older_generations_and_empty_epochs_are_deleted(self):
         factories.pending_job()
         keep()
         claim_jobs(connection)
@@ -167,7 +167,7 @@ class TestForgetFloors:
         assert factories.query_value("SELECT count(*) FROM claim_floors") == 0
         assert read_epochs(connection).kept == 0
 
-    def test_what_is_used_stays(self):
+    def test_floors_in_use_are_kept(self):
         factories.pending_job()
         keep()
 
@@ -197,7 +197,7 @@ class TestRaiseEpochLow:
 class TestRestampPending:
     """What the floors do not cover."""
 
-    def test_what_lies_behind_its_floor_stays(self):
+    def test_rows_after_their_floor_stay(self):
         factories.pending_jobs(3)
         keep()
 
@@ -228,7 +228,7 @@ class TestRestampPending:
 
         assert ActiveJob.objects.get(id=moved).epoch == 2
 
-    def test_a_late_commit_behind_the_floor_is_found_by_claims(self, connect):
+    def test_a_late_commit_after_the_floor_is_found_by_claims(self, connect):
         factories.pending_job()
         raw, late = connect(), connect()
         with late.transaction():
@@ -238,7 +238,7 @@ class TestRestampPending:
         assert restamp_pending(raw, limit=10) == []
         assert len(claim_jobs(raw).jobs) == 2
 
-    def test_floors_that_are_lost_are_made_up_for(self):
+    def test_rows_whose_floors_are_lost_are_recovered(self):
         jobs = factories.pending_jobs(3)
         keep()
         with connection.cursor() as cursor:
@@ -252,7 +252,7 @@ class TestClaimJobs:
     """Claims of kept epochs and of the newest, as if they were one."""
 
     @pytest.mark.parametrize("claim", [claim_jobs, claim_jobs_of_tenant])
-    def test_what_is_kept_is_claimed(self, claim, connect):
+    def test_kept_jobs_are_claimed(self, claim, connect):
         jobs = factories.pending_jobs(3)
         raw = connect()
         keep(raw)
@@ -260,7 +260,7 @@ class TestClaimJobs:
         assert claimed(claim(raw)) == [job.id for job in jobs]
 
     @pytest.mark.parametrize("claim", [claim_jobs, claim_jobs_of_tenant])
-    def test_the_urgent_of_the_newest_epoch_comes_first_and_then_what_is_kept(self, claim):
+    def test_urgent_jobs_of_the_newest_epoch_come_before_kept_jobs(self, claim):
         old = factories.pending_jobs(3)
         keep()
         new = factories.pending_job()
@@ -270,7 +270,7 @@ class TestClaimJobs:
         assert claimed(claim(connection)) == [old[1].id, old[2].id, new.id]
 
     @pytest.mark.parametrize("claim", [claim_jobs, claim_jobs_of_tenant])
-    def test_the_urgent_of_a_later_kept_epoch_comes_first(self, claim):
+    def test_urgent_jobs_of_a_later_kept_epoch_come_first(self, claim):
         old = factories.pending_jobs(2)
         keep()
         urgent = factories.pending_job(priority=5)
@@ -310,7 +310,7 @@ class TestClaimJobs:
         assert (of_tenants(claim), claim.sole_tenant) == ([2], 2)
 
     @pytest.mark.parametrize("after_tenant", [-1, 2, 3, 9])
-    def test_the_walk_goes_round(self, after_tenant):
+    def test_the_scan_wraps_around(self, after_tenant):
         for tenant_id in (1, 2, 3):
             factories.pending_job(tenant_id=tenant_id)
         keep()
@@ -357,7 +357,7 @@ class TestClaimJobs:
 
 
 class TestObservation:
-    """What is kept is counted and listed."""
+    """Jobs in kept epochs are counted and listed."""
 
     def test_queues_with_kept_jobs_are_listed(self):
         factories.pending_job(queue_name="mail")
@@ -378,7 +378,7 @@ class TestObservation:
         (wait,) = read_waits(connection, walked=100)
         assert wait.age < factories.server_now() - first.scheduled_at
 
-    def test_the_keeper_counts_what_claims_walk(self):
+    def test_the_keeper_counts_the_jobs_that_claims_scan(self):
         factories.pending_jobs(3)
         keep()
         factories.pending_job()

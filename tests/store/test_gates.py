@@ -1,6 +1,6 @@
-"""The statements of gates: who may speak, and what they leave behind.
+"""The statements of gates: ownership checks, and the rows that they leave behind.
 
-What they are good for together is tested in tests/worker/test_limits.py and test_groups.py.
+Their combined behavior is tested in tests/worker/test_limits.py and test_groups.py.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def block_jobs(connection, job, *, token=None, worker=factories.WORKER):
 
 
 @pytest.mark.parametrize("ask", [gates.admit_by_limits, gates.admit_by_groups])
-def test_a_stale_token_lets_nobody_in(connection, ask):
+def test_a_stale_token_admits_no_job(connection, ask):
     job = factories.running_job()
 
     assert [one.id for one in ask(connection, [entry(job, token=job.fence_token - 1)])] == [job.id]
@@ -45,7 +45,7 @@ def test_a_call_that_fails_leaves_no_transaction_open(connection):
     assert connection.info.transaction_status == TransactionStatus.IDLE
 
 
-def test_to_step_aside_undoes_the_claim(connection):
+def test_blocking_a_job_undoes_its_claim(connection):
     job = factories.running_job(attempt=2)
 
     assert block_jobs(connection, job) == [job.id]
@@ -55,7 +55,7 @@ def test_to_step_aside_undoes_the_claim(connection):
     assert (job.attempt, job.claims, job.fence_token, job.locked_by) == (1, 1, None, None)
 
 
-def test_only_the_owner_of_a_running_attempt_steps_aside(connection):
+def test_only_the_owner_of_a_running_attempt_can_block_it(connection):
     job = factories.running_job()
 
     assert block_jobs(connection, job, token=job.fence_token - 1) == []
@@ -63,7 +63,7 @@ def test_only_the_owner_of_a_running_attempt_steps_aside(connection):
     assert ActiveJob.objects.get().status == "running"
 
 
-def test_an_attempt_that_was_begun_before_keeps_its_first_start(connection):
+def test_a_job_that_started_before_keeps_its_first_start_time(connection):
     job = factories.running_job(attempt=2)
     ActiveJob.objects.update(started_at=job.created_at)
 
@@ -72,7 +72,7 @@ def test_an_attempt_that_was_begun_before_keeps_its_first_start(connection):
     assert ActiveJob.objects.get().started_at == job.created_at
 
 
-def test_who_finds_a_row_locked_does_not_wait(connect):
+def test_a_locked_row_is_not_waited_for(connect):
     connection, other = connect(), connect()
     job = factories.running_job()
     with other.transaction():
@@ -97,7 +97,7 @@ def test_a_claim_of_any_size_takes_no_more_than_1024_locks(connect):
 
 
 class TestCosts:
-    """Ways to write gates that would be right, and slow."""
+    """Guards against implementations that would be correct but slow."""
 
     def test_the_tables_of_jobs_have_no_trigger(self, connection):
         """Each enqueue would pay for one, even if its condition were never true."""

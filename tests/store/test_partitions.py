@@ -1,4 +1,4 @@
-"""Days of history: made ahead, filled, listed and dropped."""
+"""Daily history partitions: created in advance, filled, listed and dropped."""
 
 from __future__ import annotations
 
@@ -60,7 +60,7 @@ def test_a_partition_is_like_its_parent(connection, table):
         )
 
 
-def test_neighbouring_days_meet_without_a_gap(connection):
+def test_adjacent_days_meet_without_a_gap(connection):
     for offset in range(3):
         create(connection, day=DAY + timedelta(days=offset))
 
@@ -102,7 +102,7 @@ def test_a_partition_is_made_while_others_read_and_write(connect):
         assert complete(writer, job) == [job.id]
 
 
-def test_a_reader_of_default_is_waited_for_only_so_long(connect):
+def test_the_wait_for_a_reader_of_default_is_limited(connect):
     reader, maker = connect(), connect()
     with reader.transaction():
         reader.execute("SELECT count(*) FROM jobs_completed")
@@ -122,7 +122,7 @@ def test_a_detached_table_of_that_name_is_an_error(connection):
         create(connection)
 
 
-def test_a_partition_made_by_hand_is_listed_under_its_quoted_name(connection):
+def test_a_manually_created_partition_is_listed_under_its_quoted_name(connection):
     connection.execute(
         'CREATE TABLE "History of 1999" PARTITION OF jobs_completed '
         "FOR VALUES FROM (MINVALUE) TO ('1999-12-31 00:00+00')"

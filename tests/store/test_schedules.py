@@ -1,4 +1,4 @@
-"""Slots of schedules: each fires at most once."""
+"""Ticks of schedules: each fires at most once."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class TestLockDueSchedules:
         assert due(connection) == []
         assert len(due(connection, now=now + 2 * MINUTE)) == 1
 
-    def test_a_queued_slot_is_found_when_the_job_has_finished(self):
+    def test_a_queued_tick_is_found_when_the_job_has_finished(self):
         now = factories.server_now()
         job = factories.pending_job()
         schedule = factories.CronScheduleFactory(
@@ -94,7 +94,7 @@ class TestLockDueSchedules:
         job.delete()
         assert due(connection) == [schedule.id]
 
-    def test_there_is_a_limit_and_the_first_due_is_the_first(self):
+    def test_the_limit_returns_the_earliest_due_schedules(self):
         now = factories.server_now()
         for minutes in (1, 3, 2):
             factories.CronScheduleFactory(name=str(minutes), next_run_at=now - minutes * MINUTE)
@@ -118,7 +118,7 @@ class TestLockDueSchedules:
         used = {node["Index Name"] for node in nodes(plan) if "Index Name" in node}
         assert {"cron_schedules_due", "cron_schedules_queued"} <= used
 
-    def test_what_another_process_fires_is_left_to_it(self, connect):
+    def test_a_schedule_that_another_process_is_firing_is_skipped(self, connect):
         factories.CronScheduleFactory()
         first, second = connect(), connect()
         with first.transaction():
@@ -127,7 +127,7 @@ class TestLockDueSchedules:
         assert len(due(second)) == 1
 
 
-def test_unfinished_jobs_are_told_from_finished_ones():
+def test_unfinished_jobs_are_distinguished_from_finished_ones():
     pending, running = factories.pending_job(), factories.running_job()
     finished = factories.completed_job()
 
@@ -137,9 +137,9 @@ def test_unfinished_jobs_are_told_from_finished_ones():
 
 
 class TestFireSlots:
-    """One job for each slot."""
+    """One job for each tick."""
 
-    def test_a_slot_enqueues_the_job_of_its_schedule(self):
+    def test_a_tick_enqueues_the_job_of_its_schedule(self):
         now = factories.server_now()
         schedule = factories.CronScheduleFactory(tenant_id=5, payload={"a": 1}, payload_version=2)
         values = firing(
@@ -160,7 +160,7 @@ class TestFireSlots:
         assert (row.payload, row.payload_version) == ({"a": 1}, 2)
         assert (row.max_attempts, row.meta) == (7, {"m": 1})
 
-    def test_the_schedule_has_the_last_word(self):
+    def test_options_of_the_schedule_take_precedence(self):
         schedule = factories.CronScheduleFactory(queue_name="own", priority=-3, max_attempts=1)
 
         (fired,) = fire_slots(connection, [firing(schedule, factories.server_now())])
@@ -186,7 +186,7 @@ class TestFireSlots:
 
         assert ActiveJob.objects.get().expires_at == now + 6 * MINUTE
 
-    def test_a_run_by_hand_is_due_now(self):
+    def test_a_manual_run_is_due_now(self):
         schedule, before = factories.CronScheduleFactory(), factories.server_now()
 
         fire_slots(connection, [firing(schedule, None)])
@@ -195,7 +195,7 @@ class TestFireSlots:
         assert record.kind == "manual"
         assert before <= record.slot_at <= factories.server_now()
 
-    def test_ids_ascend_with_the_slots(self):
+    def test_ids_ascend_with_the_ticks(self):
         schedule, now = factories.CronScheduleFactory(), factories.server_now()
         times = [now - minutes * MINUTE for minutes in (5, 4, 3, 2, 1)]
 
@@ -204,7 +204,7 @@ class TestFireSlots:
         found = ActiveJob.objects.order_by("id").values_list("id", "scheduled_at")
         assert list(found) == [(slot.job_id, at) for slot, at in zip(fired, times, strict=True)]
 
-    def test_a_slot_never_fires_again_even_when_its_job_is_gone(self, connect):
+    def test_a_tick_never_fires_again_even_when_its_job_is_gone(self, connect):
         raw, slot = connect(), factories.server_now()
         schedule = factories.CronScheduleFactory()
         fire_slots(raw, [firing(schedule, slot)])
@@ -225,7 +225,7 @@ class TestFireSlots:
         assert ActiveJob.objects.get().priority_worth == 60_000
 
     @pytest.mark.parametrize("commits", [True, False])
-    def test_two_at_once_fire_it_once(self, connect, background, commits):
+    def test_two_concurrent_calls_fire_it_once(self, connect, background, commits):
         schedule, slot = factories.CronScheduleFactory(), factories.server_now()
         first, second, observer = connect(), connect(), connect()
         with first.transaction(force_rollback=not commits):
@@ -238,7 +238,7 @@ class TestFireSlots:
         assert check_invariants(observer) == []
 
 
-def test_a_skipped_slot_is_recorded_and_never_fires():
+def test_a_skipped_tick_is_recorded_and_never_fires():
     schedule, slot = factories.CronScheduleFactory(), factories.server_now()
     skip_slots(connection, [(schedule.id, slot)])
     skip_slots(connection, [(schedule.id, slot)])
@@ -249,9 +249,9 @@ def test_a_skipped_slot_is_recorded_and_never_fires():
 
 
 class TestAdvanceSchedules:
-    """The next slot."""
+    """The next tick."""
 
-    def test_a_schedule_moves_on(self):
+    def test_a_schedule_advances(self):
         one, other = factories.CronScheduleFactory.create_batch(2)
         now = factories.server_now()
 
@@ -276,7 +276,7 @@ class TestAdvanceSchedules:
         other.refresh_from_db()
         assert (other.last_slot_at, other.next_run_at, other.problem) == (None, now, "bad")
 
-    def test_what_is_known_of_the_last_run_stays_when_nothing_was_fired(self):
+    def test_the_last_run_is_kept_when_nothing_was_fired(self):
         now = factories.server_now()
         schedule = factories.CronScheduleFactory(last_run_at=now, last_job_id=7)
 
@@ -299,7 +299,7 @@ def test_old_records_are_pruned_in_batches():
 
 
 class TestListSlots:
-    """What became of a schedule's slots."""
+    """What became of a schedule's ticks."""
 
     def test_the_jobs_are_found_wherever_they_are(self, connect):
         raw, now = connect(), factories.server_now()
@@ -321,9 +321,9 @@ class TestListSlots:
 
 
 class TestListLateSchedules:
-    """Who has not fired in time."""
+    """Schedules that have not fired in time."""
 
-    def test_the_late_and_the_broken_are_found(self):
+    def test_late_and_invalid_schedules_are_found(self):
         now = factories.server_now()
         factories.CronScheduleFactory(name="in time", next_run_at=now - MINUTE)
         factories.CronScheduleFactory(name="new", active_since=now - MINUTE)

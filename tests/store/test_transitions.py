@@ -136,7 +136,7 @@ def test_a_legal_transition(connection, start, target, way):
     assert check_invariants(connection) == []
 
 
-def test_the_ways_are_those_of_the_table():
+def test_the_tested_transitions_are_those_of_the_table():
     legal = {(start.value, to.value) for start, after in TRANSITIONS.items() for to in after}
 
     assert set(WAYS) == legal
@@ -152,7 +152,7 @@ def test_the_ways_are_those_of_the_table():
     ],
     ids=str,
 )
-def test_a_lost_job_goes_the_way_that_its_row_says(connection, fields, target):
+def test_a_lost_job_takes_the_transition_that_its_row_calls_for(connection, fields, target):
     job = factories.running_job(lease_expired_by=-PAST, **fields)
 
     reap(connection)
@@ -167,7 +167,7 @@ ENDS = {"complete": complete} | {
 
 
 @pytest.mark.parametrize("name", ENDS)
-def test_a_running_job_whose_stop_was_asked_for_ends_as_cancelled(connection, name):
+def test_a_running_job_whose_cancellation_was_requested_is_cancelled(connection, name):
     job = factories.running_job(cancel_requested=True)
 
     ENDS[name](connection, job)
@@ -176,7 +176,7 @@ def test_a_running_job_whose_stop_was_asked_for_ends_as_cancelled(connection, na
 
 
 @pytest.mark.parametrize("start", [status for status in STARTS if status != "running"])
-def test_nobody_ends_what_does_not_run(connection, start):
+def test_an_attempt_that_is_not_running_cannot_be_ended(connection, start):
     job = STARTS[start]()
     job.fence_token = job.fence_token or 1
 
@@ -187,11 +187,11 @@ def test_nobody_ends_what_does_not_run(connection, start):
     assert status_of(job) == start
 
 
-# A twin
+# A duplicate
 
 
 def test_a_job_that_waits_for_its_retry_keeps_its_key(connection):
-    """So a second one cannot overtake it, and neither is ever stuck."""
+    """So a second one cannot overtake it, and neither gets stuck."""
     from django_pgjobs.producer.enqueueing import enqueue_one
 
     from .test_enqueue import new_job
