@@ -1,6 +1,6 @@
-"""Django admin: pages of jobs, attempts, breakers, queues, tenants, schedules and workers.
+"""Django admin pages for jobs, attempts, queues, limits, tenants, schedules and workers.
 
-They change jobs through ``administration.operations`` and in no other way.
+The pages change jobs only through the ``administration`` package.
 """
 
 from __future__ import annotations

@@ -23,10 +23,10 @@ from .jobs.search import SearchError, whole_number
 
 @admin.register(JobAttempt)
 class JobAttemptAdmin(ReadOnlyAdmin):
-    """The list of attempts. An attempt is shown on the page of its job.
+    """The list of attempts. The details of an attempt are on its job's page.
 
-    The declared key, the fence token, has no index, so a page of one attempt would scan the
-    whole history.
+    The model's primary key, the fencing token, has no index, so a detail page would have to scan
+    the whole history.
     """
 
     list_display = (
@@ -45,16 +45,16 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     ordering = ("-job_id", "-claim")
     sortable_by = ()
     search_fields = ("job_id",)
-    search_help_text = _("A job's id.")
+    search_help_text = _("Search by job id.")
     change_list_template = "pgjobs/list.html"
 
-    pages = (("errors", _("Errors by kind"), None, show_error_groups),)
+    pages = (("errors", _("Error groups"), None, show_error_groups),)
 
-    #: Columns that no list reads.
+    #: Columns that the list never reads.
     private_fields: ClassVar[tuple[str, ...]] = ("error_message", "traceback", "log")
 
     def get_urls(self) -> list[URLPattern]:
-        """Return the URLs of the list and of the errors."""
+        """Return only the URLs of the list and the error groups."""
         names = {f"{self._url_prefix}_{name}" for name in ("changelist", "errors")}
         return [pattern for pattern in super().get_urls() if pattern.name in names]
 
@@ -65,7 +65,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         self, request: HttpRequest, queryset: models.QuerySet[Any], search_term: str
     ) -> tuple[models.QuerySet[Any], bool]:
         try:
-            # Django asks without a text too.
+            # Django also calls this when the search box is empty.
             wanted = {"job_id": whole_number(search_term)} if search_term else {}
             return queryset.filter(**wanted), False
         except SearchError as error:
@@ -73,7 +73,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
             return queryset.none(), False
 
     def get_list_display(self, request: HttpRequest) -> Any:
-        """Link to jobs only for those who may see one of their pages."""
+        """Link to jobs only if the user may view them, and hide workers from tenant users."""
         pages = [self.admin_site._registry.get(model) for model in (ActiveJob, CompletedJob)]
         visible = [page for page in pages if page and page.has_view_permission(request)]
         is_limited = tenants_of(request.user) is not None
@@ -89,14 +89,14 @@ class JobAttemptAdmin(ReadOnlyAdmin):
 
     @admin.display(description=_("job id"))
     def job_link(self, attempt: JobAttempt) -> str:
-        """Return the id of the job; see get_list_display."""
+        """Return the job id. ``get_list_display`` replaces this column with a link."""
         return str(attempt.job_id)
 
 
 def _job_link(site: str, model: type[models.Model]) -> Any:
     @admin.display(description=_("job id"))
     def link(attempt: JobAttempt) -> SafeString:
-        # Whichever table the job is in: one page redirects to the other.
+        # Either model's page finds the job, whichever table it's in.
         name = f"{site}:django_pgjobs_{model._meta.model_name}_change"
         return format_html(
             '<a href="{}">{}</a>', reverse(name, args=[attempt.job_id]), attempt.job_id

@@ -1,4 +1,4 @@
-"""Admin page of errors by kind: when they come, for whom, which are new, and how to mend them."""
+"""The error groups page: when errors occur, which tenants they affect, and which are new."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from typing import Any, Final
 
 from django.contrib import messages
 from django.core.exceptions import BadRequest, PermissionDenied
+from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import Truncator
 from django.utils.translation import gettext as _
@@ -22,21 +23,20 @@ from ..conf import get_settings
 from ..observability.durations import age_of
 from ..observability.errors import summarize_errors
 from ..observability.mutes import is_muted
-from ..observability.tracebacks import own_frames
-from ..store.bundles import Bundle
-from ..store.monitoring.mutes import list_muted_errors
 from ..store.monitoring.errors import ErrorGroup
-from .common.base import is_storable, may_see_payloads
+from ..store.monitoring.mutes import list_muted_errors
+from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
 from .common.links import address_of
-from .common.timeouts import shared
+from .common.markup import error_location, short_class
+from .common.timeouts import cached
 
-#: Choices of the time to look back.
+#: The periods that the user can choose from.
 PERIODS: Final = {
     "hour": (timedelta(hours=1), gettext_lazy("Last hour")),
-    "day": (timedelta(days=1), gettext_lazy("Last day")),
-    "week": (timedelta(days=7), gettext_lazy("Last week")),
-    "month": (timedelta(days=30), gettext_lazy("Last month")),
+    "day": (timedelta(days=1), gettext_lazy("Last 24 hours")),
+    "week": (timedelta(days=7), gettext_lazy("Last 7 days")),
+    "month": (timedelta(days=30), gettext_lazy("Last 30 days")),
 }
 
 _GROUPS_AT_MOST: Final = 100
@@ -45,22 +45,22 @@ _LONGEST_MESSAGE: Final = 100
 
 @dataclass(frozen=True, slots=True)
 class ErrorRow:
-    """A kind of error, as the pages show it.
+    """An error group, ready for display.
 
     Attributes:
-        group: its figures.
-        text: class and message of the newest; the class alone for who may not see messages.
-        place: in the site's own code where the newest was raised; empty if there is none.
-        new_in: the present release, if the error is new in it; else empty.
-        is_muted: it raises no problem.
-        chart: of the attempts that failed.
-        jobs: address of the dead jobs.
-        redrive: address of the page that asks before they are redriven.
+        group: Its statistics.
+        text: The class of the newest error, and its message if the user may see payloads.
+        location: Where the project's code raised the newest error, or empty.
+        new_in: The current release if the error first appeared in it, otherwise empty.
+        is_muted: The error isn't reported as a problem.
+        chart: Failed attempts over time.
+        jobs: The URL of the list of its dead jobs.
+        redrive: The URL of the confirmation page that redrives them.
     """
 
     group: ErrorGroup
     text: str
-    place: str
+    location: str
     new_in: str
     is_muted: bool
     chart: Sparkline
@@ -68,30 +68,26 @@ class ErrorRow:
     redrive: str
 
 
-def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
-    """Return the page of error groups; mute or unmute one for a POST request.
-
-    Args:
-        page: the admin of attempts.
-        request: may name a period and a job.
+def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Show the error groups of a period and job name. A POST request mutes or unmutes one.
 
     Raises:
-        PermissionDenied: the user may not see attempts.
+        PermissionDenied: The user may not view attempts.
     """
     if not page.has_view_permission(request):
         raise PermissionDenied
     if not all(map(is_storable, [*request.GET.values(), *request.POST.values()])):
-        raise BadRequest("A value has a NUL in it.")
+        raise BadRequest("Null characters are not allowed.")
     if request.method == "POST":
-        page.message_user(request, _switch(request), messages.SUCCESS)
+        page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())
     chosen = request.GET.get("period", "day")
     period, _ignored = PERIODS.get(chosen, PERIODS["day"])
     job = request.GET.get("job") or None
-    response: HttpResponse = page.render(
+    return page.render(
         request,
         "pgjobs/errors.html",
-        title=_("Errors by kind"),
+        title=_("Error groups"),
         crumb=_("Errors"),
         parents=(),
         rows=read_errors(request, within=period, job=job, limit=_GROUPS_AT_MOST),
@@ -108,21 +104,19 @@ def show_error_groups(page: Any, request: HttpRequest) -> HttpResponse:
         may_redrive=may(request.user, REDRIVE_JOB),
         may_mute=may(request.user, MUTE_ERROR),
     )
-    return response
 
 
 def read_errors(request: HttpRequest, **options: Any) -> list[ErrorRow] | None:
-    """Return the kinds of errors, as ``error_groups`` with these options; None if too slow."""
+    """Return the error groups for the ``summarize_errors`` options, or None on a timeout."""
     settings = get_settings()
     options["tenants"] = tenants_of(request.user)
 
     def read() -> tuple[list[ErrorGroup], dict[str, int]]:
-        bundle = Bundle()
-        groups = bundle.add(summarize_errors, **options)
-        muted = bundle.add(list_muted_errors, release=settings.current_release)
-        return groups(), muted()
+        connection = connections[settings.database]
+        groups = summarize_errors(connection, **options)
+        return groups, list_muted_errors(connection, release=settings.current_release)
 
-    found = shared(request, read, "errors", options)
+    found = cached(request, read, "errors", options)
     return None if found is None else list(_rows_of(*found, request, options.get("first_within")))
 
 
@@ -135,12 +129,12 @@ def _rows_of(
     release = get_settings().current_release
     shows_messages = may_see_payloads(request)
     for group in groups:
-        # One that was there early in the time looked at may have been there before.
+        # An error first seen in the earlier half of the window may be older than the window.
         is_first = first_within is None or age_of(group.first_seen) < first_within / 2
         yield ErrorRow(
             group=group,
             text=_text_of(group, shows_messages=shows_messages),
-            place=_place_of(group),
+            location=error_location(group.traceback),
             new_in=release if is_first and group.first_release == release else "",
             is_muted=is_muted(group.fingerprint, group.dead, muted),
             chart=sparkline((), group.trend),
@@ -154,22 +148,17 @@ def _rows_of(
 
 
 def _text_of(group: ErrorGroup, *, shows_messages: bool) -> str:
-    name = (group.error_class or _("Unknown error")).rpartition(".")[2]
+    name = short_class(group.error_class) or _("Unknown error")
     message = (group.error_message or "").partition("\n")[0] if shows_messages else ""
     return Truncator(f"{name}: {message}" if message else name).chars(_LONGEST_MESSAGE)
 
 
-def _place_of(group: ErrorGroup) -> str:
-    frames = own_frames(group.traceback or "")
-    return f"{frames[-1].path}:{frames[-1].line}" if frames else ""
-
-
-def _switch(request: HttpRequest) -> str:
+def _mute_or_unmute(request: HttpRequest) -> str:
     if not may(request.user, MUTE_ERROR):
         raise PermissionDenied
     fingerprint = request.POST.get("fingerprint", "")
     if "unmute" in request.POST:
         unmute(request.user, fingerprint)
-        return _("The error raises problems again.")
+        return _("The error is no longer muted.")
     mute(request.user, fingerprint)
-    return _("The error raises no problem until a new release, or ten times as many dead jobs.")
+    return _("The error is muted until the next release, or until its dead jobs grow tenfold.")

@@ -1,4 +1,4 @@
-"""Admin page of the database's health: findings, with the SQL that ends them."""
+"""The database health page: findings, and the SQL that fixes them."""
 
 from __future__ import annotations
 
@@ -21,17 +21,17 @@ from .common.base import ReadOnlyAdmin, may_see_payloads
 
 @admin.register(DatabaseState)
 class DatabaseStateAdmin(ReadOnlyAdmin):
-    """What maintenance has looked at. There is no list and no form."""
+    """The results of the maintenance process's last database check. There is no list or form."""
 
     def get_urls(self) -> list[URLPattern]:
-        """Return the address of the page."""
+        """Return the URL of the only page."""
         name = f"{self._url_prefix}_changelist"
         return [pattern for pattern in super().get_urls() if pattern.name == name]
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
-        """Show the findings, and what else was looked at."""
+        """Show the findings and the list of checks."""
         if not self.has_view_permission(request):
             raise PermissionDenied
         state = read_database_state(connections[get_settings().database])
@@ -52,8 +52,6 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
 
 def _title_of(findings: int) -> str:
     if not findings:
-        return _("The database is well")
-    text = ngettext(
-        "%(count)d finding about the database", "%(count)d findings about the database", findings
-    )
+        return _("The database is healthy")
+    text = ngettext("%(count)d database finding", "%(count)d database findings", findings)
     return text % {"count": findings}

@@ -1,4 +1,4 @@
-"""Admin of tenants: who waits longest, who runs how much, and their caps and weights."""
+"""The tenants page: wait times, shares of the workers, caps and weights."""
 
 from __future__ import annotations
 
@@ -23,36 +23,36 @@ from .common.base import BIGINT, ConfigAdmin
 from .common.links import address_of
 from .common.lists import ListPage
 from .common.tenant_names import names_of
-from .common.timeouts import shared
+from .common.timeouts import cached
 
 
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
-    """A tenant, within the limits of the table's constraints."""
+    """Tenant settings, validated against the same ranges as the table's constraints."""
 
     max_concurrent_jobs = forms.IntegerField(
         label=gettext_lazy("Max concurrent jobs"),
-        help_text=gettext_lazy("Empty for no cap."),
+        help_text=gettext_lazy("Leave empty for no cap."),
         required=False,
         min_value=0,
         max_value=2**31 - 1,
     )
     max_enqueue_per_minute = forms.IntegerField(
-        label=gettext_lazy("Max enqueue per minute"),
-        help_text=gettext_lazy("Empty for no limit. Enforced only if quotas are turned on."),
+        label=gettext_lazy("Max enqueues per minute"),
+        help_text=gettext_lazy("Leave empty for no limit. Only enforced if quotas are enabled."),
         required=False,
         min_value=0,
         max_value=2**31 - 1,
     )
     quota_weight = forms.IntegerField(
         label=gettext_lazy("Quota weight"),
-        help_text=gettext_lazy("Share of the workers, 1 to 1000."),
+        help_text=gettext_lazy("The tenant's relative share of the workers, from 1 to 1000."),
         initial=10,
         min_value=1,
         max_value=1000,
     )
     priority_boost = forms.IntegerField(
         label=gettext_lazy("Priority boost"),
-        help_text=gettext_lazy("Each step doubles the share, or halves it; -10 to 10."),
+        help_text=gettext_lazy("From -10 to 10. Each step doubles or halves the tenant's share."),
         initial=0,
         min_value=-10,
         max_value=10,
@@ -64,21 +64,21 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
 
 
 class FindForm(forms.Form):
-    """The tenant whose settings somebody looks for."""
+    """The form that looks up a tenant's settings by id."""
 
     tenant = forms.IntegerField(min_value=BIGINT.start, max_value=BIGINT.stop - 1)
 
 
 @dataclass(frozen=True, slots=True)
 class TenantLine:
-    """A tenant as the page shows it.
+    """One row of the tenants table.
 
     Attributes:
-        row: its figures.
-        name: as the project calls it, or empty.
-        reason: why its jobs wait, if that is known.
-        is_late: the oldest one has been pending for longer than the target of its queue.
-        settings: address of its settings, or of a form that makes them.
+        row: The tenant's statistics.
+        name: The project's name for the tenant, or empty.
+        reason: Why the tenant's jobs are waiting, if known.
+        is_late: The oldest pending job has waited longer than its queue's target.
+        settings: The URL of the form that changes or adds the tenant's settings.
     """
 
     row: TenantRow
@@ -109,7 +109,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
-        """Show the tenants, or go to the settings of the one that was asked for."""
+        """Show the tenants, or redirect to the settings of the one in ``?tenant=``."""
         wanted = FindForm(request.GET)
         if "tenant" in request.GET and wanted.is_valid():
             tenant_id = wanted.cleaned_data["tenant"]
@@ -118,14 +118,14 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
         return super().changelist_view(request, extra_context)
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return the tenants that have jobs, and settings of some others."""
+        """Return the tenants that have jobs, and the settings of some that don't."""
         tenants = tenants_of(request.user)
-        rows = shared(request, lambda: _read_tenants(tenants), "tenants", tenants)
+        rows = cached(request, lambda: _read_tenants(tenants), "tenants", tenants)
         busy = [row.tenant_id for row in rows or ()]
         others = self.get_queryset(request).exclude(pk__in=busy).order_by("pk")[:TENANTS_AT_MOST]
         names = names_of([*busy, *(row.pk for row in others)])
         return {
-            "heading": _("Tenants that have jobs"),
+            "heading": _("Tenants with jobs"),
             "tenants": None if rows is None else [_line_of(request, row, names) for row in rows],
             "count": rows[0].tenants if rows else 0,
             "others": [(row, names.get(row.pk)) for row in others],
@@ -136,7 +136,7 @@ class TenantConfigAdmin(ConfigAdmin, ListPage):
 
 
 def _is_held(row: TenantConfig | None) -> bool:
-    """Return whether a tenant is being moved: its cap is all that keeps its jobs from running."""
+    """Return whether the tenant is being moved, when only its cap keeps its jobs from running."""
     settings = get_settings()
     if row is None or not settings.shards:
         return False
@@ -160,12 +160,12 @@ def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> Ten
 
 
 def _reason_of(row: TenantRow) -> str:
-    """Return why the jobs of a tenant wait, if that is known."""
+    """Return why a tenant's jobs are waiting, if known."""
     if row.oldest_at is None:
         return ""
-    reasons = [_("%(queue)s is paused") % {"queue": row.queue_name}] if row.is_paused else []
+    reasons = [_("queue %(queue)s is paused") % {"queue": row.queue_name}] if row.is_paused else []
     if row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
-        reasons.append(_("at its cap"))
+        reasons.append(_("concurrency cap reached"))
     return "; ".join(reasons)
 
 

@@ -1,4 +1,4 @@
-"""Budgets of the pages with 10 million finished jobs and a million others: ``make budgets``.
+"""Rows and partitions read with 10 million finished and 1 million other jobs: ``make budgets``.
 
 With ``DATABASE_URL`` and ``--reuse-db`` the tables are filled only once.
 """
@@ -17,10 +17,10 @@ from tests.night import Night
 
 from .costs import budget_of, cost_of
 
-#: The days are those of the default retention, and each has its partitions.
+#: The default retention period, with partitions for every day.
 NIGHT = Night(finished=10_000_000, days=90)
 
-#: Requests of each page, in turns, so that a slow moment of the machine is not one page's.
+#: Requests per page. The pages take turns, so that a slow moment doesn't hit only one.
 ROUNDS = 9
 
 
@@ -34,31 +34,30 @@ def _filled(conninfo, django_db_blocker):
         raw.execute("VACUUM ANALYZE")
 
 
-def warm_cost_of(client, address):
-    """Return the cost of a page whose rows are in the server's cache, which the goals assume."""
-    cost_of(client, address)
-    return cost_of(client, address)
+def warm_cost_of(client, path):
+    """Return the cost of a page whose rows are in the server's cache."""
+    cost_of(client, path)
+    return cost_of(client, path)
 
 
 @pytest.mark.usefixtures("_filled")
 def test_every_page_keeps_its_budget(admin_client, monkeypatch):
-    # On a busy machine a page would give up, and so look cheap.
+    # On a busy machine a page would time out, and so look cheap.
     monkeypatch.setattr(timeouts, "LONGEST", "0")
     monkeypatch.setattr(previews, "_SECONDS", inf)
     monkeypatch.setattr(previews, "_AT_ONCE", "0")
-    beyond, pages = [], NIGHT.pages()
+    over_budget, pages = [], NIGHT.pages()
     rounds = [[warm_cost_of(admin_client, one) for one in pages.values()] for _ in range(ROUNDS)]
 
-    print("\n| page | statements | rows | scanned | partitions | best ms | median ms | goal |")
+    print("\n| page | statements | rows | scanned | partitions | best ms | median ms |")
     for name, *costs in zip(pages, *rounds, strict=True):
         times = [cost.milliseconds for cost in costs]
         cost, budget = costs[-1], budget_of(name)
         print(
             f"| {name} | {len(cost.statements)} | {cost.rows:,} | {cost.scanned:,} "
-            f"| {cost.partitions} | {min(times):.1f} | {median(times):.1f} "
-            f"| {budget.milliseconds} |"
+            f"| {cost.partitions} | {min(times):.1f} | {median(times):.1f} |"
         )
         if not cost.is_within(budget):
-            beyond.append(name)
+            over_budget.append(name)
 
-    assert beyond == []
+    assert over_budget == []

@@ -31,7 +31,7 @@ VIEW_ALL = tuple(f"view_{model}" for model in MODELS)
 
 
 def url(model, page="changelist", *args):
-    """Return the address of a page of the admin."""
+    """Return the URL of an admin page."""
     return reverse(f"admin:django_pgjobs_{model}_{page}", args=args)
 
 
@@ -41,7 +41,7 @@ def messages_of(response):
 
 
 def agree(client, asked, **given):
-    """Send the form of a page that has asked before a bulk act, as a browser does."""
+    """Submit the confirmation form of a bulk action, as a browser does."""
     counted = re.findall(r'name="counted" value="(.*?)"', asked.text)
     values = {"reason": "Test.", "counted": counted, **given}
     headers = {"Referer": asked.wsgi_request.build_absolute_uri()}
@@ -50,10 +50,10 @@ def agree(client, asked, **given):
 
 def change_schedule(client, schedule, **changes):
     """Open the form of a schedule, and send it with some fields changed."""
-    address = url("cronschedule", "change", schedule.pk)
-    form = client.get(address).context["adminform"].form
+    path = url("cronschedule", "change", schedule.pk)
+    form = client.get(path).context["adminform"].form
     shown = {field.name: field.value() for field in form if field.value() is not None}
-    return client.post(address, shown | changes)
+    return client.post(path, shown | changes)
 
 
 def noop(number: int = 0) -> None:
@@ -62,12 +62,12 @@ def noop(number: int = 0) -> None:
 
 @pytest.fixture
 def client_of(db):
-    """Return a function that logs in a member of staff with some of our permissions."""
+    """Return a function that logs in a staff user with some of our permissions."""
 
     def client_of(*permissions):
         user = User.objects.create_user(f"user {User.objects.count()}", is_staff=True)
-        rights = Permission.objects.filter(content_type__app_label="django_pgjobs")
-        user.user_permissions.set(rights.filter(codename__in=permissions))
+        ours = Permission.objects.filter(content_type__app_label="django_pgjobs")
+        user.user_permissions.set(ours.filter(codename__in=permissions))
         client = Client()
         client.force_login(user)
         client.user = user
@@ -78,7 +78,7 @@ def client_of(db):
 
 @pytest.fixture
 def viewer(client_of):
-    """Return a client that may look at everything but payloads."""
+    """Return a client that may view everything except payloads."""
     return client_of(*VIEW_ALL)
 
 

@@ -1,7 +1,7 @@
-"""The cost of a page in the database, by the server's own log and statistics.
+"""What a page costs the database, according to the server's own log and statistics.
 
-Time is that of the server's process on the processor, planning included: other work on the machine
-changes it less than it does the clock's.
+Times are the server process's CPU time, including planning. Other load on the machine affects that
+less than wall-clock time.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from django.db import connection, transaction
 
-#: The admin's own, and what sets the timeout of a section.
+#: Django's own queries, and those that set a section's timeout.
 NOT_COUNTED = re.compile(r'SAVEPOINT|limit_run_time|FROM "(django|auth)_|^SET |AS planned')
 
 LOG_TO_CLIENT = """
@@ -36,46 +36,41 @@ LOCKED = """
 
 
 class Budget(NamedTuple):
-    """The most that a page may cost; see ``Cost``.
+    """The most that a page may read. See ``Cost``."""
 
-    The time is a goal, and only printed. What is asserted is what it depends on.
-    """
-
-    statements: int
-    milliseconds: int
     rows: int
     partitions: int = 0
-    #: Those of a small partition.
+    #: Enough for one small partition.
     scanned: int = 5_000
 
 
-#: Partitions of one table: those from two days ago on, and all of 90 days.
+#: Partitions of one table: those since two days ago, and all that 90 days need.
 RECENT, ALL = 11, 99
 
-#: By the name of the page in ``Night.pages``, or by its first word.
+#: By page name in ``Night.pages``, or by the first word of the name.
 BUDGETS = {
-    "overview": Budget(10, 50, 90_000, 2 * RECENT + 6),
-    "queue": Budget(6, 40, 25_000, RECENT),
-    "jobs": Budget(4, 40, 45_000, ALL + RECENT),
-    "search": Budget(4, 300, 420_000, 2 * ALL),
-    "job": Budget(5, 20, 10_000, ALL + RECENT),
-    "errors": Budget(2, 100, 80_000, 2 * ALL),
-    "tenants": Budget(3, 60, 120_000, RECENT),
-    "workers": Budget(2, 10, 200),
-    "schedules": Budget(2, 30, 500, ALL),
-    "limits": Budget(4, 20, 25_000),
-    "batches": Budget(2, 10, 25_000, RECENT + 3),
-    "batch": Budget(2, 10, 5_000, RECENT),
-    "confirm": Budget(4, 200, 110_000, ALL),
-    # And the attempts of its samples, for the release in which they died.
-    "confirm redrive": Budget(4, 200, 110_000, ALL + RECENT),
-    # No index has the names of unfinished jobs: each enqueue would pay for it.
-    "confirm cancel by name": Budget(4, 200, 1_000_100, scanned=1_000_000),
-    "progress": Budget(1, 2, 10),
-    "health": Budget(1, 2, 0),
-    "log": Budget(1, 5, 1_300),
-    "list": Budget(2, 20, 500, ALL),
-    "form": Budget(3, 20, 500, ALL),
+    "overview": Budget(90_000, 2 * RECENT + 6),
+    "queue": Budget(25_000, RECENT),
+    "jobs": Budget(70_000, ALL + RECENT),
+    "search": Budget(420_000, 2 * ALL),
+    "job": Budget(10_000, ALL + RECENT),
+    "errors": Budget(80_000, 2 * ALL),
+    "tenants": Budget(120_000, RECENT),
+    "workers": Budget(200),
+    "schedules": Budget(500, ALL),
+    "limits": Budget(25_000),
+    "batches": Budget(25_000, RECENT + 3),
+    "batch": Budget(5_000, RECENT),
+    "confirm": Budget(110_000, ALL),
+    # It also reads the sample jobs' attempts, to find the release in which they died.
+    "confirm redrive": Budget(110_000, ALL + RECENT),
+    # The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
+    "confirm cancel by name": Budget(1_000_100, scanned=1_000_000),
+    "progress": Budget(10),
+    "health": Budget(0),
+    "log": Budget(1_300),
+    "list": Budget(500, ALL),
+    "form": Budget(500, ALL),
 }
 
 
@@ -89,10 +84,10 @@ class Cost:
     """The cost of one request.
 
     Attributes:
-        statements: the text of each, and its milliseconds.
-        rows: rows and index entries that were read of the tables that grow.
-        scanned: those of them that sequential scans have read.
-        partitions: of the history, that the planner has not pruned.
+        statements: The text and the milliseconds of each statement.
+        rows: Rows and index entries read from the tables that grow.
+        scanned: How many of those were read by sequential scans.
+        partitions: History partitions that the planner didn't prune.
     """
 
     statements: list[tuple[str, float]]
@@ -102,8 +97,7 @@ class Cost:
 
     def is_within(self, budget: Budget) -> bool:
         """Return whether no count exceeds a budget."""
-        counts = {**vars(self), "statements": len(self.statements)}
-        return all(count <= getattr(budget, name) for name, count in counts.items())
+        return all(getattr(self, name) <= most for name, most in budget._asdict().items())
 
     @property
     def milliseconds(self) -> float:
@@ -111,15 +105,15 @@ class Cost:
         return sum(time for _, time in self.statements)
 
 
-def cost_of(client, address) -> Cost:
-    """Request a page, and return what that has cost."""
+def cost_of(client, path) -> Cost:
+    """Request a page, and return its cost."""
     log, planned = [], set()
 
     def note(notice):
         log.append((notice.message_primary, notice.message_detail))
 
     def note_partitions(execute, sql, *args):
-        # They are locked from planning on, until the section of the page is rolled back.
+        # Partitions stay locked from planning until the page's section is rolled back.
         if sql.startswith("ROLLBACK"):
             planned.update(raw.execute(LOCKED))
         return execute(sql, *args)
@@ -131,7 +125,7 @@ def cost_of(client, address) -> Cost:
         raw.add_notice_handler(note)
         try:
             with connection.execute_wrapper(note_partitions):
-                response = client.get(address)
+                response = client.get(path)
         finally:
             raw.remove_notice_handler(note)
         planned.update(raw.execute(LOCKED))

@@ -24,6 +24,6 @@ def test_a_duration_is_read_as_people_write_it(text, seconds):
 
 
 @pytest.mark.parametrize("text", ["5 months", "soon", "min"])
-def test_anything_else_is_refused_with_an_example(text):
-    with pytest.raises(forms.ValidationError, match="Write a time as 30 s"):
+def test_anything_else_is_rejected_with_an_example(text):
+    with pytest.raises(forms.ValidationError, match="30 s"):
         FIELD.clean(text)

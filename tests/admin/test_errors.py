@@ -1,4 +1,4 @@
-"""The page of errors by kind."""
+"""The error groups page."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ ERRORS = ("jobattempt", "errors")
 
 
 def fail(fingerprint="f", *, job_id=1, **fields):
-    """Write an attempt that failed."""
+    """Create a failed attempt."""
     return factories.JobAttemptFactory(
         job_id=job_id,
         fingerprint=fingerprint,
@@ -31,12 +31,12 @@ def fail(fingerprint="f", *, job_id=1, **fields):
 
 
 def is_problem(connection):
-    """Return whether dead jobs are a problem of the site."""
+    """Return whether dead jobs are reported as a problem."""
     problems = read_health(connection, get_settings()).problems
     return any("dead" in problem.text for problem in problems)
 
 
-def test_an_error_is_named_with_its_place_and_its_release(operator):
+def test_an_error_is_shown_with_its_location_and_release(operator):
     job = factories.dead_job(fingerprint="f")
     fail(
         job_id=job.pk,
@@ -69,7 +69,7 @@ def test_a_release_that_the_environment_names_counts_too(operator, monkeypatch, 
     ("days", "release", "is_new"),
     [(1, "b41f9c2", True), (1, "older", False), (6, "b41f9c2", False), (30, "older", True)],
 )
-def test_on_the_overview_an_error_is_new_if_it_began_in_the_last_days(
+def test_on_the_overview_an_error_is_new_if_it_first_appeared_in_the_last_days(
     operator, settings, days, release, is_new
 ):
     settings.PGJOBS = {"RELEASE": "b41f9c2"}
@@ -81,7 +81,7 @@ def test_on_the_overview_an_error_is_new_if_it_began_in_the_last_days(
     assert ("new in b41f9c2" in page) is is_new
 
 
-def test_messages_need_the_right_to_see_payloads(client_of):
+def test_messages_need_the_permission_to_see_payloads(client_of):
     fail()
 
     page = client_of(*VIEW_ALL).get(url(*ERRORS)).content.decode()
@@ -97,7 +97,7 @@ def test_a_muted_error_is_no_problem_until_a_release_or_ten_times_as_many(operat
 
     response = operator.post(url(*ERRORS), {"fingerprint": "f", "mute": ""}, follow=True)
 
-    assert messages_of(response)[0].startswith("The error raises no problem")
+    assert "muted" in messages_of(response)[0]
     assert not is_problem(connection)
     with override_settings(PGJOBS={"RELEASE": "next"}):
         assert is_problem(connection)
@@ -115,7 +115,7 @@ def test_an_error_can_be_unmuted(operator, connection):
     assert is_problem(connection)
 
 
-def test_to_mute_needs_a_right(viewer):
+def test_muting_needs_a_permission(viewer):
     fail()
 
     assert viewer.post(url(*ERRORS), {"fingerprint": "f"}).status_code == 403

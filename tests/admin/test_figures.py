@@ -1,4 +1,4 @@
-"""Figures and sentences of the pages agree with what has happened to the jobs."""
+"""The numbers and messages on the pages agree with what happened to the jobs."""
 
 from __future__ import annotations
 
@@ -34,15 +34,15 @@ def blocked_job(**fields):
     return job
 
 
-def test_a_pool_that_a_queue_cannot_use_is_no_room_for_it(connection, admin_client):
+def test_a_pool_that_a_queue_cannot_use_does_not_count_toward_its_slots(connection, admin_client):
     capacity = Capacity({"threads": 10, "async": 100}, [("default", "threads"), ("a", "async")])
     capacity.loads["threads"].add(14)
     slots = {queue: capacity.slots(queue) for queue in ("a", "default")}
     known = {"worker_id": "w", "hostname": "h", "pid": 1, "concurrency": 110, "running": 14}
     record_worker(connection, queues=[*slots], slots=slots, **known)
 
-    assert "is busy" in diagnose(factories.pending_job().pk).reasons[-1]
-    assert "have room" in diagnose(factories.pending_job(queue_name="a").pk).reasons[-1]
+    assert "busy" in diagnose(factories.pending_job().pk).reasons[-1]
+    assert "free" in diagnose(factories.pending_job(queue_name="a").pk).reasons[-1]
     assert [row.state.slots for row in admin_client.get(ADMIN).context["queues"]] == [100, 10]
 
 
@@ -54,7 +54,7 @@ def test_queues_and_tenants_with_only_blocked_jobs_are_shown(admin_client):
     assert 'tenant=1042">1 blocked' in admin_client.get(url("tenantconfig")).text
 
 
-def test_nothing_is_due_to_a_tenant_without_work(admin_client):
+def test_a_tenant_without_work_has_no_fair_share(admin_client):
     factories.pending_job(tenant_id=1)
     factories.dead_job(tenant_id=2)
 
@@ -67,14 +67,14 @@ def test_conditions_name_the_breaker_and_the_local_time(settings):
     settings.TIME_ZONE = "Europe/Berlin"
     job = blocked_job(scheduled_at=datetime(2026, 1, 5, 11, tzinfo=UTC))
 
-    conditions = {one.need: one for one in diagnose(job.pk).conditions}
+    due, gates, _queue, _worker, breaker, *_rest = diagnose(job.pk).conditions
 
-    assert conditions["Its time has come"].reasons == ["Since 2026-01-05 12:00:00 CET."]
-    assert conditions["Its breaker is closed"].is_met is False
-    assert conditions["It waits for nothing else"].is_met is True
+    assert "2026-01-05 12:00:00 CET" in due.reasons[0]
+    assert "breaker" in breaker.need.lower()
+    assert (gates.is_met, breaker.is_met) == (True, False)
 
 
-def test_the_last_redrive_is_in_the_story_of_a_job(admin_client):
+def test_the_last_redrive_is_in_the_timeline_of_a_job(admin_client):
     job = factories.dead_job()
     redrive(None, [job.pk])
 
@@ -83,13 +83,13 @@ def test_the_last_redrive_is_in_the_story_of_a_job(admin_client):
     assert events[-1].text == "Redriven"
 
 
-def test_failed_probes_do_not_make_an_outage_younger(connection):
+def test_failed_probes_do_not_reset_the_age_of_an_outage(connection):
     Night().fill(connection)
-    began = factories.server_now()
+    start = factories.server_now()
     ages = []
 
     for minutes, state in enumerate(["open", "half_open", "open", "closed", "open"]):
-        now = began + timedelta(minutes=minutes)
+        now = start + timedelta(minutes=minutes)
         states = ["closed", "open", "half_open"]
         change = BreakerChange(name="bank", from_states=states, state=state, reason="")
         change_breaker(connection, change, now=now)
@@ -98,7 +98,7 @@ def test_failed_probes_do_not_make_an_outage_younger(connection):
     assert ages == [0, 1, 2, 0, 0]
 
 
-def test_a_batch_ends_with_its_last_job_whatever_its_id(admin_client):
+def test_a_batch_finishes_with_its_last_job_whatever_its_id(admin_client):
     batch = JobBatch.objects.get(pk=enqueue_batch([]).id)
     for minutes in (9, 1):
         ended = batch.created_at + timedelta(minutes=minutes)
@@ -111,7 +111,7 @@ def test_a_batch_ends_with_its_last_job_whatever_its_id(admin_client):
 
 
 @pytest.mark.usefixtures("tables")
-def test_a_summary_that_cannot_run_is_said_to_be_cancelled(admin_client):
+def test_a_callback_that_cannot_run_is_shown_as_cancelled(admin_client):
     batch = enqueue_batch([noop.prepare()], on_success=noop.prepare())
     cancel(None, [ActiveJob.objects.get(batch_id=batch.id).pk])
     run_jobs()
@@ -120,11 +120,11 @@ def test_a_summary_that_cannot_run_is_said_to_be_cancelled(admin_client):
     page = admin_client.get(url("jobbatch", "change", batch.id))
     again = admin_client.post(f"{url('completedjob')}{summary.pk}/redrive/", follow=True)
 
-    assert "if none fails</a> (cancelled)" in page.text
-    assert "It was cancelled again" in again.text
+    assert "</a> (cancelled)" in page.text
+    assert "cancelled again" in again.text
 
 
-def test_pages_and_acts_work_without_time_zones(connection, admin_client, settings, request):
+def test_pages_and_actions_work_without_time_zones(connection, admin_client, settings, request):
     settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
     connections.close_all()
     request.addfinalizer(connections.close_all)
@@ -139,10 +139,10 @@ def test_pages_and_acts_work_without_time_zones(connection, admin_client, settin
         "at": "2040-01-01",
     }
 
-    for name, address in pages.items():
-        assert admin_client.get(address).status_code == 200, name
-    for act in ("reschedule", "cancel", "redrive", "purge", "pause"):
-        assert admin_client.post(pages[f"confirm {act}"], answers).status_code == 302, act
+    for name, path in pages.items():
+        assert admin_client.get(path).status_code == 200, name
+    for action in ("reschedule", "cancel", "redrive", "purge", "pause"):
+        assert admin_client.post(pages[f"confirm {action}"], answers).status_code == 302, action
     for command in ("pgjobs_list", "pgjobs_stats"):
         call_command(command)
 
@@ -150,8 +150,8 @@ def test_pages_and_acts_work_without_time_zones(connection, admin_client, settin
 
 
 @pytest.mark.django_db(transaction=True)
-def test_findings_are_told_without_time_zones(connect, admin_client, settings, request, capsys):
-    """Their times come as JSON, and so with a zone, whatever the site uses."""
+def test_findings_are_shown_without_time_zones(connect, admin_client, settings, request, capsys):
+    """Their times are stored as JSON, so they have a time zone even without USE_TZ."""
     settings.USE_TZ, settings.TIME_ZONE = False, "Asia/Tokyo"
     connections.close_all()
     request.addfinalizer(connections.close_all)
@@ -163,8 +163,8 @@ def test_findings_are_told_without_time_zones(connect, admin_client, settings, r
     assert state.open
     assert state.jobs.vacuumed_at
 
-    for address in (ADMIN, url("databasestate")):
-        assert admin_client.get(address).status_code == 200
+    for path in (ADMIN, url("databasestate")):
+        assert admin_client.get(path).status_code == 200
     for command in ("pgjobs_health", "pgjobs_doctor"):
         with suppress(SystemExit):
             call_command(command)
@@ -182,5 +182,5 @@ def test_findings_are_told_without_time_zones(connect, admin_client, settings, r
         ("activejob/", {"status": "failed", "after": '{"activejob":["2030-01-01T00:00+23",1]}'}),
     ],
 )
-def test_an_address_with_an_absurd_value_has_a_page(admin_client, page, query):
+def test_a_url_with_an_absurd_value_still_shows_a_page(admin_client, page, query):
     assert admin_client.get(ADMIN + page, query).status_code == 200

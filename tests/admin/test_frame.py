@@ -1,4 +1,4 @@
-"""The frame of all admin pages: tabs, breadcrumbs, title and live refresh."""
+"""The layout of all admin pages: tabs, breadcrumbs, title and live refresh."""
 
 from __future__ import annotations
 
@@ -28,18 +28,18 @@ def text_of(response):
     return response.content.decode()
 
 
-def test_the_tabs_are_those_of_what_the_user_may_see(client_of, viewer):
-    address = reverse("admin:app_list", args=["django_pgjobs"])
+def test_only_tabs_that_the_user_may_view_are_shown(client_of, viewer):
+    path = reverse("admin:app_list", args=["django_pgjobs"])
 
-    everything, current = tabs_of(viewer.get(address))
-    few, _ = tabs_of(client_of("view_jobworker", "change_limit").get(address))
+    everything, current = tabs_of(viewer.get(path))
+    few, _ = tabs_of(client_of("view_jobworker", "change_limit").get(path))
 
     assert everything[:4] == ["Overview", "Jobs", "Errors", "Tenants"]
     assert current == ["Overview"]
     assert few == ["Overview", "Workers", "Limits"]
 
 
-def test_lists_and_pages_of_rows_are_in_the_frame(operator):
+def test_lists_and_detail_pages_use_the_layout(operator):
     job, queue = factories.dead_job(), factories.PausedQueueFactory()
     pages = {
         **{url(model): None for model in MODELS},
@@ -51,12 +51,12 @@ def test_lists_and_pages_of_rows_are_in_the_frame(operator):
         url("tenantconfig", "add"): "Tenants",
     }
 
-    for address, tab in pages.items():
-        response = operator.get(address)
+    for path, tab in pages.items():
+        response = operator.get(path)
         text = text_of(response)
-        assert (text.count('id="pgjobs"'), text.count("<h1")) == (1, 1), address
-        assert len(tabs_of(response)[1]) == 1, address
-        assert tab in {None, *tabs_of(response)[1]}, address
+        assert (text.count('id="pgjobs"'), text.count("<h1")) == (1, 1), path
+        assert len(tabs_of(response)[1]) == 1, path
+        assert tab in {None, *tabs_of(response)[1]}, path
 
 
 def test_the_breadcrumbs_lead_back_through_the_list(viewer):

@@ -27,7 +27,7 @@ pytestmark = pytest.mark.django_db
 #: Words that nearly every English sentence has one of, and no German one.
 ENGLISH = re.compile(r"\b(?:the|of|and|is|are|has|have|its?|it|ago|by|for|no|to|with)\b", re.I)
 
-#: Rows have no such words, but scripts, names and addresses may.
+#: The test data has no such words, but scripts, names and URLs may.
 NOT_TEXT = re.compile(r"<(script|style|pre|code)\b.*?</\1>|<[^>]*>", re.S)
 
 
@@ -39,7 +39,7 @@ def german():
 
 @pytest.fixture
 def night():
-    """Leave a job in each state, a paused queue, a silent worker and an open breaker."""
+    """Leave a job in each state, a paused queue, an unresponsive worker and an open breaker."""
     an_hour_ago = factories.server_now() - timedelta(hours=1)
     factories.pending_job(queue_name="email", scheduled_at=an_hour_ago, tenant_id=7)
     operations.pause(None, "email", reason="Umzug")
@@ -88,9 +88,9 @@ def test_no_page_is_left_in_english(operator, night, german):
         url("queueconfig", "resume") + "?queue=email",
     ]
 
-    left = {address: english_in(operator.get(address)) for address in pages}
+    left = {path: english_in(operator.get(path)) for path in pages}
 
-    assert {address: found for address, found in left.items() if found} == {}
+    assert {path: found for path, found in left.items() if found} == {}
 
 
 def english_in(response):
@@ -101,8 +101,8 @@ def english_in(response):
     return [text for text in texts if ENGLISH.search(text)]
 
 
-def test_acts_are_recorded_in_one_language(operator, german):
-    """Programs look for them by their names."""
+def test_actions_are_recorded_in_one_language(operator, german):
+    """Programs search the audit log by action name."""
     operator.post(
         url("tenantconfig", "add"), {"tenant_id": 7, "quota_weight": 3, "priority_boost": 0}
     )
@@ -118,7 +118,9 @@ def test_acts_are_recorded_in_one_language(operator, german):
         ({"failed": 2, "of": 20}, "2 von 20"),
     ],
 )
-def test_the_reason_for_which_a_bulk_act_stopped_is_in_german(operator, german, stopped, sentence):
+def test_the_reason_for_which_a_bulk_action_stopped_is_in_german(
+    operator, german, stopped, sentence
+):
     act = bulk.ask(operator.user, "redrive", UnsuccessfulFilter(), total=30)
     BulkAct.objects.update(stopped=stopped, ended_at=factories.server_now())
 

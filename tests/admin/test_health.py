@@ -1,4 +1,4 @@
-"""The page of the database's health."""
+"""The database health page."""
 
 from __future__ import annotations
 
@@ -26,15 +26,15 @@ def test_a_forgotten_transaction_is_found_with_the_sql_that_ends_it(
     response = client_of(*VIEW_ALL, "view_payload").get(url("databasestate"))
 
     text = response.content.decode()
-    assert "An idle transaction has held back vacuum for 3 h." in text
+    assert any("vacuum" in one.text and "3 h" in one.text for one in response.context["findings"])
     assert f"SELECT pg_terminate_backend({forgotten.info.backend_pid});" in text
     assert "secret" in text
     assert "secret" not in client_of(*VIEW_ALL).get(url("databasestate")).content.decode()
 
 
-def test_a_site_without_maintenance_is_told_so(viewer):
-    assert "Maintenance has not looked yet." in viewer.get(url("databasestate")).content.decode()
+def test_the_page_says_how_to_start_the_maintenance_process(viewer):
+    assert "pgjobs_worker --maintain" in viewer.get(url("databasestate")).content.decode()
 
 
-def test_the_page_needs_a_right(client_of):
+def test_the_page_needs_a_permission(client_of):
     assert client_of("view_activejob").get(url("databasestate")).status_code == 403

@@ -21,7 +21,7 @@ from .conftest import MODELS, url
 
 pytestmark = pytest.mark.django_db
 
-#: Lists of Django's own kind, whose pages have keys too.
+#: A standard Django list, also with keyset pagination.
 ATTEMPTS = url("jobattempt")
 JOBS = url("activejob")
 
@@ -45,13 +45,13 @@ def small_pages(monkeypatch):
 
 
 @pytest.fixture
-def short_looks(monkeypatch):
-    """Examine three rows at once where no index finds the wanted ones."""
+def short_scans(monkeypatch):
+    """Examine three rows per scan when no index covers the filter."""
     monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", 3)
 
 
 def one_of_each():
-    """Write a job of each state; return them by it."""
+    """Create a job in each state, and return them by state."""
     return {
         "running": factories.running_job(progress={"current": 31, "total": 50}),
         "pending": factories.pending_job(),
@@ -70,7 +70,7 @@ def test_an_empty_list_is_shown(viewer, model):
     assert viewer.get(url(model)).status_code == 200
 
 
-def test_times_that_python_does_not_have_are_shown_as_the_nearest(viewer):
+def test_times_outside_pythons_range_do_not_break_the_pages(viewer):
     job, dead = factories.pending_job(), factories.dead_job()
     with connection.cursor() as cursor:
         cursor.execute(
@@ -89,23 +89,39 @@ def test_each_state_has_a_tab_with_a_count_and_a_list(viewer):
 
     assert [tab.count for tab in tabs] == [None, *"1" * 9]
     for tab in tabs[1:]:
-        response = viewer.get(JOBS + tab.address)
-        assert ids(response) == [jobs[tab.address.removeprefix("?status=")].pk]
+        response = viewer.get(JOBS + tab.url)
+        assert ids(response) == [jobs[tab.url.removeprefix("?status=")].pk]
         assert [one.label for one in response.context["tabs"] if one.is_current] == [tab.label]
 
 
-def test_the_first_list_has_the_jobs_of_both_tables_and_what_matters_of_each(viewer):
+def test_the_all_tab_shows_jobs_of_both_tables_with_their_details(viewer):
     jobs = one_of_each()
 
     response = viewer.get(JOBS)
 
     assert ids(response) == sorted((job.pk for job in jobs.values()), reverse=True)
     text = response.content.decode()
-    for words in ("by breaker bank", "ValueError", "no worker serves its queue", "in 59 min"):
+    for words in ("breaker bank", "ValueError", "no worker", "retries in 59", "starts in 59"):
         assert words in text
 
 
-def test_a_count_ends_at_a_limit(viewer, monkeypatch):
+def test_a_job_that_finishes_while_the_list_is_read_is_shown_once(viewer):
+    waiting = [factories.pending_job().pk]
+    job_id = waiting[0]
+
+    def finish_before_the_history_is_read(execute, sql, *args):
+        if waiting and 'FROM "jobs_completed"' in sql:
+            ActiveJob.objects.filter(pk=waiting.pop()).delete()
+            factories.completed_job(pk=job_id)
+        return execute(sql, *args)
+
+    with connection.execute_wrapper(finish_before_the_history_is_read):
+        rows = viewer.get(JOBS).context["rows"]
+
+    assert [(job.pk, job.status) for job, *_ in rows] == [(job_id, "completed")]
+
+
+def test_a_count_stops_at_a_limit(viewer, monkeypatch):
     monkeypatch.setattr(counts, "COUNTED_AT_MOST", 2)
     factories.pending_jobs(4)
 
@@ -128,7 +144,7 @@ def test_the_whole_history_is_counted_roughly_and_each_state_by_itself(viewer, m
     assert counted(queue="mail") == ("1", "1", "3")
 
 
-def test_a_dead_job_says_when_it_has_not_counted_all_others(viewer, monkeypatch):
+def test_a_dead_job_marks_an_incomplete_count_of_similar_jobs(viewer, monkeypatch):
     monkeypatch.setattr(counts, "COUNTED_AT_MOST", 20)
     job, *_ = [factories.dead_job(fingerprint="f") for _ in range(4)]
 
@@ -137,7 +153,7 @@ def test_a_dead_job_says_when_it_has_not_counted_all_others(viewer, monkeypatch)
 
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.parametrize("status", ["completed", "dead", ""])
-def test_a_page_has_jobs_that_ended_in_another_order_than_their_ids(viewer, monkeypatch, status):
+def test_pages_include_jobs_that_finished_out_of_id_order(viewer, monkeypatch, status):
     monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", 60)
     now = factories.server_now()
     jobs = [
@@ -151,7 +167,7 @@ def test_a_page_has_jobs_that_ended_in_another_order_than_their_ids(viewer, monk
 @pytest.mark.usefixtures("small_pages")
 @pytest.mark.django_db(transaction=True)
 @pytest.mark.parametrize("status", ["dead", "scheduled"])
-def test_no_job_is_lost_in_the_hour_that_comes_twice(viewer, settings, request, status):
+def test_no_job_is_lost_in_the_hour_that_repeats_when_dst_ends(viewer, settings, request, status):
     first = datetime(2040, 10, 28, 0, 10, tzinfo=UTC)
     times = [first + timedelta(minutes=15 * number) for number in range(7)]
     if status == "dead":
@@ -166,23 +182,24 @@ def test_no_job_is_lost_in_the_hour_that_comes_twice(viewer, settings, request, 
     assert on_all_pages(viewer, status) == [job.pk for job in jobs]
 
 
-def test_the_list_and_the_job_agree_that_a_silent_worker_serves_no_queue(viewer):
-    heard_at = factories.server_now() - timedelta(seconds=31)
-    factories.JobWorkerFactory(heartbeat_at=heard_at, queues=["default"])
+def test_the_list_and_the_job_agree_that_an_unresponsive_worker_serves_no_queue(viewer):
+    last_seen = factories.server_now() - timedelta(seconds=31)
+    factories.JobWorkerFactory(heartbeat_at=last_seen, queues=["default"])
     job = factories.pending_job()
 
     conditions = viewer.get(url("activejob", "change", job.pk)).context["conditions"]
 
-    assert "no worker serves its queue" in viewer.get(JOBS, {"status": "pending"}).text
-    assert "A worker serves its queue" in {str(c.need) for c in conditions if c.is_met is False}
+    (unmet,) = [one for one in conditions if one.is_met is False]
+    assert "no worker" in viewer.get(JOBS, {"status": "pending"}).text
+    assert "worker" in unmet.need.lower()
 
 
 def on_all_pages(client, status):
     """Return the ids of a list, page after page."""
-    found, address = [], f"?status={status}"
-    while address:
-        page = client.get(JOBS + address)
-        found, address = found + ids(page), page.context["next"]
+    found, path = [], f"?status={status}"
+    while path:
+        page = client.get(JOBS + path)
+        found, path = found + ids(page), page.context["next"]
     return found
 
 
@@ -212,8 +229,8 @@ def test_every_job_is_on_one_page_of_its_list(viewer, status):
     assert status != "dead" or seen == jobs[::-1]
 
 
-@pytest.mark.usefixtures("short_looks")
-def test_a_rare_match_is_looked_for_one_stretch_of_rows_at_a_time(operator):
+@pytest.mark.usefixtures("short_scans")
+def test_a_rare_match_is_found_by_continuing_a_limited_scan(operator):
     wanted = [factories.pending_job(payload={"order_id": 7}).pk]
     wanted += [factories.completed_job(payload={"order_id": 7}).pk]
     factories.pending_jobs(4)
@@ -223,11 +240,12 @@ def test_a_rare_match_is_looked_for_one_stretch_of_rows_at_a_time(operator):
     while pages[-1].context["next"]:
         pages.append(follow(operator, pages[-1]))
 
-    assert "Look further back" in pages[0].content.decode()
+    assert pages[0].context["is_cut"]
+    assert 'rel="next"' in pages[0].text
     assert [ids(page) for page in pages] == [[], [wanted[0]], [wanted[1]]]
 
 
-@pytest.mark.usefixtures("short_looks")
+@pytest.mark.usefixtures("short_scans")
 def test_running_jobs_are_found_however_many_jobs_are_newer(viewer):
     wanted = factories.running_job(queue_name="email")
     factories.pending_jobs(5)
@@ -272,13 +290,13 @@ def test_a_search_finds_jobs_of_both_tables(operator, search):
     assert found == ([[job] for job in wanted] if "{id}" in search else [wanted[::-1]] * 2)
 
 
-def test_what_payloads_hold_is_found_by_those_who_may_see_them(viewer):
+def test_searching_payloads_needs_the_payload_permission(viewer):
     factories.pending_job(payload={"order_id": 7}, meta={"tags": ["vip"]})
 
     for search in ("order_id=7", "tag:vip"):
         response = viewer.get(JOBS, {"q": search})
         assert ids(response) == []
-        assert "by those who may see payloads" in response.context["problem"]
+        assert "payloads" in response.context["problem"]
 
 
 @pytest.mark.parametrize(
@@ -305,28 +323,26 @@ def test_what_payloads_hold_is_found_by_those_who_may_see_them(viewer):
         "key:\\",
     ],
 )
-def test_a_text_that_is_no_search_finds_nothing(operator, search):
+def test_an_invalid_search_finds_nothing(operator, search):
     factories.running_job(attempt=2)
     factories.completed_job()
 
-    for address in (JOBS, ATTEMPTS):
-        response = operator.get(address, {"q": search})
+    for path in (JOBS, ATTEMPTS):
+        response = operator.get(path, {"q": search})
         assert (response.status_code, ids(response)) == (200, [])
 
 
-def test_a_search_with_nul_is_refused_with_a_message(viewer):
+def test_a_search_with_nul_is_rejected_with_a_message(viewer):
     problem = viewer.get(JOBS, {"q": "job:\x00"}).context["problem"]
 
     assert problem == "Null characters are not allowed."
 
 
-def test_a_text_that_is_no_search_is_explained(viewer):
+def test_an_unknown_search_prefix_is_explained(viewer):
     problem = viewer.get(JOBS, {"q": "payload:secret"}).context["problem"]
 
-    assert problem == (
-        "“payload:secret” is no search. The words before a colon are: id:, job:, queue:, tenant:, "
-        "batch:, key:, fingerprint:, tag:."
-    )
+    assert "payload:secret" in problem
+    assert "id:, job:, queue:, tenant:, batch:, key:, fingerprint:, tag:" in problem
 
 
 @pytest.mark.parametrize(
@@ -354,7 +370,7 @@ def test_a_filter_by_a_name_that_this_process_does_not_know_works(viewer):
     assert '<option value="of another site" selected>' in response.content.decode()
 
 
-def test_a_time_leaves_out_what_finished_before_it(viewer):
+def test_the_period_filter_leaves_out_jobs_that_finished_earlier(viewer):
     old = factories.server_now() - timedelta(days=2)
     factories.dead_job(completed_at=old)
     unfinished, new = factories.failed_job(created_at=old), factories.dead_job()
@@ -374,7 +390,7 @@ def test_a_list_is_exported_as_csv(operator, viewer):
 
     ((full,), (public,)) = files
     assert (full["id"], full["tenant_id"], full["payload"]) == (str(job.pk), "7", '{"note": "x"}')
-    # As a text, and not as a formula of whoever can make a job fail.
+    # Escaped, so that an error message can't inject a spreadsheet formula.
     assert full["error_message"] == "'=1+1"
     assert not {"payload", "error_message"} & public.keys()
 
@@ -398,7 +414,7 @@ def test_a_list_of_attempts_continues_within_a_job(viewer, monkeypatch):
         ("jobattempt", {"before": "9" * 30}),
     ],
 )
-def test_a_broken_address_leads_back_to_the_list(viewer, model, query):
+def test_an_invalid_url_leads_back_to_the_list(viewer, model, query):
     response = viewer.get(url(model), query)
 
     assert (response.status_code, response["Location"]) == (302, url(model) + "?e=1")
@@ -406,7 +422,7 @@ def test_a_broken_address_leads_back_to_the_list(viewer, model, query):
 
 def fields():
     """Return every field of every model of ours that Django lists."""
-    # Those that draw themselves filter by nothing.
+    # Lists with their own template don't use Django's lookups.
     drawn = {"activejob", "completedjob", "auditentry", "databasestate"}
     for model, page in admin.site._registry.items():
         if model._meta.model_name in set(MODELS) - drawn and not isinstance(page, ListPage):
@@ -414,16 +430,16 @@ def fields():
 
 
 @pytest.mark.parametrize(("model", "field"), sorted(fields()))
-def test_the_address_cannot_ask_about_a_column(operator, model, field):
+def test_the_url_cannot_filter_by_a_column(operator, model, field):
     lookups = ["", "__startswith", "__contains", "__gt", "__isnull", "__in", "__a__startswith"]
 
     for lookup in lookups:
-        # A parameter of a filter of ours, which refuses the value.
+        # The redirect comes from one of our own filters, which rejects the value.
         response = operator.get(url(model), {field + lookup: "1"})
         assert response.status_code == 400 or response["Location"] == url(model) + "?e=1", lookup
 
 
-def test_the_address_of_the_list_of_jobs_cannot_ask_about_a_column_either(operator):
+def test_the_url_of_the_job_list_cannot_filter_by_a_column_either(operator):
     job = factories.pending_job(payload={"token": "a"})
     names = [one.name for one in job._meta.fields if one.name != "status"]
     lookups = ("", "__startswith", "__contains", "__gt", "__isnull", "__token__startswith")
@@ -433,7 +449,7 @@ def test_the_address_of_the_list_of_jobs_cannot_ask_about_a_column_either(operat
     assert ids(response) == [job.pk]
 
 
-def test_ids_that_no_row_can_have_lead_back(operator):
+def test_invalid_ids_redirect_or_are_not_found(operator):
     for model in ("activejob", "completedjob", "tenantconfig", "cronschedule"):
         for key in ("abc", "9" * 30, "9" * 5000, "%00", "-1", "1.5"):
             response = operator.get(url(model, "change", 1).replace("/1/", f"/{key}/"))
@@ -443,14 +459,14 @@ def test_ids_that_no_row_can_have_lead_back(operator):
         assert response.status_code in {302, 404}, model
 
 
-def test_a_list_says_why_it_offers_no_act_on_all_that_match(operator):
+def test_a_list_says_why_it_offers_no_action_on_all_matching_jobs(operator):
     factories.pending_job(job_name="tests.noop")
 
     by_part = operator.get(JOBS, {"status": "pending", "q": "noo"}).text
     by_name = operator.get(JOBS, {"status": "pending", "job": "tests.noop"}).text
 
-    assert ("Cancel all" in by_part, "To act on all" in by_part) == (False, True)
-    assert ("Cancel all" in by_name, "To act on all" in by_name) == (True, False)
+    assert ("Cancel all" in by_part, "filter only by" in by_part) == (False, True)
+    assert ("Cancel all" in by_name, "filter only by" in by_name) == (True, False)
 
 
 @pytest.mark.parametrize(
@@ -481,7 +497,7 @@ def test_a_project_may_annotate_the_jobs(operator, monkeypatch, change):
     assert len(operator.get(url("completedjob", "redrive"), {"id": dead}).context["samples"]) == 3
 
 
-def test_a_position_that_is_no_text_leads_to_the_first_page(operator):
+def test_a_position_with_invalid_unicode_leads_to_the_first_page(operator):
     job = factories.pending_job()
     after = r'{"activejob":[1,"\ud800",0,0,1]}'
 

@@ -1,4 +1,4 @@
-"""Arguments that are copied keep their meaning: an older version is upcast once."""
+"""Copied arguments keep their meaning: an older payload version is upcast exactly once."""
 
 from __future__ import annotations
 
@@ -61,5 +61,5 @@ def test_what_cannot_be_upcast_is_not_copied(operator, fields):
 
 
 def test_a_job_that_upcasts_cannot_get_the_arguments_of_another(charge):
-    with pytest.raises(InvalidHandler, match="which has upcast"):
+    with pytest.raises(InvalidHandler, match="upcast"):
         job(on_failure=charge)(noop)

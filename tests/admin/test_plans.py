@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import re
-
 import psycopg
 import pytest
 from django.db import connection
@@ -20,7 +18,7 @@ from .conftest import url
 pytestmark = pytest.mark.slow
 
 #: Rows that a page may examine in these tests, far fewer than the tables hold.
-LOOK = 2_000
+LIMIT = 2_000
 
 # 40,000 unfinished jobs: the newest are pending, and nothing rare is among them.
 ACTIVE = """
@@ -67,7 +65,7 @@ ATTEMPTS = """
 
 @pytest.fixture(scope="module")
 def conninfo_of_many(conninfo, django_db_blocker):
-    """Fill the tables once for the module; return how to reach them."""
+    """Fill the tables once for the module; return the connection string."""
     with psycopg.connect(conninfo, autocommit=True) as raw:
         for day in (1, 2, 3):
             for table in ("jobs_completed", "job_attempts"):
@@ -98,10 +96,10 @@ def explain(conninfo_of_many):
 
 
 @pytest.fixture(autouse=True)
-def _look(monkeypatch):
+def _small_limits(monkeypatch):
     """Let a page examine and count fewer rows than there are."""
-    monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", LOOK)
-    monkeypatch.setattr(job_counts, "COUNTED_AT_MOST", LOOK)
+    monkeypatch.setattr(keysets, "EXAMINED_AT_MOST", LIMIT)
+    monkeypatch.setattr(job_counts, "COUNTED_AT_MOST", LIMIT)
 
 
 def nodes(plan):
@@ -120,9 +118,6 @@ def rows_read(plan):
     )
 
 
-#: One of the reads that a statement has.
-BUNDLED = re.compile(r"bundled_position, \* FROM \((.*?)\) AS found\) AS part_", re.DOTALL)
-
 FILTERS = (
     {},
     {"queue": "email"},
@@ -136,15 +131,15 @@ FILTERS = (
 )
 
 
-def queries_of(client, address, query=None):
+def queries_of(client, path, query=None):
     """Return a page, and its queries of the large tables: those that read rows, and the counts."""
     with CaptureQueriesContext(connection) as queries:
-        response = client.get(address, query)
+        response = client.get(path, query)
     assert response.status_code == 200
     tables = ("jobs_active", "jobs_completed", "job_attempts")
-    reads = [sql for item in queries for sql in BUNDLED.findall(item["sql"]) or [item["sql"]]]
+    reads = [item["sql"] for item in queries]
     ours = [sql for sql in reads if any(f'"{name}"' in sql for name in tables)]
-    counts = [sql for sql in ours if "AS marked" in sql]
+    counts = [sql for sql in ours if sql.startswith("SELECT COUNT(")]
     return response, [sql for sql in ours if sql not in counts], counts
 
 
@@ -152,8 +147,8 @@ def check(sql, plan):
     """Assert that a query reads a bounded number of rows through an index."""
     assert not [node for node in plan if node["Node Type"] == "Seq Scan" and is_big(node)], sql
     sorts = [node for node in plan if node["Node Type"] == "Sort"]
-    assert sum(node["Actual Rows"] for node in sorts) <= LOOK, sql
-    assert rows_read(plan) <= LOOK + 300, sql
+    assert sum(node["Actual Rows"] for node in sorts) <= LIMIT, sql
+    assert rows_read(plan) <= LIMIT + 300, sql
 
 
 @pytest.mark.django_db
@@ -186,11 +181,11 @@ def test_a_search_by_exact_values_reads_few_rows(search, operator, explain):
 
 @pytest.mark.django_db
 @pytest.mark.parametrize("given", [{}, {"job": "tests.gone"}, {"queue": "email", "tenant": "0"}])
-def test_counts_end_at_their_limit(given, operator, explain):
+def test_counts_stop_at_their_limit(given, operator, explain):
     counts = queries_of(operator, url("activejob"), given)[2]
 
-    # Of nine states, of which three share an index.
-    assert 0 < sum(rows_read(explain(sql)) for sql in counts) <= 10 * LOOK
+    # One count for each of the nine states.
+    assert 0 < sum(rows_read(explain(sql)) for sql in counts) <= 10 * LIMIT
 
 
 @pytest.mark.django_db
@@ -216,6 +211,6 @@ def test_the_page_of_a_job_looks_rows_up(job_id, operator, explain):
 
 
 def is_big(node):
-    """Tell whether a scan is of a table that holds rows of these tests."""
+    """Return whether a scan reads a table that holds rows of these tests."""
     name = node["Relation Name"]
     return name.startswith(("jobs_active", "jobs_completed_2", "job_attempts_2"))

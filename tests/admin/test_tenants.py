@@ -1,4 +1,4 @@
-"""Operators who are limited to some tenants: every page and act, as if there were no others."""
+"""Operators who are limited to some tenants: no page or action reveals the others."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ from .test_rights import ADMINS, worker
 
 pytestmark = pytest.mark.django_db
 
-#: Of these the operator takes care.
+#: The operator's own tenant.
 OWN = 7
 OTHER = 8
 
-#: What differs between two looks at one page: tokens, and the time.
-_FLEETING = re.compile(
+#: What differs between two requests for the same page: tokens and times.
+_VOLATILE = re.compile(
     r'value="\w{64}"|until=[^"&]+|(\d+(\.\d+)?\s(ms|s|min)\b\s?)+|\d\d:\d\d(:\d\d)?|[\d-]+T[^"]+'
 )
 
@@ -78,8 +78,8 @@ def jobs_of(tenant):
     }
 
 
-def addresses(keys):
-    """Yield the address of every page of ours, those of rows with the keys of ``keys``."""
+def all_urls(keys):
+    """Yield the URL of each of our pages, using ``keys`` for the detail pages."""
     yield reverse("admin:app_list", args=["django_pgjobs"])
     for name, page in ADMINS.items():
         for pattern in page.get_urls():
@@ -92,25 +92,25 @@ def addresses(keys):
                 yield reverse(f"admin:{pattern.name}", args=[admin.utils.quote(keys[name])])
 
 
-def look(client, address):
+def lines_of(client, path):
     """Return the lines of a page, without what differs from one moment to the next."""
-    response = client.get(address, follow=True)
-    text = _FLEETING.sub("…", response.content.decode())
+    response = client.get(path, follow=True)
+    text = _VOLATILE.sub("…", response.content.decode())
     return [str(response.status_code), *text.splitlines()]
 
 
 def test_no_page_shows_that_there_are_jobs_of_others(client):
     # Without one, the page of a job says so.
     worker(queues=["default", "email"])
-    pages = list(addresses(jobs_of(OWN)))
-    alone = {address: look(client, address) for address in pages}
+    pages = list(all_urls(jobs_of(OWN)))
+    alone = {path: lines_of(client, path) for path in pages}
 
     jobs_of(OTHER)
     factories.AuditEntryFactory()
 
-    for address in pages:
-        found = set(look(client, address)) - set(alone[address])
-        assert not found, address
+    for path in pages:
+        found = set(lines_of(client, path)) - set(alone[path])
+        assert not found, path
 
 
 def test_rows_of_others_have_no_page(client):
@@ -124,7 +124,7 @@ def test_rows_of_others_have_no_page(client):
         assert [response.status_code for response in seen] in ([200, 302], [200, 404]), name
 
 
-def test_acts_pass_over_jobs_of_others(limited):
+def test_actions_skip_jobs_of_others(limited):
     jobs_of(OWN), jobs_of(OTHER)
     unfinished = list(ActiveJob.objects.values_list("pk", flat=True))
     finished = list(CompletedJob.objects.values_list("pk", flat=True))
@@ -153,13 +153,13 @@ def test_what_all_tenants_share_is_out_of_reach(limited):
     factories.BreakerFactory()
     other = factories.CronScheduleFactory(tenant_id=OTHER)
 
-    for act in (
+    for action in (
         lambda: operations.pause(limited, "email"),
         lambda: operations.open_breaker(limited, "bank"),
         lambda: schedules.put_schedule(limited, "tests.noop", name="a", cron="@daily", tenant=8),
     ):
         with pytest.raises(PermissionRequired, match="limited to"):
-            act()
+            action()
     with pytest.raises(ScheduleNotFound):
         schedules.run_schedule(limited, other.pk)
 
@@ -170,7 +170,7 @@ def test_no_form_writes_what_belongs_to_others(client):
     change = reverse("admin:django_pgjobs_cronschedule_change", args=[own["cronschedule"]])
     schedule = CronSchedule.objects.get()
 
-    refused = client.post(add, {"tenant_id": OTHER, "quota_weight": 1, "priority_boost": 0})
+    rejected = client.post(add, {"tenant_id": OTHER, "quota_weight": 1, "priority_boost": 0})
     moved = client.post(
         change,
         {
@@ -187,12 +187,12 @@ def test_no_form_writes_what_belongs_to_others(client):
         },
     )
 
-    assert (refused.status_code, moved.status_code) == (403, 403)
+    assert (rejected.status_code, moved.status_code) == (403, 403)
     assert not TenantConfig.objects.filter(tenant_id=OTHER).exists()
     assert CronSchedule.objects.get().tenant_id == OWN
 
 
-def test_an_act_that_could_reach_no_tenant_is_not_shown_to_those_of_all(client):
+def test_an_action_that_matched_no_tenant_is_not_shown_to_other_tenants(client):
     stranger = SystemActor(name="stranger", tenants=frozenset({OTHER}))
     bulk.ask(stranger, "cancel", UnfinishedFilter(tenant=9), total=0)
 
@@ -201,7 +201,7 @@ def test_an_act_that_could_reach_no_tenant_is_not_shown_to_those_of_all(client):
     assert "stranger" not in page.content.decode()
 
 
-def test_the_file_of_the_log_has_no_act_of_others(client):
+def test_the_audit_log_export_has_no_actions_of_other_tenants(client):
     for tenant, reason in ((OWN, "ours"), (OTHER, "theirs")):
         operations.cancel(None, [factories.pending_job(tenant_id=tenant).pk], reason=reason)
 
@@ -210,7 +210,7 @@ def test_the_file_of_the_log_has_no_act_of_others(client):
     assert ("ours" in text, "theirs" in text) == (True, False)
 
 
-def test_the_log_does_not_tell_where_acts_came_from(client):
+def test_the_audit_log_hides_ip_addresses(client):
     log = "/admin/django_pgjobs/auditentry/"
     with acting_from("10.0.3.7"):
         entry = record(None, "change tenant", tenants=[OWN])
@@ -239,7 +239,7 @@ def test_no_page_names_a_host(client):
         assert seen == [True, False], page
 
 
-def test_run_times_of_others_are_not_what_is_usual(client, admin_client):
+def test_typical_run_times_do_not_reveal_other_tenants(client, admin_client):
     now = factories.server_now()
     job = factories.running_job(tenant_id=OWN)
     ActiveJob.objects.update(locked_at=now - timedelta(hours=9))
@@ -262,7 +262,7 @@ def test_the_page_of_a_job_has_nothing_that_operators_wrote(client, admin_client
     pages = [one.get(url("activejob", "change", job.pk)).text for one in (admin_client, client)]
 
     assert [("Acme" in page, "susan" in page) for page in pages] == [(True, True), (False, False)]
-    assert "waits for the breaker" in pages[1]
+    assert "erp" in pages[1]
 
 
 def test_a_diagnosis_stops_at_the_jobs_of_others(connection, connect):
@@ -273,17 +273,18 @@ def test_a_diagnosis_stops_at_the_jobs_of_others(connection, connect):
 
     with connect(autocommit=False) as locker:
         locker.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [job.pk])
+        locker_pid = locker.info.backend_pid
         told = [
             " ".join(diagnose_row(job, shows_errors=True, tenants=tenants).reasons)
             for tenants in (None, frozenset({OWN}))
         ]
 
-    for words in (f"Job {parent.pk} is running", "by server process"):
+    for words in (f"{parent.pk} is running", f"process {locker_pid}"):
         assert [words in text for text in told] == [True, False]
-    assert "is locked" in told[1]
+    assert "locked" in told[1]
 
 
-def test_who_does_not_see_the_problems_is_not_told_that_all_is_well(client, limited):
+def test_a_user_who_cannot_see_all_problems_is_not_told_that_there_are_none(client, limited):
     client.force_login(limited)
 
     page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
@@ -316,26 +317,27 @@ def test_the_overview_has_the_late_and_dead_jobs_of_the_own_tenants(client):
     page = client.get(reverse("admin:app_list", args=["django_pgjobs"]))
 
     (late, to_jobs), (dead, redrive) = page.context["problems"]
-    assert late.text.startswith("Jobs of queue 'default' have been waiting for 1 h")
-    assert dead.text == "1 job of own is dead: E."
-    assert len(client.get(to_jobs.address).context["rows"]) == 1
-    assert client.get(redrive.address).context["seen"].count == 1
+    assert re.search("default.* 1 h", late.text)
+    assert re.search(r"1 .*\bown\b.*: E", dead.text)
+    assert len(client.get(to_jobs.url).context["rows"]) == 1
+    assert client.get(redrive.url).context["seen"].count == 1
 
 
 def problems_of(client, **headers):
     """Return the problems of a live refresh of the overview."""
-    address = reverse("admin:app_list", args=["django_pgjobs"])
-    page = client.get(address, headers={"X-Pgjobs-Live": "1", **headers})
-    return [problem.text for problem, _remedy in page.context["problems"]]
+    path = reverse("admin:app_list", args=["django_pgjobs"])
+    page = client.get(path, headers={"X-Pgjobs-Live": "1", **headers})
+    return [problem.text for problem, _fix in page.context["problems"]]
 
 
 def test_cached_problems_are_those_of_the_same_tenants_and_language(client, monkeypatch):
     factories.dead_job(tenant_id=OWN, job_name="a", error_class="E")
-    timeouts._FIGURES.clear()
+    timeouts._CACHE.clear()
     with translation.override("de"):
-        assert problems_of(client) == ["1 Job von a ist tot: E."]
+        (german,) = problems_of(client)
 
-    assert problems_of(client) == ["1 job of a is dead: E."]
+    (english,) = problems_of(client)
+    assert ("dead" in german, "dead" in english) == (False, True)
     monkeypatch.setattr(sys.modules[__name__], "OWN", OTHER)
     assert problems_of(client) == []
 
@@ -343,7 +345,7 @@ def test_cached_problems_are_those_of_the_same_tenants_and_language(client, monk
 def test_late_jobs_are_a_problem_only_for_who_may_see_jobs(client, limited):
     factories.pending_job(tenant_id=OWN, scheduled_at=factories.server_now() - timedelta(hours=1))
     limited.user_permissions.set(Permission.objects.filter(codename="view_cronschedule"))
-    timeouts._FIGURES.clear()
+    timeouts._CACHE.clear()
 
     assert problems_of(client) == []
 

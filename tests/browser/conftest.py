@@ -10,7 +10,7 @@ from tests.night import Night
 
 @pytest.fixture
 def pages(connection):
-    """Fill the tables with a bad night; return the address of each page by its name."""
+    """Fill the tables with an incident, and return the URL of each page by name."""
     night = Night()
     night.fill(connection)
     return night.pages()

@@ -17,12 +17,12 @@ def test_an_engineer_finds_the_job_sees_why_it_died_and_redrives_it(visitor):
 
     page.get_by_role("textbox", name="Search").fill("order_id=88412")
     page.get_by_role("textbox", name="Search").press("Enter")
-    expect(page.get_by_role("heading", name="1 job with order_id=88412")).to_be_visible()
+    expect(page.get_by_role("heading", name="1 job matches order_id=88412")).to_be_visible()
     page.get_by_role("link", name="tests.noop").click()
     expect(page.get_by_text("all 3 attempts failed")).to_be_visible()
     page.get_by_role("button", name="Redrive").click()
 
-    expect(page.get_by_text("The job has been redriven.")).to_be_visible()
+    expect(page.locator("#attempts")).to_contain_text("Redriven")
     assert ActiveJob.objects.get().pk == job.pk
 
 
@@ -35,13 +35,13 @@ def test_the_page_of_a_job_follows_it_while_it_is_open(visitor):
     job.delete()
     factories.completed_job(pk=job_id)
 
-    # As when somebody comes back to the tab: it asks at once.
+    # Returning to the tab triggers an immediate refresh.
     page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
     expect(page.locator("#state")).to_contain_text("Completed")
 
 
-def test_one_box_ticks_all_jobs_of_a_page(visitor):
+def test_one_checkbox_selects_all_jobs_on_a_page(visitor):
     factories.pending_jobs(3)
     page = visitor.open(f"{JOBS}?status=pending")
 

@@ -1,4 +1,4 @@
-"""The script that keeps the figures of a page up to date."""
+"""The script that keeps a page up to date."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ OVERVIEW = "/admin/django_pgjobs/"
 
 
 def refresh(page):
-    """Let the script ask at once, as it does when its tab is shown again."""
+    """Trigger an immediate refresh, as returning to the tab does."""
     page.evaluate("document.dispatchEvent(new Event('visibilitychange'))")
 
 
-def test_figures_change_while_one_looks_but_not_what_one_uses(visitor):
+def test_a_refresh_updates_everything_except_the_part_in_use(visitor):
     an_hour_ago = factories.server_now() - timedelta(hours=1)
     factories.pending_job(queue_name="mail", scheduled_at=an_hour_ago)
     page = visitor.open(OVERVIEW)
@@ -35,7 +35,7 @@ def test_figures_change_while_one_looks_but_not_what_one_uses(visitor):
     expect(queues).to_contain_text("paused")
 
 
-def test_the_time_turns_red_when_the_site_does_not_answer(visitor):
+def test_the_time_turns_red_when_the_server_does_not_respond(visitor):
     page = visitor.open(OVERVIEW)
     alarm = re.compile("pg-alarm")
     page.route("**/*", lambda route: route.abort())

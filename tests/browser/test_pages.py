@@ -1,6 +1,6 @@
-"""Every page in a browser: axe-core finds nothing, it fits the window, its fields can be seen.
+"""Every page in a browser: it passes axe-core, fits the window and shows its fields.
 
-``make browser`` looks at all pages in all views, with Django's theme and with django-unfold.
+``make browser`` checks all pages in all views, with Django's theme and with django-unfold.
 """
 
 from __future__ import annotations
@@ -32,21 +32,19 @@ if IS_COMPLETE:
 
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("width", "dark", "names"), VIEWS)
-def test_everybody_can_read_every_page(
-    visitor, pages, *, width, dark, names, subtests, monkeypatch
-):
-    # Further rows look alike, and axe-core takes its time for each.
+def test_every_page_is_accessible(visitor, pages, *, width, dark, names, subtests, monkeypatch):
+    # More rows would look the same, and axe-core is slow.
     monkeypatch.setattr(list_page, "PAGE", 6)
     page = visitor.open(pages["log"], width=width, dark=dark)
     if names:
         pages = {name: pages[name] for name in names}
     elif dark and not IS_COMPLETE:
         # The first of each kind.
-        pages = {name.split()[0]: address for name, address in reversed(pages.items())}
+        pages = {name.split()[0]: path for name, path in reversed(pages.items())}
 
-    for name, address in pages.items():
+    for name, path in pages.items():
         with subtests.test(name):
-            assert page.goto(address).url.endswith(address)
+            assert page.goto(path).url.endswith(path)
             assert page.locator("#pgjobs").count() == 1
             assert not has_overflow(page)
             check_accessibility(page)
@@ -77,7 +75,7 @@ def test_the_theme_shows_fields_and_a_way_to_log_out(visitor, pages):
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_in_django_unfold():
-    # The installed apps cannot be changed in a process. The other one starts a server of its own.
+    # INSTALLED_APPS can't change within a process. The subprocess starts its own database server.
     chosen = "the_theme_shows or an_engineer_finds or a_form_is_saved"
     command = ["pytest", "--ds=tests.browser.unfold_settings", "-m", "", "-k", chosen]
     environment = {

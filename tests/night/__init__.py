@@ -1,6 +1,6 @@
-"""Test data of any size: a site in a bad night, and the addresses of all its pages in the admin.
+"""Test data of any size: a project during an incident, and the URLs of all its admin pages.
 
-A queue is paused, jobs are dead, a breaker is open and a worker is silent.
+A queue is paused, jobs are dead, a breaker is open and a worker is unresponsive.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ JOBS = {
 
 @dataclass(frozen=True)
 class Night:
-    """A site with so many ``finished`` jobs in so many ``days``, and a tenth as many others."""
+    """A project with ``finished`` jobs spread over ``days``, and a tenth as many unfinished."""
 
     finished: int = 1_000
     days: int = 1
@@ -47,7 +47,7 @@ class Night:
         bulk.ask(None, "redrive", UnsuccessfulFilter(), reason="The bug is fixed.", total=5)
 
     def make_partitions(self, connection: psycopg.Connection[Any]) -> None:
-        """Make the partitions of its days and of the next week, as maintenance does."""
+        """Create partitions for its days and the next week, as the maintenance process does."""
         for table in PARTITIONED:
             connection.execute(f"TRUNCATE {table}_default")
             for ahead in range(-self.days, 8):
@@ -72,7 +72,7 @@ class Night:
         return {status: self.finished + n for status, n in unfinished.items()} | finished
 
     def pages(self) -> dict[str, str]:
-        """Return the address of each page; the first word of its name is the kind of the page."""
+        """Return the URL of each page by name. The first word of a name is the kind of page."""
         pending = self.jobs["pending"]
         pages = {
             "overview": "",
@@ -115,7 +115,7 @@ class Night:
             "form worker": "jobworker/jobs-1:4401:a1b2/change/",
             "form quota": "quota/add/",
         }
-        return {name: ADMIN + address for name, address in pages.items()}
+        return {name: ADMIN + path for name, path in pages.items()}
 
     def _run(self, connection: psycopg.Connection[Any], script: str) -> None:
         text = sql.SQL(Path(__file__).with_name(script).read_text(encoding="utf-8"))

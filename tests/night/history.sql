@@ -1,5 +1,5 @@
--- Finished jobs, evenly over the days until now. One in 199 is dead, of one of 12 errors; of each
--- 10,000, the first 1,000 are a batch.
+-- Finished jobs, spread evenly up to now. One in 199 died of one of 12 errors. The first 1,000 of
+-- every 10,000 form a batch.
 INSERT INTO jobs_completed (id, tenant_id, created_at, scheduled_at, started_at, locked_at,
     completed_at, status, attempt, max_attempts, claims, generation, priority, payload_version,
     job_name, queue_name, locked_by, batch_id, error_class, error_message, fingerprint, payload)
@@ -30,7 +30,7 @@ SELECT id, tenant_id, 3 * id + claim, locked_at, completed_at, claim, 0, claim, 
 FROM jobs_completed, generate_series(1, 3) AS claim
 WHERE status = 'dead';
 
--- Unfinished jobs, a tenth as many. The first 50 run; of the others 80 in 100 are pending.
+-- Unfinished jobs, a tenth as many. The first 50 are running, and 80% of the rest are pending.
 -- The first 4,000 are the rest of the newest batches.
 INSERT INTO jobs_active (id, epoch, tenant_id, created_at, scheduled_at, status, attempt, claims,
     job_name, queue_name, batch_id, held_by, payload, progress, fence_token, locked_by, locked_at,

@@ -1,4 +1,4 @@
--- Everything around the jobs. Those that back off have failed in the last half hour.
+-- Everything except the jobs. Retrying jobs last failed within the past half hour.
 INSERT INTO job_attempts (job_id, tenant_id, fence_token, started_at, finished_at, claim,
     generation, attempt, job_name, queue_name, worker_id, outcome, error_class, error_message,
     traceback, fingerprint, release)
@@ -8,7 +8,7 @@ SELECT id, tenant_id, 3 * id, at - interval '1 s', at, 1, 0, 1, job_name, queue_
 FROM jobs_active, LATERAL (SELECT now() - mod(id, 1801) * interval '1 s' AS at) AS failure
 WHERE status = 'failed';
 
--- The first is silent, the last is draining.
+-- The first is unresponsive, the last is draining.
 INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, running, started_at,
     heartbeat_at, release, memory_bytes, is_draining)
 SELECT 'jobs-1:' || pid || ':a1b2', 'jobs-1', pid, {queues}, 10, 4, now() - interval '2 days',

@@ -1,4 +1,4 @@
-"""Base classes of the admin pages: no access by URL to hidden columns, no errors for bad ids."""
+"""Base classes of the admin pages. They guard hidden columns and handle invalid ids."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from datetime import MAXYEAR, MINYEAR, datetime, timedelta
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
+from django import forms
 from django.contrib import admin, messages
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
 from django.contrib.admin.widgets import AdminTextInputWidget
@@ -39,40 +40,40 @@ VIEW_PAYLOAD: Final = "django_pgjobs.view_payload"
 #: The range of the type bigint.
 BIGINT: Final = range(-(2**63), 2**63)
 
-#: Of a time zone, in PostgreSQL.
+#: PostgreSQL rejects UTC offsets of this size or more.
 _OFFSET_BELOW: Final = timedelta(hours=16)
 
 
 def may_see_payloads(request: HttpRequest) -> bool:
-    """Return whether the user may see payloads, results, error texts and tracebacks."""
+    """Return whether the user may see payloads, results, error messages and tracebacks."""
     return request.user.has_perm(VIEW_PAYLOAD)
 
 
 class GuardedAdmin(Admin):
-    """A page whose URL cannot filter by columns that it does not show.
+    """A ModelAdmin that can't be filtered by columns that it doesn't show.
 
-    Django lets every reader of a list filter it by any local field, so that
-    ``?payload__token__startswith=a`` would reveal a hidden payload letter by letter.
+    Django lets anyone who can view a list filter it by any local field, so
+    ``?payload__token__startswith=a`` would reveal a hidden payload one letter at a time.
     """
 
     show_full_result_count = False
-    # Facets count the rows of each choice.
+    # Facets would count the rows for every filter choice.
     show_facets = admin.ShowFacets.NEVER
     list_per_page = 100
     list_max_show_all = 0
-    # Frames what Django has for each: see _framed.
+    # These wrap Django's own templates in our layout. See _framed().
     change_list_template = "pgjobs/page.html"
     change_form_template = "pgjobs/form.html"
     object_history_template = "pgjobs/form.html"
     delete_confirmation_template = "pgjobs/form.html"
     formfield_overrides: ClassVar[Any] = {models.TextField: {"widget": AdminTextInputWidget}}
 
-    #: Lookups in the URL beside the parameters of the page's own filters.
+    #: Lookups that the URL may contain in addition to those of the page's filters.
     allowed_lookups: ClassVar[frozenset[str]] = frozenset()
 
     @property
     def urls(self) -> list[URLPattern]:
-        """The addresses of all its pages, each of which works on the shard of its request."""
+        """The URL patterns, with each view running on the shard that its request names."""
         return [
             URLPattern(
                 one.pattern,
@@ -90,7 +91,7 @@ class GuardedAdmin(Admin):
         return within(rows, tenants_of(request.user)) if is_of_tenant else rows
 
     def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Return whether the user may see the list: not what is shared, if he has his tenants."""
+        """Also hide data that all tenants share from users who are limited to some tenants."""
         return super().has_view_permission(request, obj) and self._is_in_reach(request)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
@@ -122,7 +123,7 @@ class GuardedAdmin(Admin):
     def render_change_form(
         self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
     ) -> HttpResponse:
-        """Show a row with its name as the title."""
+        """Show the form with the object's name as its title."""
         context |= self._framed(request, "admin/change_form.html")
         if context.get("subtitle"):
             context |= {"title": context["subtitle"], "subtitle": None}
@@ -131,30 +132,30 @@ class GuardedAdmin(Admin):
     def history_view(
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
-        """Show what the admin's log has about a row."""
+        """Show Django's history page in our layout."""
         framed = self._framed(request, "admin/object_history.html")
         return super().history_view(request, object_id, framed | (extra_context or {}))
 
     def delete_view(
         self, request: HttpRequest, object_id: str, extra_context: dict[str, Any] | None = None
     ) -> HttpResponse:
-        """Ask before a row is deleted."""
+        """Show Django's delete confirmation in our layout."""
         framed = self._framed(request, "admin/delete_confirmation.html")
         return super().delete_view(request, object_id, framed | (extra_context or {}))
 
     def _framed(self, request: HttpRequest, template: str) -> dict[str, Any]:
-        """Return the context that puts our frame around a template of the admin."""
+        """Return the context that wraps one of Django's admin templates in our layout."""
         return {"admin_template": template, "parents": [self.crumb(request)]}
 
     def crumb(self, request: HttpRequest) -> tuple[str, str]:
-        """Return the name and the address of the list, for the breadcrumbs of its pages."""
+        """Return the list's title and URL, for the breadcrumbs of the pages below it."""
         title = str(capfirst(self.opts.verbose_name_plural))
         return title, address_of(request, self.opts.model_name)
 
     def get_object(
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
-        """Return the row; None also for an id that no row can have."""
+        """Return the object, or None if it doesn't exist or the id is invalid."""
         if not is_key(self.model, object_id):
             return None
         return super().get_object(request, object_id, from_field)
@@ -162,7 +163,7 @@ class GuardedAdmin(Admin):
     def response_action(
         self, request: HttpRequest, queryset: models.QuerySet[Any], *args: Any, **kwargs: Any
     ) -> Any:
-        """Refuse a selection that no checkbox of the page could have made."""
+        """Reject a selection that contains invalid primary keys."""
         selected = request.POST.getlist(ACTION_CHECKBOX_NAME)
         if not all(is_key(self.model, key) for key in selected):
             self.message_user(request, _("That selection is invalid."), messages.ERROR)
@@ -175,17 +176,13 @@ class GuardedAdmin(Admin):
 
 
 class LinkedAdmin(GuardedAdmin):
-    """A list with further pages, each at a URL below the list's.
+    """A ModelAdmin with extra pages at URLs below its list."""
 
-    A page is a name, a title, a permission that it needs besides that for the list, or None, and a
-    view.
-    """
-
-    #: Further pages.
+    #: For each extra page: its name, its title, an additional permission or None, and its view.
     pages: ClassVar[tuple[tuple[str, Any, str | None, Callable[..., HttpResponse]], ...]] = ()
 
     def get_urls(self) -> list[URLPattern]:
-        """Return the URLs of the list, of its rows, and of the further pages."""
+        """Return the URLs of the extra pages, followed by Django's."""
         own = [
             path(f"{name}/", self._guarded(view), name=f"{self._url_prefix}_{name}")
             for name, _title, _permission, view in self.pages
@@ -206,7 +203,7 @@ class LinkedAdmin(GuardedAdmin):
     def render(
         self, request: HttpRequest, template: str, *, title: Any, **context: Any
     ) -> TemplateResponse:
-        """Return one of the further pages; its template extends ``pgjobs/page.html``."""
+        """Render a page whose template extends ``pgjobs/page.html``."""
         request.current_app = self.admin_site.name
         common = {
             **self.admin_site.each_context(request),
@@ -225,7 +222,7 @@ class LinkedAdmin(GuardedAdmin):
 
 
 class ReadOnlyAdmin(LinkedAdmin):
-    """Rows that only workers and maintenance write: nobody adds, changes or deletes them here."""
+    """An admin for rows that only workers and the maintenance process write."""
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False
@@ -245,7 +242,7 @@ class ReadOnlyAdmin(LinkedAdmin):
 
 
 class ConfigAdmin(GuardedAdmin):
-    """Rows that people edit, in the database of the jobs whatever the routers."""
+    """An admin for editable rows. It writes to the job database, whatever the routers say."""
 
     def get_form(
         self, request: HttpRequest, obj: Any = None, change: bool = False, **kwargs: Any
@@ -261,12 +258,14 @@ class ConfigAdmin(GuardedAdmin):
 
         return OwnForm
 
-    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        """Write only the changed fields: maintenance may have written others meanwhile."""
+    def save_model(
+        self, request: HttpRequest, obj: Any, form: forms.ModelForm[Any], change: bool
+    ) -> None:
+        """Save only the changed fields, since the maintenance process may have updated others."""
         if hasattr(obj, "tenant_id"):
             _require_own(request, obj.tenant_id)
         fields = {"update_fields": self.written_fields(form)} if change else {}
-        # Not the arguments of a schedule's jobs: more people see the log than may see payloads.
+        # Leave out a schedule's payload: not everyone who can read the audit log may see payloads.
         written = {
             name: "…" if name == "payload" else str(form.cleaned_data[name])
             for name in form.changed_data
@@ -283,17 +282,17 @@ class ConfigAdmin(GuardedAdmin):
             )
         tenant = getattr(obj, "tenant_id", None)
         if tenant and (home := shard_of_tenant(tenant)) != alias:
-            text = _("Tenant %(tenant)s is on the shard %(shard)s. This has no effect there.")
+            text = _("This has no effect, because tenant %(tenant)s is on shard %(shard)s.")
             self.message_user(request, text % {"tenant": tenant, "shard": home}, messages.WARNING)
 
-    def written_fields(self, form: Any) -> list[str]:
+    def written_fields(self, form: forms.ModelForm[Any]) -> list[str]:
         """Return the fields to write when a row is changed."""
         return list(form.changed_data)
 
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         with transaction.atomic(using=get_settings().database):
-            act = f"delete {self.opts.verbose_name_raw}"
-            record(request.user, act, str(obj), tenants=_tenants_of(obj))
+            action = f"delete {self.opts.verbose_name_raw}"
+            record(request.user, action, str(obj), tenants=_tenants_of(obj))
             obj.delete(using=get_settings().database)
 
     def delete_queryset(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
@@ -302,17 +301,17 @@ class ConfigAdmin(GuardedAdmin):
             self.delete_model(request, obj)
 
 
-def _require_own(request: HttpRequest, tenant: Any) -> None:
+def _require_own(request: HttpRequest, tenant: int | None) -> None:
     if not is_own(request.user, tenant):
-        raise PermissionDenied(_("You are limited to other tenants."))
+        raise PermissionDenied(_("You don't have access to this tenant."))
 
 
 def _with_origin(view: View) -> View:
-    """Return a view whose acts are logged with the address of the client."""
+    """Wrap a view so that the audit log records the client's IP address."""
 
     @wraps(view)
     def traced(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
-        # Not X-Forwarded-For, which any client can write: only the project knows its proxies.
+        # Any client can forge X-Forwarded-For, and only the project knows which proxies to trust.
         address = request.META.get("REMOTE_ADDR")
         with acting_from(f"admin, {address}" if address else "admin"):
             return view(request, *args, **kwargs)
@@ -320,7 +319,7 @@ def _with_origin(view: View) -> View:
     return traced
 
 
-def _tenants_of(row: Any) -> list[int] | None:
+def _tenants_of(row: models.Model) -> list[int] | None:
     tenant = getattr(row, "tenant_id", None)
     return None if tenant is None else [tenant]
 
@@ -336,7 +335,7 @@ def is_storable(value: Any) -> bool:
 
 
 def is_key(model: type[models.Model], text: str) -> bool:
-    """Return whether a row of a model could have a text as its primary key."""
+    """Return whether ``text`` is a valid primary key for ``model``."""
     try:
         return is_storable(model._meta.pk.to_python(text))
     except ValidationError:

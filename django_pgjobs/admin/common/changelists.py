@@ -1,7 +1,6 @@
-"""Keyset pagination of the list of attempts: a table too large to count, to sort, or to skip rows.
+"""Keyset pagination for the list of attempts, a table too large for COUNT, sorting or OFFSET.
 
-A page starts at the key where the previous one ended (``?before=…``), so that the hundredth page
-costs as much as the first, and new rows at the top do not shift the pages.
+The URL gives the last key of the previous page, as ``?before=…``. See ``keysets``.
 """
 
 from __future__ import annotations
@@ -24,12 +23,12 @@ _POSITION: Final = re.compile(r"(\d{1,19})\.(\d{1,19})", re.ASCII)
 
 
 class AttemptChangeList(ChangeList):
-    """Attempts, those of the newest job first: the order of the primary key.
+    """Attempts in descending primary key order, so the newest job comes first.
 
     Attributes:
-        is_first: this is the newest page.
-        newest: query string of the first page.
-        older: query string of the next page, or None.
+        is_first: This is the first page.
+        newest: The query string of the first page.
+        older: The query string of the next page, or None.
     """
 
     def get_queryset(self, request: HttpRequest, *args: Any, **kwargs: Any) -> Any:
@@ -39,11 +38,11 @@ class AttemptChangeList(ChangeList):
         return super().get_queryset(request, *args, **kwargs)
 
     def get_ordering(self, request: HttpRequest, queryset: Any) -> list[Any]:
-        # Django sorts by any column of the list that ?o= names, sortable or not.
+        # Ignore ?o=. Django would sort by any column that it names, even an unsortable one.
         return ["-job_id", "-claim"]
 
     def get_results(self, request: HttpRequest) -> None:
-        """Read one page, and one more row to know whether another one follows."""
+        """Read one page, plus one row to find out whether another page follows."""
         model_admin: Any = self.model_admin
         position = _position(request.GET.get(BEFORE_VAR))
         queryset = self.queryset.defer(*model_admin.private_fields)

@@ -1,4 +1,4 @@
-"""Sparklines: small bar charts, drawn on the server as paths of an SVG."""
+"""Sparklines: small bar charts, rendered on the server as SVG paths."""
 
 from __future__ import annotations
 
@@ -6,21 +6,16 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-#: Pixels of a chart in a table, and of a bar with its gap.
+#: The height of a chart in a table, and the width of a bar including its gap, in pixels.
 HEIGHT: Final = 24
 STEP: Final = 2
 
 
 @dataclass(frozen=True, slots=True)
 class Sparkline:
-    """A bar for each minute: upwards what succeeded, downwards what failed.
+    """A chart with one bar per minute: successes above the axis and failures below it.
 
-    Attributes:
-        width: in pixels.
-        height: in pixels.
-        axis: the line between the two.
-        up: the bars upwards.
-        down: the bars downwards.
+    ``width`` and ``height`` are in pixels. ``axis``, ``up`` and ``down`` are SVG path data.
     """
 
     width: int
@@ -33,16 +28,10 @@ class Sparkline:
 def sparkline(
     up: Sequence[int], down: Sequence[int], *, height: int = HEIGHT, step: int = STEP
 ) -> Sparkline:
-    """Return the chart of two rows of the same length, on one scale; the first may be empty.
+    """Chart two series of equal length on one scale. ``up`` may be empty.
 
-    The axis is as high as the bars downwards need it to be, and in the middle where there are no
-    others. A bar that is not empty is at least a pixel long.
-
-    Args:
-        up: what succeeded.
-        down: what failed.
-        height: in pixels.
-        step: pixels of a bar with its gap.
+    The axis leaves as much room as the ``down`` bars need, and is centered if there are no others.
+    A nonzero value is at least one pixel tall.
     """
     highest, deepest = max(up, default=0), max(down, default=0)
     room = height - 2

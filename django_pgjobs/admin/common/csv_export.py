@@ -1,4 +1,4 @@
-"""CSV export of jobs and of the audit log: streamed, so that its length costs no memory."""
+"""CSV export of jobs and the audit log, streamed so that memory use stays constant."""
 
 from __future__ import annotations
 
@@ -8,12 +8,12 @@ from collections.abc import Callable, Iterable, Iterator
 from itertools import chain, islice
 from typing import Any, Final
 
-from django.db.models import QuerySet
+from django.db.models import Model, QuerySet
 from django.http import StreamingHttpResponse
 
 from ...models import BulkAct
 
-#: Rows of a file at most.
+#: The maximum number of rows in a file.
 EXPORTED_AT_MOST: Final = 100_000
 
 _OF_JOBS: Final = (
@@ -46,12 +46,12 @@ _OF_LOG: Final = (
     "details",
 )
 
-#: A spreadsheet takes a text that begins so for a formula, and runs it.
+#: Spreadsheets run a cell that starts with one of these as a formula.
 _FORMULA: Final = ("=", "+", "-", "@", "\t", "\r")
 
 
 class _Echo:
-    """A file that returns what is written to it."""
+    """A file-like object that returns what is written to it."""
 
     def write(self, text: str) -> str:
         return text
@@ -60,26 +60,20 @@ class _Echo:
 def export_jobs(
     pages: Callable[[], Iterable[list[Any]]], *, shows_payloads: bool, shows_workers: bool
 ) -> StreamingHttpResponse:
-    """Return a CSV file of jobs.
-
-    Args:
-        pages: returns the jobs, some at a time.
-        shows_payloads: with arguments and messages of errors.
-        shows_workers: with their ids.
-    """
+    """Return a CSV file of the jobs that ``pages`` yields, without columns the user can't see."""
     columns = (name for name in _OF_JOBS if shows_workers or name != "locked_by")
     return _download("jobs", pages(), (*columns, *(_PRIVATE if shows_payloads else ())))
 
 
 def export_log(entries: QuerySet[Any], *, shows_origins: bool) -> StreamingHttpResponse:
-    """Return a CSV file of entries of the audit log, the newest first."""
+    """Return a CSV file of audit log entries, newest first."""
 
     def pages() -> Iterator[list[Any]]:
         rest = newest = entries.only(*_OF_LOG).order_by("-pk")
         while page := list(rest[:1_000]):
-            # The entry of a bulk act has what was asked for.
-            acts = BulkAct.objects.using(entries.db).filter(pk__in=[entry.pk for entry in page])
-            done = dict(acts.values_list("pk", "done"))
+            # A bulk action's entry has the number of jobs requested. Export the number changed.
+            bulk = BulkAct.objects.using(entries.db).filter(pk__in=[entry.pk for entry in page])
+            done = dict(bulk.values_list("pk", "done"))
             for entry in page:
                 entry.jobs = done.get(entry.pk, entry.jobs)
             yield page
@@ -106,7 +100,7 @@ def _lines(pages: Iterable[list[Any]], columns: tuple[str, ...]) -> Iterator[str
         yield writer.writerow([_text(row, column) for column in columns])
 
 
-def _text(row: Any, column: str) -> Any:
+def _text(row: Model, column: str) -> Any:
     value = getattr(row, "small_payload" if column == "payload" else column, None)
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)

@@ -1,4 +1,4 @@
-"""Form field of a duration as people write it: 30 s, 5 min, 2 h or 1 day."""
+"""A form field for durations such as 30 s, 5 min, 2 h or 1 day."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from django.utils.translation import gettext_lazy as _
 
 _TEXT: Final = re.compile(r"(\d{1,9}(?:[.,]\d{1,6})?)\s*([a-z]+)", re.ASCII)
 
-#: In English and in German. The first ones are written.
+#: English and German names of each unit. The first name is used for display.
 _UNITS: Final = (
     (timedelta(days=1), ("d", "day", "days", "tag", "tage")),
     (timedelta(hours=1), ("h", "hour", "hours", "std", "stunde", "stunden")),
@@ -22,14 +22,14 @@ _UNITS: Final = (
 
 
 class ShortDurationField(forms.DurationField):
-    """Also takes what Django's field does, as in 0:05:00."""
+    """A duration with a unit. Also accepts Django's formats, such as 0:05:00."""
 
     default_error_messages: ClassVar[Any] = {
-        "invalid": _("Write a time as 30 s, 5 min, 2 h or 1 day.")
+        "invalid": _("Enter a duration such as 30 s, 5 min, 2 h or 1 day.")
     }
 
     def prepare_value(self, value: Any) -> Any:
-        """Return a duration in the largest unit of which it is a whole number."""
+        """Format a duration in the largest unit that divides it evenly."""
         if not isinstance(value, timedelta):
             return value
         for unit, names in _UNITS:

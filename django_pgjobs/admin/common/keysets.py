@@ -1,11 +1,11 @@
-"""Keyset pagination over two tables: pages that cost the same however far back they are.
+"""Keyset pagination: every page costs the same, however far back it is.
 
-A page begins after the key of the last row before it, so that no row is counted or skipped, and
-new rows do not shift the pages. Where no index fits all filters, a look at a table ends after so
-many rows, found or not, and the next page goes on from there.
+A page starts after the key of the previous page's last row, so no rows are counted or skipped and
+new rows don't shift the pages. If no index covers all filters, a scan stops after a fixed number
+of rows, whether or not they matched, and the next page continues from there.
 
-Partition pruning: the look for that last row also finds how old the rows up to it are, so that
-only their partitions are planned for the statement that reads whole rows.
+The query for that boundary row also finds the oldest partition key before it. The query that reads
+the full rows uses it as a lower bound, so that the planner can prune the older partitions.
 """
 
 from __future__ import annotations
@@ -18,32 +18,31 @@ from typing import Any, Final, TypeAlias
 
 from django.conf import settings
 from django.core.exceptions import ValidationError
-from django.db import connections, models
+from django.db import models
 from django.db.models import ExpressionWrapper, F, FloatField, Func, Min, TextField, Value, Window
 from django.db.models.lookups import GreaterThan, GreaterThanOrEqual, LessThan, LessThanOrEqual
 
-from ...store.bundles import Bundle
 from ...store.maintenance.partitions import CLOCK_SKEW
 from .base import is_storable
 
-#: Values of the columns of a keyset, of one row.
+#: The values of a keyset's columns in one row.
 Key: TypeAlias = list[Any]
 
-#: Most rows that one look examines when no index fits all filters.
+#: The maximum number of rows that a scan examines when no index covers all filters.
 EXAMINED_AT_MOST: Final = 100_000
 
-#: A short look examines so many times fewer.
+#: A short scan examines this many times fewer rows.
 _SHORTER: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
 class Keyset:
-    """An order of rows that an index has, and so a way to cut it into pages.
+    """A sort order that an index provides, and that can therefore be paginated.
 
     Attributes:
-        columns: the last makes each row unique.
-        descending: all of them.
-        partitioned_by: the column of the table's partitions, if it has some.
+        columns: The sort columns. The last one makes the key unique.
+        descending: Applies to all columns.
+        partitioned_by: The partition key, if the table is partitioned.
     """
 
     columns: tuple[str, ...]
@@ -63,21 +62,21 @@ class Keyset:
         return annotated
 
     def after(self, rows: models.QuerySet[Any], key: Key) -> models.QuerySet[Any]:
-        """Return the rows behind one."""
+        """Return the rows that come after ``key``."""
         return rows.filter(self._compare(rows, LessThan if self.descending else GreaterThan, key))
 
-    def until(self, rows: models.QuerySet[Any], last: Any) -> models.QuerySet[Any]:
-        """Return the rows up to one, and that one."""
+    def until(self, rows: models.QuerySet[Any], last: models.Model) -> models.QuerySet[Any]:
+        """Return the rows up to and including ``last``."""
         if horizon := getattr(last, "horizon", None):
-            # With room to spare: without USE_TZ it may be an hour off when the clocks go back.
+            # Leave a margin: without USE_TZ, the time can be an hour off when DST ends.
             rows = rows.filter(**{f"{self.partitioned_by}__gte": horizon - CLOCK_SKEW})
         lookup = GreaterThanOrEqual if self.descending else LessThanOrEqual
         return rows.filter(self._compare(rows, lookup, self.key_of(last)))
 
     def with_offset(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
-        """Return the rows, with the ``utc_offset`` of a naive time that they are ordered by.
+        """Annotate ``utc_offset`` if the rows are ordered by a naive datetime.
 
-        Without it, a key in the hour that comes twice when the clocks go back would be ambiguous.
+        Without the offset, a key in the hour that repeats when DST ends would be ambiguous.
         """
         if settings.USE_TZ or not isinstance(self.fields(rows.model)[0], models.DateTimeField):
             return rows
@@ -87,7 +86,7 @@ class Keyset:
         )
         return annotated
 
-    def key_of(self, row: Any) -> Key:
+    def key_of(self, row: models.Model) -> Key:
         """Return the key of a row."""
         key = [getattr(row, name) for name in self.columns]
         if (seconds := getattr(row, "utc_offset", None)) is not None:
@@ -95,7 +94,7 @@ class Keyset:
         return key
 
     def fields(self, model: type[models.Model]) -> list[Any]:
-        """Return the fields of the columns, of their own types."""
+        """Return the field of each column; for a generated column, its output field."""
         fields: list[Any] = [model._meta.get_field(name) for name in self.columns]
         return [field.output_field if field.generated else field for field in fields]
 
@@ -104,7 +103,7 @@ class Keyset:
         return [f"-{name}" if self.descending else name for name in self.columns]
 
     def _compare(self, rows: models.QuerySet[Any], lookup: Any, key: Key) -> Any:
-        # A comparison of rows, which an index understands; one of its parts at a time it does not.
+        # PostgreSQL can use an index for a row comparison, but not for its column-by-column form.
         values = [
             Value(value, output_field=field)
             for value, field in zip(key, self.fields(rows.model), strict=True)
@@ -114,13 +113,13 @@ class Keyset:
 
 
 @dataclass(frozen=True, slots=True)
-class Stretch:
-    """Rows found by one scan of a table.
+class ScanResult:
+    """The rows that one scan of a table found.
 
     Attributes:
-        rows: at most as many as were asked for.
-        end: where the next look begins; None when there is nothing more.
-        is_cut: it has examined as many rows as it may, and there are more.
+        rows: No more than were requested.
+        end: The key after which the next scan starts, or None at the end of the table.
+        is_cut: The scan stopped at its limit of examined rows, and more rows follow.
     """
 
     rows: list[Any]
@@ -130,16 +129,15 @@ class Stretch:
 
 @dataclass(frozen=True, slots=True)
 class Scan:
-    """The next rows of a table.
+    """A query for the next page of one table.
 
     Attributes:
-        rows: that match.
-        keyset: their order.
-        after: where the last look ended; None for the beginning.
-        examined: the rows that the index finds, of which ``rows`` are some; None where it finds
-            them all.
-        is_common: many of those are likely to match, so that a short look is tried first.
-        shown: returns rows with the columns that the page needs.
+        rows: The rows that match all filters.
+        keyset: Their order.
+        after: The key at which the previous scan ended, or None for the first page.
+        examined: The superset of ``rows`` that an index finds, or None if it finds just ``rows``.
+        is_common: Many examined rows are likely to match, so a short scan is tried first.
+        shown: Selects the columns that the page needs.
     """
 
     rows: models.QuerySet[Any]
@@ -149,70 +147,50 @@ class Scan:
     is_common: bool = False
     shown: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
 
-    def border(self, limit: int) -> models.QuerySet[Any]:
-        """Return the row at which the scan for a page stops; none if the rows end before."""
+    def read(self, limit: int) -> ScanResult:
+        """Read up to ``limit`` rows."""
+        boundary = self._find_boundary(limit)
+        rows = self.shown(self._rest(self.rows))
+        found = list((self.keyset.until(rows, boundary) if boundary else rows)[: limit + 1])
+        if len(found) > limit:
+            return ScanResult(found[:limit], self.keyset.key_of(found[limit - 1]))
+        if boundary is None:
+            return ScanResult(found, None)
+        if self.is_common:
+            return replace(self, is_common=False).read(limit)
+        return ScanResult(found, self.keyset.key_of(boundary), is_cut=True)
+
+    def _find_boundary(self, limit: int) -> models.Model | None:
+        """Return the row at which the scan must stop, or None if it can run to the end."""
         if self.examined is None and self.keyset.partitioned_by is None:
-            return self.rows.none()
+            return None
         if self.examined is None:
             rows, most = self.keyset.with_horizon(self.rows), limit + 1
         elif self.is_common:
             rows, most = self.keyset.with_horizon(self.examined), EXAMINED_AT_MOST // _SHORTER + 1
         else:
             rows, most = self.examined, EXAMINED_AT_MOST
-        # Not values_list(): Django would order by what it selects. For times that is an
-        # expression, which no index has.
-        return self._rest(rows).only(*self.keyset.columns)[most - 1 : most]
-
-    def until(self, border: Any) -> models.QuerySet[Any]:
-        """Return the rows that match, up to a row if one is given."""
-        rows = self.shown(self._rest(self.rows))
-        return self.keyset.until(rows, border) if border else rows
+        # With values_list(), Django would order by the selected expressions. For datetimes, no
+        # index matches those.
+        return next(iter(self._rest(rows).only(*self.keyset.columns)[most - 1 : most]), None)
 
     def _rest(self, rows: models.QuerySet[Any]) -> models.QuerySet[Any]:
         rows = self.keyset.with_offset(self.keyset.order(rows))
         return rows if self.after is None else self.keyset.after(rows, self.after)
 
 
-def read_stretches(scans: Mapping[str, Scan], *, limit: int) -> dict[str, Stretch]:
-    """Read at most ``limit`` rows of each table, by the names that the scans have."""
-    if not scans:
-        return {}
-    # Their own database: a CSV file is read when the view has left its shard.
-    (alias,) = {scan.rows.db for scan in scans.values()}
-    bundle = Bundle(connections[alias])
-    asked = {name: bundle.first(scan.border(limit)) for name, scan in scans.items()}
-    borders = {name: border() for name, border in asked.items()}
-    found = {name: bundle.rows(scans[name].until(borders[name])[: limit + 1]) for name in scans}
-    stretches = {
-        name: _stretch_of(scan.keyset, found[name](), borders[name], limit)
-        for name, scan in scans.items()
-    }
-    longer = {
-        name: replace(scan, is_common=False)
-        for name, scan in scans.items()
-        if scan.is_common and stretches[name].is_cut
-    }
-    return stretches | read_stretches(longer, limit=limit)
-
-
-def _stretch_of(keyset: Keyset, found: list[Any], border: Any, limit: int) -> Stretch:
-    if len(found) > limit:
-        return Stretch(found[:limit], keyset.key_of(found[limit - 1]))
-    return Stretch(found, border and keyset.key_of(border), is_cut=border is not None)
-
-
 def write_position(ends: Mapping[str, Key | None]) -> str | None:
-    """Return where the next page begins in each table, for an address; None after the last one."""
+    """Encode, for a URL, where the next page starts in each table. None after the last page."""
     left = {name: end for name, end in ends.items() if end is not None}
     return json.dumps(left, default=str, separators=(",", ":")) if left else None
 
 
-def read_position(text: str, tables: Iterable[tuple[str, type[models.Model], Keyset]]) -> Any:
-    """Return the keys of ``write_position`` by table; None for a text that it has not written.
+def read_position(
+    text: str, tables: Iterable[tuple[str, type[models.Model], Keyset]]
+) -> dict[str, Key] | None:
+    """Decode the result of ``write_position``, or return None if ``text`` is invalid.
 
-    Args:
-        text: as it came with the address.
-        tables: name, model and keyset of each that the list shows.
+    ``tables`` gives the name, model and keyset of each table in the list.
     """
     try:
         given = json.loads(text)

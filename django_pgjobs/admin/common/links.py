@@ -1,4 +1,4 @@
-"""Addresses of our admin pages, in the admin site that shows the request."""
+"""URLs of our admin pages, in the admin site that is serving the request."""
 
 from __future__ import annotations
 
@@ -13,26 +13,26 @@ from django.utils.http import urlencode
 def address_of(
     request: HttpRequest, model: str | None, page: str = "changelist", *args: Any, **query: Any
 ) -> str:
-    """Return the address of a page, such as that of all dead jobs.
+    """Return the URL of an admin page.
 
     Args:
-        request: tells the admin site, of which a project may have several.
-        model: name of the model in lower case.
-        page: ``changelist``, ``change``, or the name of a further page.
-        *args: the key of the row.
-        **query: parameters; those that are None or empty are left out.
+        request: Identifies the admin site, since a project can have several.
+        model: The lowercase model name.
+        page: ``changelist``, ``change``, or the name of an extra page.
+        *args: The object's primary key.
+        **query: Query parameters. None and empty values are left out.
 
     Raises:
-        NoReverseMatch: the site has no such page.
+        NoReverseMatch: The admin site has no such page.
     """
-    # The admin takes "_" and two digits in a key for an escape, as in a queue "sms_25".
-    address = _reverse(request, f"django_pgjobs_{model}_{page}", *map(quote, args))
+    # The admin treats "_" plus two hex digits in a key as an escape, as in the queue "sms_25".
+    url = _reverse(request, f"django_pgjobs_{model}_{page}", *map(quote, args))
     given = {name: value for name, value in query.items() if value not in {None, ""}}
-    return f"{address}?{urlencode(given)}" if given else address
+    return f"{url}?{urlencode(given)}" if given else url
 
 
 def overview_address(request: HttpRequest) -> str:
-    """Return the address of the overview."""
+    """Return the URL of the overview."""
     return _reverse(request, "app_list", "django_pgjobs")
 
 
@@ -42,7 +42,7 @@ def _reverse(request: HttpRequest, name: str, *args: Any) -> str:
 
 
 def id_in(text: str) -> int | None:
-    """Parse an id from a URL; return None unless it is a bigint without a sign."""
-    # Python refuses to convert thousands of digits.
+    """Parse an id from a URL. Return None unless it's digits that fit in a bigint."""
+    # Check the length first: int() raises an error for thousands of digits.
     is_number = text.isdecimal() and len(text) <= len(str(2**63))
     return int(text) if is_number and int(text) < 2**63 else None

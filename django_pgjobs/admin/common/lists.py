@@ -1,4 +1,4 @@
-"""Lists that are pages of their own in place of Django's tables, with figures to act on."""
+"""The base class of lists that use their own template instead of Django's change list."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from .base import LinkedAdmin
 
 
 class ListPage(LinkedAdmin):
-    """A list that draws itself. The actions of the admin are posted to it, as to Django's."""
+    """A list with its own template. Admin actions are posted to it as usual."""
 
     #: Extends ``pgjobs/page.html``.
     list_template: str
@@ -20,11 +20,7 @@ class ListPage(LinkedAdmin):
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
-        """Show the list, or run an action.
-
-        Raises:
-            PermissionDenied: the user may not see the rows.
-        """
+        """Show the list, or run an action."""
         if request.method == "POST":
             return super().changelist_view(request, extra_context)
         if not self.has_view_permission(request):
@@ -39,5 +35,5 @@ class ListPage(LinkedAdmin):
         return response
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return what the template shows."""
+        """Return the template context."""
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Markup of values that all pages show alike: times, counts and names of jobs."""
+"""Formatting that all pages share: times, counts, job names and errors."""
 
 from __future__ import annotations
 
@@ -11,39 +11,40 @@ from django.utils.safestring import SafeString, mark_safe
 
 from ...observability.durations import duration
 from ...observability.problems import counted
+from ...observability.tracebacks import own_frames
 from .columns import local_time
 
-#: For a figure that is not known.
+#: Shown for an unknown value.
 NONE = "–"
 
 _FRACTION_BELOW = 10
 
 
 def figure(count: float | None) -> str:
-    """Return a count: zeros are grey, so that the others stand out; a dash for None."""
+    """Format a number. Zeros are gray so that other values stand out, and None is a dash."""
     if count is None:
         return NONE
     if not count:
         return mark_safe('<span class="pg-quiet">0</span>')
-    # A rate needs its fraction only while that is much of it.
+    # Decimals only matter for small rates.
     is_whole = count >= _FRACTION_BELOW or count == round(count)
     return number_format(round(count, None if is_whole else 1), force_grouping=True)
 
 
 def bounded(count: int) -> str:
-    """Return a count that stops at a limit, with a plus if it has."""
+    """Format a capped count, with a plus sign if it reached the cap."""
     return counted(count) if count else figure(count)
 
 
 def distance(instant: datetime | None) -> str:
-    """Return how far away an instant is, in the past or the future, as in ``43 min``."""
+    """Format the time since or until a datetime, such as ``43 min``."""
     if instant is None:
         return NONE
     return moment(instant, duration(abs(timezone.now() - instant)))
 
 
 def clock(instant: datetime | None) -> str:
-    """Return the time of an instant of today, and the date of any other."""
+    """Format a datetime as a time if it's today or within 12 hours, and otherwise as a date."""
     if instant is None:
         return NONE
     local, now = _local(instant), _local(timezone.now())
@@ -52,7 +53,7 @@ def clock(instant: datetime | None) -> str:
 
 
 def exact(instant: datetime | None) -> str:
-    """Return the time of an instant to the second, with its date unless that is today."""
+    """Format a datetime to the second, leaving out the date if it's today."""
     if instant is None:
         return NONE
     text = local_time(instant)
@@ -61,22 +62,28 @@ def exact(instant: datetime | None) -> str:
 
 
 def _local(instant: datetime) -> datetime:
-    # Without USE_TZ it is local already.
+    # Without USE_TZ it's already local.
     return instant if timezone.is_naive(instant) else timezone.localtime(instant)
 
 
 def moment(instant: datetime, text: str) -> SafeString:
-    """Return ``text`` with the exact time as its title."""
+    """Return ``text`` with the exact time as its tooltip."""
     return format_html(
         '<time datetime="{}" title="{}">{}</time>', instant.isoformat(), local_time(instant), text
     )
 
 
 def breakable(name: str) -> SafeString:
-    """Return the dotted name of a job, or a sentence with one, to be broken after its dots."""
+    """Allow line breaks after the dots in a job name, or in a sentence that contains one."""
     return format_html_join(mark_safe(".<wbr>"), "{}", ((part,) for part in name.split(".")))
 
 
-def ago(time: timedelta | None) -> str:
-    """Return how long ago something was that is known by its age."""
-    return NONE if time is None else distance(timezone.now() - time)
+def short_class(path: str | None) -> str:
+    """Return the name of an exception class without its module."""
+    return (path or "").rpartition(".")[2]
+
+
+def error_location(traceback: str | None) -> str:
+    """Return ``file:line`` of the last frame in the project's own code, or an empty string."""
+    frames = own_frames(traceback or "")
+    return f"{frames[-1].path}:{frames[-1].line}" if frames else ""

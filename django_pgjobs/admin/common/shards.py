@@ -1,7 +1,7 @@
-"""Shards in the admin: each page shows one of them, and its address says which.
+"""Shards in the admin. Each page shows one shard, which its URL names.
 
-Not the session: with two tabs open, a form would then be sent to the shard of the other. A link
-without ``?shard=`` stays on the shard of the page that it is on.
+The shard isn't kept in the session, because with two tabs open a form could be sent to the other
+tab's shard. A link without ``?shard=`` stays on the shard of the referring page.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ from .links import id_in, overview_address
 
 PARAMETER: Final = "shard"
 
-#: Models whose keys are ids of jobs or batches.
+#: Models whose primary key is a job or batch id, which identifies the shard.
 _FOUND_BY_ID: Final = frozenset({"activejob", "completedjob", "jobbatch"})
 
 T = TypeVar("T")
@@ -35,52 +35,51 @@ def shard_of_page(request: HttpRequest) -> str:
     """Return the alias of the shard that a page shows.
 
     Raises:
-        Http404: the address names one that does not exist.
-        BadRequest: a form does not say for which it is.
+        Http404: The URL names an unknown shard.
+        BadRequest: The shard of a POST request can't be determined.
     """
     if not get_settings().shards:
         return get_settings().database
-    # Not request.GET: lists would take it for a filter, so it is removed there.
+    # The parameter is removed from request.GET, where lists would mistake it for a filter.
     alias = QueryDict(request.META.get("QUERY_STRING")).get(PARAMETER)
-    # The overview is a view of Django's, which cannot be redirected to an address with the shard.
+    # The overview is Django's own view, so we can't redirect it to a URL that names the shard.
     if alias is None and request.path != overview_address(request):
         origin, _mark, query = request.headers.get("Referer", "").partition("?")
         alias = QueryDict(query).get(PARAMETER)
         is_known = alias is not None or origin.endswith(overview_address(request))
         if request.method == "POST" and not is_known:
             raise BadRequest(
-                "The form names no shard. Set SECURE_REFERRER_POLICY = 'same-origin'."
+                "Cannot tell which shard this form is for. "
+                "Set SECURE_REFERRER_POLICY = 'same-origin'."
             )
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
     return alias or next(iter(get_shards()))
 
 
-def with_shard(address: str, alias: str) -> str:
-    """Return the address of a page on one shard, unless it names one."""
-    parts = urlsplit(address)
+def with_shard(url: str, alias: str) -> str:
+    """Add the shard to a URL, unless it already names one."""
+    parts = urlsplit(url)
     if not get_settings().shards or PARAMETER in QueryDict(parts.query):
-        return address
+        return url
     query = "&".join(filter(None, [parts.query, urlencode({PARAMETER: alias})]))
     return parts._replace(query=query).geturl()
 
 
-def switches_of(request: HttpRequest, section: str) -> list[tuple[str, str, bool]]:
-    """Return the links of the shard switcher: alias, address, and whether it is current.
+def shard_links(request: HttpRequest, section: str) -> list[tuple[str, str, bool]]:
+    """Return the alias and URL of each shard, and whether it's the current one.
 
-    Args:
-        request: of the page.
-        section: where to go instead from the page of a row, which other shards do not have.
+    An object exists on only one shard, so the links on its page lead to the URL ``section``.
     """
     if not get_settings().shards:
         return []
     match, shown = request.resolver_match, shard_of_page(request)
-    address = section if match and "object_id" in match.kwargs else _without_shard(request)
-    return [(alias, with_shard(address, alias), alias == shown) for alias in get_shards()]
+    url = section if match and "object_id" in match.kwargs else _without_shard(request)
+    return [(alias, with_shard(url, alias), alias == shown) for alias in get_shards()]
 
 
 def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
-    """Return a view of an admin page that works on the shard of its request."""
+    """Wrap an admin view so that it runs on the shard that its request names."""
 
     @wraps(view)
     def sharded(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
@@ -89,16 +88,16 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
         try:
             alias = _shard_of_job(page, request, kwargs) or shard_of_page(request)
             if request.GET.get(PARAMETER) != alias:
-                # A form too: the page that answers it may have the next one.
-                address = with_shard(_without_shard(request), alias)
-                return HttpResponseRedirect(address, preserve_request=request.method == "POST")
+                # Redirect POST requests too, because the response may contain another form.
+                url = with_shard(_without_shard(request), alias)
+                return HttpResponseRedirect(url, preserve_request=request.method == "POST")
             request.GET = _query_of(request)  # type: ignore[assignment]
-            return ask_each(lambda: _finished(view(request, *args, **kwargs)), [alias])[alias]
+            return ask_each(lambda: _rendered(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:
             for alias in error.errors:
                 messages.error(request, silence_of(alias))
             if error.answers:
-                text = _("It was done only on %(shards)s. Do it again when all answer.")
+                text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
                 messages.warning(request, text % {"shards": ", ".join(error.answers)})
             return HttpResponseRedirect(overview_address(request))
 
@@ -106,7 +105,7 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
 
 
 def ask_those_up(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
-    """Call a function on all shards; return the answers, and the shards that are down."""
+    """Call ``ask`` on every shard. Return the results by alias, and the shards that are down."""
     try:
         return ask_each(ask, get_shards()), []
     except ShardUnavailable as error:
@@ -115,19 +114,21 @@ def ask_those_up(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
 
 def silence_of(alias: str) -> str:
     """Return the error message for a shard that is down."""
-    return _("The shard %(shard)s does not answer.") % {"shard": alias}
+    return _("Shard %(shard)s is not responding.") % {"shard": alias}
 
 
-def _shard_of_job(page: Any, request: HttpRequest, kwargs: dict[str, Any]) -> str | None:
-    """Return the shard of the job that is opened, or searched by its id."""
+def _shard_of_job(
+    page: admin.ModelAdmin[Any], request: HttpRequest, kwargs: dict[str, Any]
+) -> str | None:
+    """Return the shard of the job that the request opens or searches for by id."""
     job_id = id_in(str(kwargs.get("object_id") or request.GET.get("q", "")).strip())
     if job_id and page.opts.model_name in _FOUND_BY_ID and page.has_view_permission(request):
         return shard_of(job_id)
     return None
 
 
-def _finished(response: Any) -> HttpResponse:
-    """Render a page now, since templates read rows too; keep a redirect on the shard."""
+def _rendered(response: HttpResponse) -> HttpResponse:
+    """Render the response now, since templates run queries too. Keep redirects on the shard."""
     if response.has_header("Location"):
         response["Location"] = with_shard(response["Location"], get_settings().database)
     done: HttpResponse = response.render() if hasattr(response, "render") else response

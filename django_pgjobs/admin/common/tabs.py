@@ -1,4 +1,4 @@
-"""Tabs above all our admin pages: one for each subject that the user may see."""
+"""The navigation tabs at the top of our admin pages."""
 
 from __future__ import annotations
 
@@ -17,13 +17,7 @@ from .shards import shard_of_page, with_shard
 
 @dataclass(frozen=True, slots=True)
 class Tab:
-    """A subject.
-
-    Attributes:
-        label: of the tab.
-        models: whose pages belong to it. It leads to the first that the user may see.
-        page: of that model.
-    """
+    """A tab that covers ``models`` and links to ``page`` of the first one the user may view."""
 
     label: Any
     models: tuple[str, ...]
@@ -32,14 +26,14 @@ class Tab:
 
 @dataclass(frozen=True, slots=True)
 class ShownTab:
-    """A tab as a user sees it; ``current`` is a value of the attribute ``aria-current``."""
+    """A tab as shown to one user. ``current`` is the value of its ``aria-current`` attribute."""
 
     label: Any
-    address: str
+    url: str
     current: str
 
 
-#: Beside the overview, to which the pages of queues belong.
+#: The tabs after Overview, which also covers the queue pages.
 TABS: Final = (
     Tab(_("Jobs"), ("activejob", "completedjob")),
     Tab(_("Errors"), ("jobattempt",), page="errors"),
@@ -49,12 +43,12 @@ TABS: Final = (
     Tab(_("Limits"), ("limit", "breaker", "quota")),
     Tab(_("Batches"), ("jobbatch",)),
     Tab(_("Health"), ("databasestate",)),
-    Tab(_("Log"), ("auditentry",)),
+    Tab(_("Audit log"), ("auditentry",)),
 )
 
 
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
-    """Yield the tabs for the page of a request."""
+    """Yield the tabs that the user may see."""
     overview = overview_address(request)
     yield ShownTab(
         _("Overview"),
@@ -62,11 +56,11 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
         _current(request, overview, ("queueconfig",)),
     )
     for tab in TABS:
-        if address := _address_of(tab, request):
-            yield ShownTab(tab.label, address, _current(request, address, tab.models))
+        if url := _url_of(tab, request):
+            yield ShownTab(tab.label, url, _current(request, url, tab.models))
 
 
-def _address_of(tab: Tab, request: HttpRequest) -> str | None:
+def _url_of(tab: Tab, request: HttpRequest) -> str | None:
     for model in tab.models:
         if _may_see(request, model):
             try:
@@ -78,12 +72,12 @@ def _address_of(tab: Tab, request: HttpRequest) -> str | None:
 
 
 def _may_see(request: HttpRequest, model: str) -> bool:
-    # To change includes to see, as in the whole admin.
+    # As everywhere in the admin, the change permission implies the view permission.
     return any(may(request.user, f"django_pgjobs.{verb}_{model}") for verb in ("view", "change"))
 
 
-def _current(request: HttpRequest, address: str, models: tuple[str, ...]) -> str:
-    if request.path == address:
+def _current(request: HttpRequest, url: str, models: tuple[str, ...]) -> str:
+    if request.path == url:
         return "page"
     match = request.resolver_match
     page = (match and match.url_name) or ""

@@ -14,7 +14,7 @@ from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
 from .links import overview_address
-from .shards import switches_of
+from .shards import shard_links
 from .tabs import tabs_of
 
 register = template.Library()
@@ -38,16 +38,13 @@ _OVERVIEW: Final = "pgjobs_overview"
 def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
     """Show the tabs that the user may see, and the shards."""
     tabs = list(tabs_of(context["request"]))
-    section = next((tab for tab in tabs if tab.current), tabs[0]).address.partition("?")[0]
-    return {"tabs": tabs, "shards": switches_of(context["request"], section)}
+    section = next((tab for tab in tabs if tab.current), tabs[0]).url.partition("?")[0]
+    return {"tabs": tabs, "shards": shard_links(context["request"], section)}
 
 
 @register.inclusion_tag("pgjobs/includes/breadcrumbs.html", takes_context=True)
 def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
-    """Show the way to the page: the overview, the ``parents`` of the context, and the page itself.
-
-    That is its ``crumb``, if the view gives one, or else its title.
-    """
+    """Show the overview, the context's ``parents``, and then its ``crumb`` or ``title``."""
     request = context["request"]
     overview = overview_address(request)
     return {
@@ -56,25 +53,25 @@ def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
         "is_overview": request.path == overview,
         "parents": context.get("parents", ()),
         "title": context.get("crumb") or context.get("title"),
-        # The markup that the style sheets of the admin know.
-        "are_list": django.VERSION >= (6, 1),
+        # From Django 6.1, the admin's stylesheets expect breadcrumbs to be an <ol>.
+        "as_list": django.VERSION >= (6, 1),
     }
 
 
 @register.inclusion_tag("pgjobs/overview.html", takes_context=True)
-def pgjobs_overview(context: Any) -> dict[str, Any]:
+def pgjobs_overview(context: template.Context) -> dict[str, Any]:
     """Show the problems, queues, errors, workers and next schedules that the user may see."""
     return _overview_of(context)
 
 
 @register.simple_tag(takes_context=True)
-def pgjobs_overview_title(context: Any) -> str:
+def pgjobs_overview_title(context: template.Context) -> str:
     """Return the title of the overview, such as "5 problems"."""
     return str(_overview_of(context)["title"])
 
 
-def _overview_of(context: Any) -> dict[str, Any]:
-    # Read once, whichever part of the page asks first.
+def _overview_of(context: template.Context) -> dict[str, Any]:
+    # The title, heading and body all need the overview. Read it only once.
     page = context.render_context
     if _OVERVIEW not in page:
         page[_OVERVIEW] = overview(context["request"])

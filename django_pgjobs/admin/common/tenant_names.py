@@ -14,19 +14,19 @@ logger = logging.getLogger("django_pgjobs")
 
 
 def names_of(tenant_ids: Iterable[int]) -> dict[int, str]:
-    """Return the names that the project knows, by one call for a whole page."""
+    """Return the tenants' names, with one call to the project's function for the whole page."""
     path, ids = get_settings().tenant_names, sorted(set(tenant_ids) - {0})
     if path is None or not ids:
         return {}
     try:
         with ExitStack() as savepoints:
-            # With ATOMIC_REQUESTS an error would abort the transaction of the page.
+            # With ATOMIC_REQUESTS, a database error would abort the request's transaction.
             for connection in connections.all(initialized_only=True):
                 if connection.in_atomic_block:
                     savepoints.enter_context(transaction.atomic(using=connection.alias))
             found = dict(find_function("TENANT_NAMES", path)(ids))
         return {tenant: str(name) for tenant, name in found.items() if name}
     except Exception:
-        # These pages are needed most when something of the project's is broken.
-        logger.exception("PGJOBS['TENANT_NAMES'] has failed; tenants are shown by their ids.")
+        # The admin is needed most when the project is broken, so it must keep working.
+        logger.exception("PGJOBS['TENANT_NAMES'] failed. Showing tenant ids instead of names.")
         return {}

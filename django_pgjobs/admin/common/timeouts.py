@@ -1,6 +1,6 @@
-"""Statement timeout and cache of pages: looking at a busy database must not add to its load.
+"""A statement timeout and a cache, so that watching a busy database adds little to its load.
 
-A section whose figures take too long is left out. Open tabs share the figures that cost most.
+A section whose queries time out is left out of the page. Open tabs share expensive results.
 """
 
 from __future__ import annotations
@@ -20,27 +20,25 @@ T = TypeVar("T")
 
 LONGEST: Final = "1s"
 
-# Of this process, not the project's: messages of errors are not to leave it. For less long than
-# the script waits, so that a refresh never shows anything older than the page did.
-_FIGURES: Final = LocMemCache(__name__, {"TIMEOUT": 3})
+# Local to the process instead of the project's cache, because results include error messages. The
+# timeout is shorter than the refresh interval, so a refresh never shows older data than before.
+_CACHE: Final = LocMemCache(__name__, {"TIMEOUT": 3})
 
 
 def in_time(read: Callable[[], T]) -> T | None:
-    """Call ``read`` under a statement timeout; return None when that is over."""
+    """Call ``read`` in a transaction with a statement timeout. Return None if it times out."""
     return read_in_time(connections[get_settings().database], read, timeout=LONGEST)
 
 
-def shared(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
-    """As ``in_time``, but a live refresh takes what another one has read in the last seconds.
+def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
+    """Like ``in_time``, but live refreshes reuse each other's results for a few seconds.
 
-    Args:
-        request: if it opens a page, the figures are new: they have to show what was just done.
-        read: returns the figures.
-        *key: their name and all that they depend on, the user's tenants included.
+    A normal page load always reads fresh data, because it must show what the user just did.
+    ``key`` must name the result and everything it depends on, including the user's tenants.
     """
     name = sha256(repr((get_settings().database, key)).encode()).hexdigest()
     if "X-Pgjobs-Live" not in request.headers:
-        _FIGURES.delete(name)
+        _CACHE.delete(name)
         return in_time(read)
-    found: T | None = _FIGURES.get_or_set(name, lambda: in_time(read))
+    found: T | None = _CACHE.get_or_set(name, lambda: in_time(read))
     return found

@@ -1,5 +1,5 @@
-"""Admin of jobs, over both tables.
+"""Admin pages for unfinished and finished jobs.
 
-``model_admins`` has the addresses, ``list_page`` the list, ``detail_page`` the page of one job and
-``acts`` its buttons. All of them take their rows from ``tables``.
+``model_admins`` defines the URLs, ``list_page`` the job list, ``detail_page`` the page of one job
+and ``actions`` its buttons. They all get their querysets from ``tables``.
 """

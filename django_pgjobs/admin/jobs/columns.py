@@ -1,12 +1,13 @@
-"""Columns of the lists of jobs, by state.
+"""The columns of the job list for each state.
 
-Values of rows are text, never markup: ``format_html`` escapes each of its arguments.
+Values from the database are never treated as markup: ``format_html`` escapes its arguments.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.utils.formats import number_format
@@ -20,12 +21,13 @@ from ...definitions.arguments.files import files_of
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
+from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import duration
 from ...states import JobStatus
-from ..common.markup import NONE, distance, moment
+from ..common.markup import NONE, distance, error_location, moment, short_class
 from .facts import Facts, is_unusual
 
-#: Characters of the arguments that a list shows.
+#: The number of characters of a job's arguments that the list shows.
 _PREVIEW: Final = 100
 
 _RIGHT: Final = "pg-num"
@@ -34,12 +36,12 @@ _RIGHT_2: Final = "pg-num pg-2"
 
 @dataclass(frozen=True, slots=True)
 class Column:
-    """A column.
+    """A column of the job list.
 
     Attributes:
-        label: of its head.
-        cell: returns what it shows of a job.
-        css: classes; those of ``pg-2`` and ``pg-3`` fall away on narrow pages.
+        label: The heading.
+        cell: Returns the content for one job.
+        css: CSS classes. ``pg-2`` and ``pg-3`` hide the column on narrow screens.
     """
 
     label: Any
@@ -48,12 +50,10 @@ class Column:
 
 
 def preview(payload: Any) -> str:
-    """Return arguments in a line, as ``order_id=88412 size='large' card=…``.
+    """Format a payload on one line, such as ``order_id=88412 size='large' card=…``.
 
-    Encrypted ones are for the page of their job, where nobody sees them in passing.
-
-    Args:
-        payload: of a job, as the ORM has read it; None if it is too large for a list.
+    Encrypted arguments are shown only on the job's own page, so that nobody sees them by accident.
+    ``payload`` is None if it was too large to load.
     """
     if not isinstance(payload, dict):
         return "…" if payload is None else str(payload)[:_PREVIEW]
@@ -70,22 +70,17 @@ def preview(payload: Any) -> str:
     return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
 
 
-def short_class(path: str | None) -> str:
-    """Return the name of an exception's class without its module."""
-    return (path or "").rpartition(".")[2]
-
-
-def error_text(source: Any, *, shows_payloads: bool) -> str:
-    """Return the class of an error, and the first line of its message for those who may see it."""
+def error_text(source: CompletedJob | JobAttempt, *, shows_payloads: bool) -> str:
+    """Return the error class, plus the first line of the message if the user may see it."""
     message = source.error_message if shows_payloads else None
     first = (message or "").partition("\n")[0]
     return ": ".join(filter(None, (short_class(source.error_class), first)))
 
 
-def progress_text(job: Any, *, shows_payloads: bool) -> str:
-    """Return the progress that the handler reported last, as ``62 %, 3,100 of 5,000 frames``.
+def progress_text(job: ActiveJob, *, shows_payloads: bool) -> str:
+    """Format the handler's latest progress, such as ``62%, 3,100 of 5,000 frames``.
 
-    Its words may hold private data, its figures do not.
+    The message can contain private data, but the numbers can't.
     """
     progress = progress_of(job.progress)
     if progress is None:
@@ -95,12 +90,12 @@ def progress_text(job: Any, *, shows_payloads: bool) -> str:
         total = number_format(progress.total, force_grouping=True)
         count = _("%(count)s of %(total)s") % {"count": count, "total": total}
     if progress.percent is not None:
-        count = _("%(percent)d %%, %(count)s") % {"percent": progress.percent, "count": count}
+        count = _("%(percent)d%%, %(count)s") % {"percent": progress.percent, "count": count}
     return f"{count} {progress.message}".rstrip() if shows_payloads else count
 
 
-def progress_bar(job: Any) -> SafeString:
-    """Return a bar for the part that is done; nothing where the total is not known."""
+def progress_bar(job: ActiveJob) -> SafeString:
+    """Return a progress bar, or nothing if the total is unknown."""
     progress = progress_of(job.progress)
     if progress is None or progress.percent is None:
         return SafeString()
@@ -110,48 +105,59 @@ def progress_bar(job: Any) -> SafeString:
     )
 
 
-def _error(job: Any, facts: Facts) -> SafeString:
+def running_for(job: ActiveJob, now: datetime) -> timedelta:
+    """Return how long a running job's attempt has been running."""
+    return now - (job.locked_at or now)
+
+
+def took(job: CompletedJob) -> str:
+    """Format the duration of a finished job's last attempt."""
+    return duration(job.completed_at - job.locked_at) if job.locked_at else NONE
+
+
+def _error(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
     attempt = facts.attempts.get(job.pk)
-    source = job if hasattr(job, "error_class") else attempt
+    source = job if isinstance(job, CompletedJob) else attempt
     text = error_text(source, shows_payloads=facts.shows_payloads) if source else ""
-    return format_html("{}<small>{}</small>", text or NONE, facts.place_of(job))
+    location = error_location(attempt.end_of_traceback) if attempt else ""
+    return format_html("{}<small>{}</small>", text or NONE, location)
 
 
-def _attempts(job: Any, facts: Facts) -> str:
+def _attempts(job: ActiveJob | CompletedJob, facts: Facts) -> str:
     return f"{job.attempt} / {job.max_attempts}"
 
 
-def _run_time(job: Any, facts: Facts) -> SafeString:
-    time = facts.now - job.locked_at
-    shown = moment(job.locked_at, duration(time))
+def _run_time(job: ActiveJob, facts: Facts) -> SafeString:
+    time = running_for(job, facts.now)
+    shown = moment(job.locked_at or facts.now, duration(time))
     if is_unusual(time, facts.usual.get(job.job_name)):
         return format_html('<span class="pg-alarm">{}</span>', shown)
     return shown
 
 
-def _usual(job: Any, facts: Facts) -> str:
+def _usual(job: ActiveJob, facts: Facts) -> str:
     usual = facts.usual.get(job.job_name)
     return duration(usual.median) if usual else NONE
 
 
-def _progress(job: Any, facts: Facts) -> SafeString:
+def _progress(job: ActiveJob, facts: Facts) -> SafeString:
     text = progress_text(job, shows_payloads=facts.shows_payloads)
     return (
         format_html("{}<small>{}</small>", progress_bar(job), text) if text else SafeString(NONE)
     )
 
 
-def _worker(job: Any, facts: Facts) -> SafeString:
-    silent = _("silent") if job.locked_by in facts.silent else ""
+def _worker(job: ActiveJob, facts: Facts) -> SafeString:
+    note = _("unresponsive") if job.locked_by in facts.unresponsive else ""
     name = NONE if facts.is_limited else job.locked_by or NONE
-    return format_html("{}<small>{}</small>", name, silent)
+    return format_html("{}<small>{}</small>", name, note)
 
 
-def _obstacle(job: Any, facts: Facts) -> str:
+def _obstacle(job: ActiveJob, facts: Facts) -> str:
     return facts.obstacles.get(job.pk, "")
 
 
-def _delay(job: Any, facts: Facts) -> str:
+def _delay(job: ActiveJob, facts: Facts) -> str:
     attempt = facts.attempts.get(job.pk)
     if attempt is None:
         return _("scheduled for later")
@@ -159,44 +165,40 @@ def _delay(job: Any, facts: Facts) -> str:
     return ": ".join(filter(None, (str(attempt.get_outcome_display()), reason)))
 
 
-def _took(job: Any, facts: Facts) -> str:
-    return duration(job.completed_at - job.locked_at) if job.locked_at else NONE
+def _finished(job: CompletedJob, facts: Facts) -> SafeString:
+    return _ago(job.completed_at)
 
 
-def _ended(job: Any, facts: Facts) -> SafeString:
-    return ago(job.completed_at)
-
-
-def ago(instant: Any) -> SafeString:
-    """Return how long ago an instant was."""
-    # One part of the sentence is markup, so the sentence is too.
+def _ago(instant: datetime) -> SafeString:
+    # The time is markup, so the translated text around it is escaped separately.
     before, _mark, after = _("%(time)s ago").partition("%(time)s")
     return format_html("{}{}{}", before, distance(instant), after)
 
 
-def state_detail(job: Any, facts: Facts) -> Any:
-    """Return the detail beside the state of a job: how long, why, or which error."""
+def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
+    """Return the text below a job's state: a duration, a reason or an error."""
+    if isinstance(job, CompletedJob):
+        if job.status == JobStatus.COMPLETED:
+            return _("took %(time)s") % {"time": took(job)}
+        return error_text(job, shows_payloads=facts.shows_payloads)
     match job.status:
         case JobStatus.RUNNING:
-            return _("for %(time)s") % {"time": duration(facts.now - job.locked_at)}
+            return _("for %(time)s") % {"time": duration(running_for(job, facts.now))}
         case JobStatus.PENDING:
             return _obstacle(job, facts)
         case JobStatus.BLOCKED:
             return _("by %(gate)s") % {"gate": job.held_by}
-        case JobStatus.COMPLETED:
-            return _("in %(time)s") % {"time": _took(job, facts)}
-        case JobStatus.DEAD | JobStatus.CANCELLED:
-            return error_text(job, shows_payloads=facts.shows_payloads)
-    return _("in %(time)s") % {"time": duration(job.scheduled_at - facts.now)}
+    text = _("retries in %(time)s") if job.status == JobStatus.FAILED else _("starts in %(time)s")
+    return text % {"time": duration(job.scheduled_at - facts.now)}
 
 
 def state_badge(status: str) -> SafeString:
-    """Return a state in its colour."""
+    """Return a state's label in its color."""
     return format_html('<span class="pg-state pg-{}">{}</span>', status, JobStatus(status).label)
 
 
-def _state(job: Any, facts: Facts) -> SafeString:
-    return format_html("{}<small>{}</small>", state_badge(job.status), state_detail(job, facts))
+def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
+    return format_html("{}<small>{}</small>", state_badge(job.status), _state_detail(job, facts))
 
 
 _ERROR: Final = Column(gettext_lazy("Error"), _error)
@@ -204,23 +206,23 @@ _ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _RIGHT_2)
 _STARTS_IN: Final = Column(
     gettext_lazy("Starts in"), lambda job, facts: distance(job.scheduled_at), _RIGHT
 )
-_WHY: Final = Column(gettext_lazy("Why"), _delay)
+_WHY: Final = Column(gettext_lazy("Reason"), _delay)
 _ENQUEUED: Final = Column(
-    gettext_lazy("Enqueued"), lambda job, facts: ago(job.created_at), _RIGHT_2
+    gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _RIGHT_2
 )
 
-#: Columns beside job, tenant and queue; None for the list of all.
+#: The columns of each state, in addition to job, tenant and queue. None is the "All" tab.
 COLUMNS: Final[Mapping[JobStatus | None, tuple[Column, ...]]] = {
     None: (Column(gettext_lazy("State"), _state), _ENQUEUED),
     JobStatus.RUNNING: (
-        Column(gettext_lazy("Runs for"), _run_time, _RIGHT),
-        Column(gettext_lazy("Usually"), _usual, f"{_RIGHT_2} pg-quiet"),
+        Column(gettext_lazy("Running for"), _run_time, _RIGHT),
+        Column(gettext_lazy("Typical"), _usual, f"{_RIGHT_2} pg-quiet"),
         Column(gettext_lazy("Progress"), _progress),
         Column(gettext_lazy("Worker"), _worker, "pg-2"),
     ),
     JobStatus.PENDING: (
         Column(gettext_lazy("Pending for"), lambda job, facts: distance(job.scheduled_at), _RIGHT),
-        Column(gettext_lazy("Why not yet"), _obstacle),
+        Column(gettext_lazy("Waiting because"), _obstacle),
         Column(gettext_lazy("Priority"), lambda job, facts: job.priority, _RIGHT_2),
     ),
     JobStatus.SCHEDULED: (_STARTS_IN, _WHY),
@@ -228,23 +230,19 @@ COLUMNS: Final[Mapping[JobStatus | None, tuple[Column, ...]]] = {
     JobStatus.FAILED: (
         _ERROR,
         _ATTEMPTS,
-        Column(
-            gettext_lazy("Next attempt in"),
-            lambda job, facts: distance(job.scheduled_at),
-            _RIGHT,
-        ),
+        Column(gettext_lazy("Retries in"), _STARTS_IN.cell, _RIGHT),
     ),
     JobStatus.BLOCKED: (
-        Column(gettext_lazy("Waits for"), lambda job, facts: job.held_by),
+        Column(gettext_lazy("Blocked by"), lambda job, facts: job.held_by),
         _ENQUEUED,
     ),
     JobStatus.COMPLETED: (
-        Column(gettext_lazy("Took"), _took, _RIGHT),
-        Column(gettext_lazy("Finished"), _ended, _RIGHT_2),
+        Column(gettext_lazy("Duration"), lambda job, facts: took(job), _RIGHT),
+        Column(gettext_lazy("Finished"), _finished, _RIGHT_2),
     ),
-    JobStatus.DEAD: (_ERROR, _ATTEMPTS, Column(gettext_lazy("Died"), _ended, _RIGHT_2)),
+    JobStatus.DEAD: (_ERROR, _ATTEMPTS, Column(gettext_lazy("Died"), _finished, _RIGHT_2)),
     JobStatus.CANCELLED: (
         Column(gettext_lazy("Reason"), _error),
-        Column(gettext_lazy("Cancelled"), _ended, _RIGHT_2),
+        Column(gettext_lazy("Cancelled"), _finished, _RIGHT_2),
     ),
 }

@@ -1,10 +1,10 @@
-"""The page of a job in every state: what comes next, why, and all that has happened."""
+"""The page of one job: its state, why it's waiting, and its history."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
@@ -23,54 +23,55 @@ from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import text_of
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...models import ActiveJob, CompletedJob, JobCursor
+from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
 from ...observability.diagnosis import diagnose_row
 from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
-from ...store.bundles import Bundle
 from ...store.gates.dependencies import Relative, list_relatives
-from ...store.monitoring.state import UsualTime, find_query
-from ..common.base import may_see_payloads
+from ...store.monitoring.jobs import UsualTime, find_query
+from ...store.monitoring.transactions import read_only
+from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import address_of, id_in
+from ..common.markup import short_class
 from ..common.tenant_names import names_of
 from ..common.timeouts import in_time
-from ..common.usual_times import add_usual_times
+from ..common.usual_times import find_usual_times
 from ..confirmations.bulk import REDRIVE
+from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_silence
-from ..overview.remedies import remedy_for_job
 from .actions import acts_on
 from .clone_form import CloneForm
-from .columns import error_text, progress_bar, short_class, state_badge
-from .counts import Count, Counted, count_all
+from .columns import error_text, progress_bar, state_badge
+from .counts import Count, count_jobs
 from .headlines import headline_of
 from .list_page import TITLES
 from .tables import find_visible_job, visible_jobs
 
-#: Attempts shown, the newest.
+#: The number of attempts shown, counting from the newest.
 ATTEMPTS_SHOWN: Final = 100
 
-#: Finished jobs of the same name from which to tell what is usual.
+#: The number of finished jobs with the same name that the typical run time is based on.
 _USUAL_OF: Final = 1_000
 
-#: Parents shown, and dependents.
+#: The number of dependencies shown, and the number of dependents.
 _RELATIVES_SHOWN: Final = 20
 
-#: The worst that can be said of an attempt in the colours of states.
-_COLOURS: Final = {"released": "retryable", "snoozed": "retryable", "cancelled": "cancelled"}
+#: The state whose color an attempt's outcome gets. Other outcomes get the color of ``failed``.
+_COLORS: Final = {"released": "retryable", "snoozed": "retryable", "cancelled": "cancelled"}
 
 
 @dataclass(frozen=True, slots=True)
 class Failure:
-    """An error, and where in the site's own code it came from.
+    """The error of one attempt.
 
     Attributes:
-        text: class and message; the class alone for who may not see messages.
-        frames: of the site's own code.
-        traceback: all of it; None for who may not see it.
-        count: of all frames.
-        claim: of the attempt.
-        release: in which it failed; empty if the site names none.
+        text: The error class, and the message if the user may see payloads.
+        frames: The frames that are in the project's own code.
+        traceback: The full traceback, or None if the user may not see payloads.
+        count: The total number of frames.
+        claim: The attempt's claim number.
+        release: The release that the attempt ran, or empty if the project doesn't set one.
     """
 
     text: str
@@ -83,22 +84,22 @@ class Failure:
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """Something that has happened to a job, or will.
+    """A past or upcoming event in a job's timeline.
 
     Attributes:
-        at: when.
-        text: what.
-        colour: of a state; empty for plain text.
-        detail: more words.
-        took: how long.
-        worker: whose.
-        claim: of an attempt with an error to look at.
-        log: what the handler has logged; None for who may not see it.
+        at: The time.
+        text: The description.
+        color: The state whose color to use, or empty for plain text.
+        detail: A second line of text.
+        took: The attempt's duration.
+        worker: The id of the worker that ran the attempt.
+        claim: The attempt's claim number, if it has an error to link to.
+        log: The handler's log, or None if the user may not see payloads.
     """
 
-    at: Any
+    at: datetime | None
     text: str
-    colour: str = ""
+    color: str = ""
     detail: str = ""
     took: timedelta | None = None
     worker: str = ""
@@ -106,43 +107,41 @@ class Event:
     log: str | None = None
 
 
-def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
-    """Return the page of a job, whichever table it is in by now.
-
-    Args:
-        page: the admin of one of the tables.
-        request: of the user; it may name a claim, whose error to show.
-        object_id: the id, from the address.
+def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpResponse:
+    """Show a job from either table. ``?claim=`` selects the attempt whose error is shown.
 
     Raises:
-        PermissionDenied: the user may see neither table.
+        PermissionDenied: The user may not view either table.
     """
     if not visible_jobs(page.admin_site, request):
         raise PermissionDenied
     job = find_visible_job(page.admin_site, request, id_in(object_id) or 0)
     if job is None:
-        gone: HttpResponse = page._get_obj_does_not_exist_redirect(request, page.opts, object_id)
+        redirect = page._get_obj_does_not_exist_redirect  # type: ignore[attr-defined]
+        gone: HttpResponse = redirect(request, page.opts, object_id)
         return gone
     shows = may_see_payloads(request)
-    bundle = Bundle()
-    newest = bundle.rows(_newest_attempts(job, shows_payloads=shows))
-    links = bundle.add(list_relatives, job.pk, limit=_RELATIVES_SHOWN)
-    saved = bundle.first(JobCursor.objects.filter(pk__in=[job.pk] if shows else []))
-    owners = [job.locked_by] if job.status == JobStatus.RUNNING else []
-    silent = bundle.first(workers_with_silence().filter(pk__in=owners, is_silent=True).only("pk"))
-    attempts = newest()[:ATTEMPTS_SHOWN][::-1]
-    for attempt in attempts:
-        attempt.text = error_text(attempt, shows_payloads=shows)
-    is_waiting = job.status not in {*FINAL, JobStatus.RUNNING}
-    tenants = tenants_of(request.user)
+    connection = connections[get_settings().database]
+    with read_only(connection):
+        newest = list(_newest_attempts(job, shows_payloads=shows))
+        links = list_relatives(connection, job.pk, limit=_RELATIVES_SHOWN)
+        saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
+    attempts = newest[:ATTEMPTS_SHOWN][::-1]
+    status, tenants = JobStatus(job.status), tenants_of(request.user)
+    is_running = status == JobStatus.RUNNING
+    is_waiting = status not in FINAL and not is_running
     diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
-    if silent():
-        reasons = [_("Its worker is silent. If it stays so, the job runs again after its lease.")]
-    # It is that of all tenants.
+    if is_running and workers_with_silence().filter(pk=job.locked_by, is_silent=True).exists():
+        reasons = [
+            _(
+                "Its worker is unresponsive. Unless the worker recovers, the job will run again "
+                "when its lease expires."
+            )
+        ]
+    # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
-    status = JobStatus(job.status)
-    response: HttpResponse = page.render(
+    return page.render(
         request,
         "pgjobs/job.html",
         title=str(job),
@@ -152,48 +151,47 @@ def show_job(page: Any, request: HttpRequest, object_id: str) -> HttpResponse:
         tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
         headline=headline_of(job, attempts, usual, reasons, shows_payloads=shows),
         acts=list(acts_on(job, request)),
-        remedy=remedy_for_job(job, request),
+        fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=diagnosis.conditions if diagnosis else [],
         others=_count_others(page, request, job),
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
-        query=find_query(_connection(), job.pk) if shows and status == JobStatus.RUNNING else None,
+        query=find_query(connection, job.pk) if shows and is_running else None,
         events=list(_events_of(job, attempts, shows_payloads=shows)),
         shows_workers=tenants is None,
-        has_older=len(newest()) > ATTEMPTS_SHOWN,
-        cursor=saved() and saved().cursor,
-        relatives=_read_relatives(page, request, job, links()),
+        has_older=len(newest) > ATTEMPTS_SHOWN,
+        cursor=saved and saved.cursor,
+        relatives=_read_relatives(page, request, job, links),
         shows_payloads=shows,
-        **(_private_context(job, request) if shows else {}),
+        **(_private_context(job) if shows else {}),
     )
-    return response
 
 
-def _connection() -> Any:
-    return connections[get_settings().database]
-
-
-def _read_usual(job: Any) -> UsualTime | None:
+def _read_usual(job: ActiveJob | CompletedJob) -> UsualTime | None:
     if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
         return None
-    usual = in_time(add_usual_times(Bundle(), {job.job_name}, most=_USUAL_OF))
+    usual = in_time(lambda: find_usual_times({job.job_name}, most=_USUAL_OF))
     return (usual or {}).get(job.job_name)
 
 
-def _list_of(request: HttpRequest, job: Any, **query: Any) -> str:
+def _list_of(request: HttpRequest, job: ActiveJob | CompletedJob, **query: Any) -> str:
     return address_of(request, job._meta.model_name, **query)
 
 
-def _newest_attempts(job: Any, *, shows_payloads: bool) -> QuerySet[Any]:
-    """Return the newest attempts that did not succeed, one more than are shown."""
+def _newest_attempts(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> QuerySet[Any]:
+    """Return the newest unsuccessful attempts, with one extra to tell whether there are more."""
     hidden = ["traceback"] if shows_payloads else ["traceback", "error_message", "log"]
     return attempts_of([job]).order_by("-claim").defer(*hidden)[: ATTEMPTS_SHOWN + 1]
 
 
 def _read_failure(
-    job: Any, attempts: Sequence[Any], claim: str | None, *, shows_payloads: bool
+    job: ActiveJob | CompletedJob,
+    attempts: Sequence[JobAttempt],
+    claim: str | None,
+    *,
+    shows_payloads: bool,
 ) -> Failure | None:
-    """Return the error of the attempt that was asked for, or the last of an unsuccessful job."""
+    """Return the error of the requested attempt, or else an unsuccessful job's last error."""
     failed = [attempt for attempt in attempts if attempt.error_class]
     chosen = [attempt for attempt in failed if str(attempt.claim) == claim]
     if not chosen and job.status not in {JobStatus.COMPLETED, JobStatus.CANCELLED}:
@@ -201,7 +199,7 @@ def _read_failure(
     if not chosen:
         return None
     (attempt,) = chosen
-    # By the real key: that of the model has no index.
+    # Filter by the table's real key, because the model's primary key has no index.
     this = attempts_of([job]).filter(claim=attempt.claim)
     text = this.values_list("traceback", flat=True)[0] or ""
     message = attempt.error_message if shows_payloads else None
@@ -215,7 +213,9 @@ def _read_failure(
     )
 
 
-def _events_of(job: Any, attempts: Sequence[Any], *, shows_payloads: bool) -> Iterator[Event]:
+def _events_of(
+    job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt], *, shows_payloads: bool
+) -> Iterator[Event]:
     yield Event(job.created_at, _("Enqueued"))
     generation = 0
     for attempt in attempts:
@@ -224,12 +224,12 @@ def _events_of(job: Any, attempts: Sequence[Any], *, shows_payloads: bool) -> It
             yield Event(attempt.started_at, _("Redriven"))
         known = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
         is_end = job.status == JobStatus.DEAD and attempt is attempts[-1]
-        colour = "dead" if is_end else _COLOURS.get(attempt.outcome, "failed")
+        color = "dead" if is_end else _COLORS.get(attempt.outcome, "failed")
         yield Event(
             attempt.started_at,
             _("attempt %(attempt)d %(outcome)s") % known,
-            colour,
-            attempt.text,
+            color,
+            error_text(attempt, shows_payloads=shows_payloads),
             attempt.duration,
             attempt.worker_id,
             attempt.claim if attempt.error_class else None,
@@ -240,32 +240,34 @@ def _events_of(job: Any, attempts: Sequence[Any], *, shows_payloads: bool) -> It
     yield from _last_events(job, shows_payloads=shows_payloads)
 
 
-def _last_events(job: Any, *, shows_payloads: bool) -> Iterator[Event]:
+def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
     known = {"attempt": job.attempt, "next": job.attempt + 1, "most": job.max_attempts}
-    match job.status:
-        case JobStatus.RUNNING:
-            text = _("attempt %(attempt)d runs") % known
-            yield Event(job.locked_at, text, "running", worker=job.locked_by)
-        case JobStatus.COMPLETED:
+    worker = job.locked_by or ""
+    match job:
+        case ActiveJob(status=JobStatus.RUNNING):
+            text = _("attempt %(attempt)d running") % known
+            yield Event(job.locked_at, text, "running", worker=worker)
+        case CompletedJob(status=JobStatus.COMPLETED):
             text = _("attempt %(attempt)d completed") % known
             took = job.completed_at - job.locked_at if job.locked_at else None
             log = job.log if shows_payloads else None
-            worker = job.locked_by or ""
             yield Event(job.locked_at, text, "completed", took=took, worker=worker, log=log)
-        case JobStatus.CANCELLED:
+        case CompletedJob(status=JobStatus.CANCELLED):
             yield Event(job.completed_at, _("cancelled"), "cancelled")
-        case JobStatus.SCHEDULED | JobStatus.FAILED | JobStatus.RETRYABLE:
-            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d") % known)
+        case ActiveJob(status=JobStatus.SCHEDULED | JobStatus.FAILED | JobStatus.RETRYABLE):
+            yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % known)
 
 
-def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] | None:
-    """Return how many other jobs are dead of the same error, and where they are."""
-    if job.status != JobStatus.DEAD or not job.fingerprint:
+def _count_others(
+    page: LinkedAdmin, request: HttpRequest, job: ActiveJob | CompletedJob
+) -> dict[str, Any] | None:
+    """Return the number of other jobs that died of the same error, with links to them."""
+    if isinstance(job, ActiveJob) or job.status != JobStatus.DEAD or not job.fingerprint:
         return None
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint
     )
-    count = in_time(lambda: count_all({"dead": Counted(dead.order_by(), is_roughly=True)})["dead"])
+    count = in_time(lambda: count_jobs(dead.order_by(), roughly=True))
     if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}
@@ -273,7 +275,7 @@ def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] |
     return {
         "count": others.jobs,
         "text": str(others),
-        "address": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
+        "url": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
         "redrive": address_of(request, "completedjob", REDRIVE.name, **values)
         if may(request.user, REDRIVE.permission)
         else None,
@@ -282,16 +284,19 @@ def _count_others(page: Any, request: HttpRequest, job: Any) -> dict[str, Any] |
 
 @dataclass(frozen=True, slots=True)
 class ShownRelative:
-    """A parent or dependent, with its name and state where the user may see it."""
+    """A dependency or dependent. Its name and state are empty if the user may not see it."""
 
     link: Relative
     name: str
     badge: str
-    address: str
+    url: str
 
 
 def _read_relatives(
-    page: Any, request: HttpRequest, job: Any, links: Sequence[Relative]
+    page: LinkedAdmin,
+    request: HttpRequest,
+    job: ActiveJob | CompletedJob,
+    links: Sequence[Relative],
 ) -> list[ShownRelative]:
     ids = [link.id for link in links if not link.is_batch]
     found: dict[int, Any] = {}
@@ -311,8 +316,8 @@ def _read_relatives(
     ]
 
 
-def _private_context(job: Any, request: HttpRequest) -> dict[str, Any]:
-    """Return what only those see who may see payloads."""
+def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return the context that requires the permission to view payloads."""
     meta = job.meta or {}
     context: dict[str, Any] = {
         "tags": meta.get("tags", ()),

@@ -1,4 +1,4 @@
-"""Filter form of the list of jobs, and what it asks for."""
+"""The filter form of the job list."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ PERIODS: Final = {
 }
 
 
-#: Fields of the pages that act on many jobs, by column.
+#: The bulk action parameter for each column.
 _VALUES: Final = {
     "job_name": "job",
     "queue_name": "queue",
@@ -39,20 +39,20 @@ _VALUES: Final = {
 
 
 def known_queues(configured: Iterable[str]) -> list[str]:
-    """Return the queues that are known without reading jobs: declared, or ``configured``."""
+    """Return the declared and ``configured`` queues, which are known without reading any jobs."""
     default = get_settings().default_queue
     declared = {definition.queue or default for definition in registry}
     return sorted({default, *declared, *configured})
 
 
 class NameField(forms.ChoiceField):
-    """A choice of known names. An address may give another, which this process does not know."""
+    """A choice of known names. It also accepts a name that this process doesn't know."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(validators=[ProhibitNullCharactersValidator()], **options)
 
     def offer(self, first: Any, names: Iterable[str], given: str | None) -> None:
-        """Offer ``names``, and the one that the address gives."""
+        """Set the choices to ``names`` and the name ``given`` in the URL."""
         offered = dict.fromkeys(filter(None, (given, *names)))
         self.choices = [("", first), *((name, name) for name in offered)]
 
@@ -62,13 +62,13 @@ class NameField(forms.ChoiceField):
 
 @dataclass(frozen=True, slots=True)
 class JobFilter:
-    """Which jobs are wanted, of whatever state.
+    """A filter on jobs in any state.
 
     Attributes:
-        columns: exact values, by column.
-        search: what was typed.
-        period: in which a finished job has ended; None for any time.
-        shows_payloads: to this user.
+        columns: Exact values by column.
+        search: The parsed search text.
+        period: How recently a finished job must have finished, or None for any time.
+        shows_payloads: The user may see payloads.
     """
 
     columns: dict[str, Any] = field(default_factory=dict)
@@ -77,15 +77,15 @@ class JobFilter:
     shows_payloads: bool = False
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
-        """Return those of ``jobs`` that are wanted."""
+        """Return those of ``jobs`` that match."""
         return self.search.narrow(jobs.filter(**self._conditions(jobs.model)))
 
-    def exact(self, model: Any) -> dict[str, Any]:
-        """Return the conditions on columns, for the choice of an index."""
+    def exact(self, model: type[models.Model]) -> dict[str, Any]:
+        """Return the conditions on columns, which determine the index to use."""
         return self._conditions(model) | self.search.columns
 
     def values(self) -> dict[str, Any] | None:
-        """Return the filter as the pages that act on many jobs take it; None if they cannot."""
+        """Return the filter as bulk action parameters, or None if they can't express it."""
         exact = self.columns | self.search.columns
         if not (self.search.is_exact and exact.keys() <= _VALUES.keys()):
             return None
@@ -94,10 +94,10 @@ class JobFilter:
             values["since"] = (timezone.now() - self.period).isoformat()
         return values
 
-    def _conditions(self, model: Any) -> dict[str, Any]:
+    def _conditions(self, model: type[models.Model]) -> dict[str, Any]:
         if self.period is None or model is not CompletedJob:
             return self.columns
-        # The history is partitioned by this.
+        # This is the history's partition key.
         return self.columns | {"completed_at__gte": timezone.now() - self.period}
 
 
@@ -127,7 +127,7 @@ class JobFilterForm(forms.Form):
     )
     since = forms.ChoiceField(
         required=False,
-        label=_("When it finished"),
+        label=_("Finished within"),
         choices=[("", _("Any time")), *((name, title) for name, (_t, title) in PERIODS.items())],
     )
 
@@ -151,21 +151,21 @@ class JobFilterForm(forms.Form):
             raise forms.ValidationError(str(error)) from None
         if search.is_private and not self.shows_payloads:
             raise forms.ValidationError(
-                _("Arguments and tags can be searched by those who may see payloads.")
+                _("You need permission to view payloads to search by argument, tag or key.")
             )
         return search
 
     def clean(self) -> None:
-        """Refuse a search that contradicts a field: a bulk act could take only one of the two."""
+        """Reject a search that contradicts a field, since a bulk action could use only one."""
         if self.errors:
             return
         typed = self.wanted.search.columns
         if any(typed.get(name, value) != value for name, value in self.wanted.columns.items()):
-            raise forms.ValidationError(_("One job cannot match two values of the same kind."))
+            raise forms.ValidationError(_("The filter has two different values for one field."))
 
     @cached_property
     def wanted(self) -> JobFilter:
-        """What a valid form asks for."""
+        """The filter that a valid form describes."""
         given = self.cleaned_data
         columns = {
             "queue_name": given["queue"],

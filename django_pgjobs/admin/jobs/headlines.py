@@ -1,11 +1,10 @@
-"""Headline of a job's page: what comes next, in a sentence, and what is known about it."""
+"""The headline of a job's page: its state and what happens next."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
-from typing import Any
 
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
@@ -13,24 +12,25 @@ from django.utils.translation import ngettext
 
 from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
+from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import duration
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ..common.columns import local_time
-from .columns import progress_text
+from .columns import progress_text, running_for, took
 
 
 @dataclass(frozen=True, slots=True)
 class Headline:
-    """A headline: ``text`` says what comes next, ``details`` are further sentences."""
+    """One main sentence, followed by smaller ``details``."""
 
     text: str
     details: list[str]
 
 
 def headline_of(
-    job: Any,
-    attempts: Sequence[Any],
+    job: ActiveJob | CompletedJob,
+    attempts: Sequence[JobAttempt],
     usual: UsualTime | None,
     reasons: Sequence[str],
     *,
@@ -39,56 +39,48 @@ def headline_of(
     """Return the headline of a job.
 
     Args:
-        job: unfinished or finished.
-        attempts: that did not succeed, oldest first.
-        usual: how long jobs of its name take.
-        reasons: why it does not run, or may only seem to.
-        shows_payloads: with what the handler has reported in words.
+        job: The job.
+        attempts: Its unsuccessful attempts, oldest first.
+        usual: The typical run time of jobs with this name.
+        reasons: Why the job isn't running, or may only appear to be.
+        shows_payloads: Whether to include the handler's progress message.
     """
     now = datetime.now(job.created_at.tzinfo)
+    if isinstance(job, CompletedJob):
+        return _dead(job, now) if job.status == JobStatus.DEAD else _finished(job, usual, now)
     match job.status:
         case JobStatus.RUNNING:
-            headline = _running(job, usual, now, shows_payloads=shows_payloads)
-            headline.details[:0] = reasons
+            running = _running(job, usual, now, shows_payloads=shows_payloads)
+            return Headline(running.text, [*reasons, *running.details])
         case JobStatus.FAILED:
-            headline = _failed(job, attempts, now)
+            return _retrying(job, attempts, now)
         case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
             text = _("Starts in %(time)s.") % {"time": duration(job.scheduled_at - now)}
-            headline = Headline(text, [_at(job.scheduled_at)])
-        case JobStatus.PENDING | JobStatus.BLOCKED:
-            known = {"state": job.get_status_display().capitalize(), "time": _since(job, now)}
-            headline = Headline(_("%(state)s for %(time)s.") % known, list(reasons[:1]))
-        case JobStatus.DEAD:
-            headline = _dead(job, now)
-        case __:
-            headline = _ended(job, usual, now)
-    return headline
+            return Headline(text, [_at(job.scheduled_at)])
+    state, time = job.get_status_display().capitalize(), duration(now - job.scheduled_at)
+    return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])
 
 
 def _running(
-    job: Any, usual: UsualTime | None, now: datetime, *, shows_payloads: bool
+    job: ActiveJob, usual: UsualTime | None, now: datetime, *, shows_payloads: bool
 ) -> Headline:
-    time = now - job.locked_at
+    time = running_for(job, now)
     progress = progress_of(job.progress)
-    text = _("Runs for %(time)s.") % {"time": duration(time)}
+    text = _("Running for %(time)s.") % {"time": duration(time)}
     if progress and progress.percent is not None:
         known = {"time": duration(time), "percent": progress.percent}
-        text = _("Runs for %(time)s: %(percent)d %%.") % known
+        text = _("Running for %(time)s: %(percent)d%% done.") % known
         if 0 < progress.percent < 100:  # noqa: PLR2004
             left = time * (100 - progress.percent) / progress.percent
             known |= {"left": duration(left)}
-            text = _("Runs for %(time)s: %(percent)d %%, about %(left)s left.") % known
-    details = [_("Its worker has been asked to stop it.")] if job.cancel_requested else []
+            text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % known
+    details = [_("Cancellation has been requested.")] if job.cancel_requested else []
     details += [f"{progress_text(job, shows_payloads=shows_payloads)}."] if progress else []
     return Headline(text, [*details, *_usually(usual), *_timeout(job)])
 
 
-def _failed(job: Any, attempts: Sequence[Any], now: datetime) -> Headline:
-    text = ngettext(
-        "Failed once of %(most)d times, and runs again in %(time)s.",
-        "Failed %(attempt)d times of %(most)d, and runs again in %(time)s.",
-        job.attempt,
-    ) % {
+def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:
+    text = _("Attempt %(attempt)d of %(most)d failed. Retries in %(time)s.") % {
         "attempt": job.attempt,
         "most": job.max_attempts,
         "time": duration(max(timedelta(0), job.scheduled_at - now)),
@@ -96,7 +88,7 @@ def _failed(job: Any, attempts: Sequence[Any], now: datetime) -> Headline:
     details = [_at(job.scheduled_at)]
     if attempts:
         details.append(
-            _("Failed %(first)s ago for the first time, %(last)s ago for the last.")
+            _("First failure %(first)s ago, latest %(last)s ago.")
             % {
                 "first": duration(now - attempts[0].finished_at),
                 "last": duration(now - attempts[-1].finished_at),
@@ -105,7 +97,7 @@ def _failed(job: Any, attempts: Sequence[Any], now: datetime) -> Headline:
     return Headline(text, details)
 
 
-def _dead(job: Any, now: datetime) -> Headline:
+def _dead(job: CompletedJob, now: datetime) -> Headline:
     known = {
         "time": duration(now - job.completed_at),
         "attempt": job.attempt,
@@ -119,14 +111,14 @@ def _dead(job: Any, now: datetime) -> Headline:
             "Dead for %(time)s: all %(most)d attempts failed.",
             job.max_attempts,
         )
-    return Headline(text % known, [_("It does not run again by itself.")])
+    return Headline(text % known, [_("It will not be retried automatically.")])
 
 
-def _ended(job: Any, usual: UsualTime | None, now: datetime) -> Headline:
-    known = {"ago": duration(now - job.completed_at), "time": _took(job)}
+def _finished(job: CompletedJob, usual: UsualTime | None, now: datetime) -> Headline:
+    known = {"ago": duration(now - job.completed_at), "time": took(job)}
     if job.status == JobStatus.CANCELLED:
         return Headline(_("Cancelled %(ago)s ago.") % known, [_at(job.completed_at)])
-    text = _("Completed %(ago)s ago, in %(time)s.") % known
+    text = _("Completed %(ago)s ago. Took %(time)s.") % known
     return Headline(text, [_at(job.completed_at), *_usually(usual)])
 
 
@@ -134,9 +126,11 @@ def _usually(usual: UsualTime | None) -> list[str]:
     if usual is None:
         return []
     if usual.jobs == 1:
-        return [_("The last one took %(time)s.") % {"time": duration(usual.longest)}]
+        return [
+            _("The last job with this name took %(time)s.") % {"time": duration(usual.longest)}
+        ]
     return [
-        _("Half of the last %(jobs)s took up to %(median)s, and the longest %(longest)s.")
+        _("The last %(jobs)s jobs with this name: median %(median)s, longest %(longest)s.")
         % {
             "jobs": number_format(usual.jobs, force_grouping=True),
             "median": duration(usual.median),
@@ -145,20 +139,12 @@ def _usually(usual: UsualTime | None) -> list[str]:
     ]
 
 
-def _timeout(job: Any) -> list[str]:
+def _timeout(job: ActiveJob) -> list[str]:
     definition = registry.find(job.job_name)
-    if definition is None or definition.timeout is None:
+    if definition is None or definition.timeout is None or job.locked_at is None:
         return []
     end = local_time(job.locked_at + definition.timeout)
-    return [_("Its timeout would end it at %(time)s.") % {"time": end}]
-
-
-def _since(job: Any, now: datetime) -> str:
-    return duration(now - job.scheduled_at)
-
-
-def _took(job: Any) -> str:
-    return duration(job.completed_at - job.locked_at) if job.locked_at else "–"
+    return [_("It will time out at %(time)s.") % {"time": end}]
 
 
 def _at(instant: datetime) -> str:

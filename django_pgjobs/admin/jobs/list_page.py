@@ -1,4 +1,4 @@
-"""The list of jobs over both tables: tabs with counts, filters, search, pages by key, CSV."""
+"""The job list, across both tables: tabs with counts, filters, search, pagination and CSV."""
 
 from __future__ import annotations
 
@@ -16,25 +16,26 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.tenants import tenants_of
+from ...models import ActiveJob, CompletedJob
 from ...states import FINAL, JobStatus
-from ..common.base import may_see_payloads
+from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
-from ..common.keysets import Scan, Stretch, read_position, read_stretches, write_position
+from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
 from ..common.links import address_of
 from ..common.tenant_names import names_of
-from ..common.timeouts import in_time, shared
+from ..common.timeouts import cached, in_time
 from .bulk_buttons import bulk_of
 from .columns import COLUMNS, preview
-from .counts import Count, Counted, count_all, in_history
+from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
 from .lists import ALL, BY_STATUS, JobList
 from .tables import visible_jobs
 
-#: Jobs on a page.
+#: Jobs per page.
 PAGE: Final = 100
 
-#: Payloads that are larger, in bytes, are not read for a list.
+#: The list doesn't read payloads of this many bytes or more.
 _LARGE: Final = 8_000
 
 TITLES: Final = {
@@ -42,8 +43,8 @@ TITLES: Final = {
     JobStatus.RUNNING: gettext_lazy("Running jobs"),
     JobStatus.PENDING: gettext_lazy("Pending jobs"),
     JobStatus.SCHEDULED: gettext_lazy("Scheduled jobs"),
-    JobStatus.FAILED: gettext_lazy("Failed jobs"),
-    JobStatus.RETRYABLE: gettext_lazy("Retryable jobs"),
+    JobStatus.FAILED: gettext_lazy("Retrying jobs"),
+    JobStatus.RETRYABLE: gettext_lazy("Snoozed jobs"),
     JobStatus.BLOCKED: gettext_lazy("Blocked jobs"),
     JobStatus.COMPLETED: gettext_lazy("Completed jobs"),
     JobStatus.DEAD: gettext_lazy("Dead jobs"),
@@ -53,10 +54,10 @@ TITLES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class Tab:
-    """The tab of a state; ``count`` is None where it was not counted."""
+    """The tab of one state. ``count`` is None if the jobs weren't counted."""
 
     label: Any
-    address: str
+    url: str
     count: str | None
     is_current: bool
     is_final: bool
@@ -67,9 +68,9 @@ class Page:
     """A page of the list.
 
     Attributes:
-        jobs: of it.
-        next: position of the next one; None after the last.
-        is_cut: there may be more, but a look at all rows would cost too much.
+        jobs: The jobs on the page.
+        next: The position of the next page, or None on the last page.
+        is_cut: A scan stopped at its row limit, so more jobs may match.
     """
 
     jobs: list[Any]
@@ -77,15 +78,11 @@ class Page:
     is_cut: bool
 
 
-def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpResponse:
-    """Return the list of jobs, or a CSV file of it.
-
-    Args:
-        page: the admin of one of the tables.
-        request: with the fields of the filter.
+def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | StreamingHttpResponse:
+    """Show the job list, or export it as CSV.
 
     Raises:
-        PermissionDenied: the user may see neither table.
+        PermissionDenied: The user may not view either table.
     """
     jobs = visible_jobs(page.admin_site, request)
     if not jobs:
@@ -104,7 +101,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     if wanted:
         found = in_time(lambda: read_page(jobs, status, wanted, position=position, size=PAGE))
         if found is None:
-            problem = _("That took longer than a second. Narrow it down by queue, job or time.")
+            problem = _("The search timed out. Narrow it down by queue, job or time.")
     is_all = status is None and found is not None and found.next is None and not position
     counts = _count(request, jobs, wanted, found, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
@@ -112,7 +109,7 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
     shown = found or Page([], None, is_cut=False)
     facts = in_time(lambda: read_facts(shown.jobs, shows_payloads=shows, is_limited=is_limited))
     form.offer_queues(facts.queues if facts else ())
-    response: HttpResponse = page.render(
+    return page.render(
         request,
         "pgjobs/jobs.html",
         title=_title(form, status, found),
@@ -121,13 +118,12 @@ def show_jobs(page: Any, request: HttpRequest) -> HttpResponse | StreamingHttpRe
         problem=problem,
         tabs=tabs,
         state=status and status.label,
-        said=(BY_STATUS[status] if status else ALL[0]).said,
+        order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
         acts=list(bulk_of(request, status, wanted, count))
         if status and wanted and count != "0"
         else [],
         **_context_of(request, shown, status, facts),
     )
-    return response
 
 
 def read_page(
@@ -141,35 +137,35 @@ def read_page(
     """Read a page of the list.
 
     Args:
-        jobs: that the user may see, by the model of their table.
-        status: None for all jobs, of both tables.
-        wanted: the filter.
-        position: where the page begins, as the one before says it; None for the first.
-        size: jobs on it.
+        jobs: The jobs that the user may see, by model.
+        status: The state to list, or None for all jobs in both tables.
+        wanted: The filter.
+        position: ``next`` of the previous page, or None for the first page.
+        size: Jobs per page.
     """
-    lists = [one for one in ([BY_STATUS[status]] if status else ALL) if one.model in jobs]
-    tables = [(_name(one), one.model, one.keyset) for one in lists]
-    begins = read_position(position, tables) if position else None
-    scans = {
-        _name(one): _scan_of(one, jobs[one.model], wanted, (begins or {}).get(_name(one)))
-        for one in lists
-        # A table that the position does not name was read to its end.
-        if begins is None or _name(one) in begins
+    lists = {_name(one): one for one in ([BY_STATUS[status]] if status else ALL)}
+    lists = {name: one for name, one in lists.items() if one.model in jobs}
+    tables = [(name, one.model, one.keyset) for name, one in lists.items()]
+    starts = (read_position(position, tables) if position else None) or {}
+    results = {
+        name: _scan_of(one, jobs[one.model], wanted, starts.get(name)).read(size)
+        for name, one in lists.items()
+        # A table that is missing from the position has been read to its end.
+        if not starts or name in starts
     }
-    stretches = read_stretches(scans, limit=size)
-    found = [job for stretch in stretches.values() for job in stretch.rows]
+    found = [job for result in results.values() for job in result.rows]
     if len(lists) > 1:
         found.sort(key=lambda job: -job.pk)
     shown = found[:size]
-    ends = {
-        _name(one): _end(one, stretches[_name(one)], shown, (begins or {}).get(_name(one)))
-        for one in lists
-        if _name(one) in stretches
-    }
-    return Page(shown, write_position(ends), any(one.is_cut for one in stretches.values()))
+    ends = {name: _end(lists[name], results[name], shown, starts.get(name)) for name in results}
+    # Unless the scans share a snapshot, a job that finishes between them is found twice.
+    unique = list({job.pk: job for job in shown}.values())
+    return Page(unique, write_position(ends), any(one.is_cut for one in results.values()))
 
 
-def _scan_of(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Any) -> Scan:
+def _scan_of(
+    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
+) -> Scan:
     exact = wanted.exact(one.model)
     return Scan(
         wanted.narrow(one.of(jobs)),
@@ -181,19 +177,21 @@ def _scan_of(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after:
     )
 
 
-def _end(one: JobList, stretch: Stretch, shown: list[Any], begin: Any) -> Any:
-    """Return where a table goes on, of which not all rows that were read are shown."""
+def _end(
+    one: JobList, result: ScanResult, shown: list[ActiveJob | CompletedJob], start: Key | None
+) -> Key | None:
+    """Return where the next page starts in a table. Not every row read may fit on this page."""
     mine = [job for job in shown if isinstance(job, one.model)]
-    if len(mine) == len(stretch.rows):
-        return stretch.end
+    if len(mine) == len(result.rows):
+        return result.end
     if mine:
         return one.keyset.key_of(mine[-1])
-    # None of it is shown yet. A key that is before its first row, for there is no row like it.
-    return begin if begin is not None else [stretch.rows[0].pk + 1]
+    # None of the table's rows were shown, so continue from just before the first one.
+    return start if start is not None else [result.rows[0].pk + 1]
 
 
 def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
-    """Return jobs without their large columns, with a small payload as ``small_payload``."""
+    """Defer the large columns, and annotate ``small_payload`` if the payload is small."""
     fields = {field.name for field in jobs.model._meta.fields}
     jobs = jobs.defer(*fields & {"payload", "meta", "result", "log"})
     if not shows_payloads:
@@ -233,34 +231,39 @@ def _count(
     *,
     is_all: bool,
 ) -> dict[str, Count]:
-    """Return the number of jobs of each state; {} where that would cost too much."""
-    lists = [one for one in BY_STATUS.values() if one.model in jobs]
+    """Return the number of jobs in each state, or {} if counting would be too expensive."""
+    lists = {str(one.status): one for one in BY_STATUS.values() if one.model in jobs}
+
+    def count_tabs() -> dict[str, Count]:
+        return {name: _count_tab(one, jobs[one.model], wanted) for name, one in lists.items()}
+
     if wanted.search.is_exact:
-        counted = {str(one.status): _to_count(one, jobs[one.model], wanted) for one in lists}
-        # By user: a project may limit the rows of each in any way.
+        # Cached per user, because a project's get_queryset() can differ for each one.
         key = (request.user.pk, request.build_absolute_uri())
-        return shared(request, lambda: count_all(counted), "counts", key) or {}
+        return cached(request, count_tabs, "counts", key) or {}
     if not (is_all and found):
         return {}
-    # A search has read every job that matches.
+    # The page already holds every job that matches the search.
     states = Counter(str(job.status) for job in found.jobs)
-    return {str(one.status): Count(states[str(one.status)]) for one in lists}
+    return {name: Count(states[name]) for name in lists}
 
 
-def _to_count(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Counted:
-    """Return the rows that an index finds for a tab, and the condition that is left to check."""
+def _count_tab(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> Count:
+    """Count the matching jobs in one state, among a limited number of rows from an index."""
     exact = wanted.exact(one.model)
     matching = wanted.narrow(one.of(jobs))
     if matching.query.is_empty():
-        return Counted(matching)
+        return Count(0)
     if one.status in FINAL and not exact:
-        return in_history(jobs, one.status)
+        # Limiting the matches is enough here. Dead and cancelled jobs have an index, and nearly
+        # all other rows are completed. A sample could land on a run of dead jobs instead.
+        return count_jobs(matching.order_by(), roughly=True)
     examined = one.examined(jobs, exact, is_all=True)
     if examined is None:
-        return Counted(matching.order_by())
-    # Not by the whole key: to break ties, all jobs that are due at one time would be sorted.
+        return count_jobs(matching.order_by())
+    # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
     first = replace(one.keyset, columns=one.keyset.columns[:1])
-    return Counted(first.order(examined), Q(**exact, status=one.status))
+    return count_jobs(first.order(examined), Q(**exact, status=one.status))
 
 
 def _tabs(
@@ -282,7 +285,7 @@ def _tabs(
 
 
 def _query(request: HttpRequest, **changes: str | None) -> str:
-    """Return the query of the page with changes, from its first page on."""
+    """Return the current query string with ``changes``, reset to the first page."""
     query = request.GET.copy()
     query.pop("after", None)
     for name, value in changes.items():
@@ -297,16 +300,16 @@ def _title(form: JobFilterForm, status: JobStatus | None, found: Page | None) ->
     if status is not None or not typed:
         return str(TITLES[status])
     if found is None or found.next is not None:
-        return _("Jobs with %(text)s") % {"text": typed}
+        return _("Jobs matching %(text)s") % {"text": typed}
     count = len(found.jobs)
-    sentence = ngettext("%(count)d job with %(text)s", "%(count)d jobs with %(text)s", count)
+    sentence = ngettext("%(count)d job matches %(text)s", "%(count)d jobs match %(text)s", count)
     return sentence % {"count": count, "text": typed}
 
 
 def _context_of(
     request: HttpRequest, found: Page, status: JobStatus | None, facts: Facts | None
 ) -> dict[str, Any]:
-    """Return what the template shows of the jobs that were found."""
+    """Return the template context for the rows and the pagination links."""
     shows = may_see_payloads(request)
     columns = COLUMNS[status]
     names = names_of(job.tenant_id for job in found.jobs)

@@ -1,4 +1,4 @@
-"""Lists of jobs: for each state its table, the order that an index has, and its columns."""
+"""For the list of each state: its table, and the index that it reads in order."""
 
 from __future__ import annotations
 
@@ -17,39 +17,39 @@ from ..common.keysets import Keyset
 _NEWEST: Final = Keyset(("id",), descending=True)
 _NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")
 
-# The oldest epochs that are in use. Before them are only dead entries, as long as something holds
-# back vacuum.
+# The oldest epochs in use. While something holds back vacuum, the index has dead entries below
+# them, which these bounds skip.
 _PENDING_SINCE: Final = RawSQL(
     "SELECT coalesce((SELECT min(epoch) FROM kept_epochs), last_value) FROM jobs_epoch_low", ()
 )
 _RUNNING_SINCE: Final = RawSQL("SELECT last_value FROM jobs_running_epoch_low", ())
 
 
-#: The indexes of the history, each in the order of ids; first the one that leaves the fewest rows.
+#: The indexed columns of the history, most selective first. Each index is ordered by id.
 _INDEXED: Final = ("batch_id", "fingerprint", "status", "tenant_id", "job_name", "queue_name")
 
-#: Values that are not in their indexes.
+#: Values that these partial indexes leave out.
 _NOT_INDEXED: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
 
 
 @dataclass(frozen=True, slots=True)
 class JobList:
-    """The jobs of one state, or all of one table.
+    """The jobs in one state, or all jobs in one table.
 
     Attributes:
-        model: of the table.
-        keyset: the order.
-        said: the order in words.
-        status: None for all of the table.
-        condition: implied by the status; it leads the planner to an index.
-        finds: columns whose values that index has.
-        is_implied: the condition says the status too, so that the index alone can count.
-        is_short: workers bound the number of its rows.
+        model: The table's model.
+        keyset: The sort order.
+        order_label: The sort order in words.
+        status: The state, or None for the whole table.
+        condition: A condition that the state implies, which lets the planner use an index.
+        finds: The columns that this index can filter by.
+        is_implied: The condition also implies the state, so an index-only scan can count the jobs.
+        is_short: The number of rows is limited by the number of worker slots.
     """
 
     model: type[models.Model]
     keyset: Keyset
-    said: Any
+    order_label: Any
     status: JobStatus | None = None
     condition: Mapping[str, Any] = field(default_factory=dict)
     finds: frozenset[str] = frozenset()
@@ -57,18 +57,18 @@ class JobList:
     is_short: bool = False
 
     def of(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
-        """Return those of ``jobs`` that belong here."""
+        """Return those of ``jobs`` that belong in this list."""
         return jobs.filter(**({} if self.is_implied else self._status), **self.condition)
 
     def examined(
         self, jobs: models.QuerySet[Any], exact: Mapping[str, Any], *, is_all: bool
     ) -> models.QuerySet[Any] | None:
-        """Return the rows among which to look for some; None where an index finds just these.
+        """Return the rows that an index finds, or None if they need no limit on the scan.
 
         Args:
-            jobs: that the user may see.
-            exact: conditions on columns.
-            is_all: there are no others.
+            jobs: The jobs that the user may see.
+            exact: The filter's conditions on columns.
+            is_all: The filter has no other conditions.
         """
         if self.is_short or "id" in exact:
             return None
@@ -97,7 +97,7 @@ UNFINISHED: Final = (
     JobList(
         ActiveJob,
         Keyset(("locked_at", "id")),
-        _("the longest first"),
+        _("longest running first"),
         JobStatus.RUNNING,
         {"locked_at__isnull": False, "epoch__gte": _RUNNING_SINCE},
         is_short=True,
@@ -105,7 +105,7 @@ UNFINISHED: Final = (
     JobList(
         ActiveJob,
         Keyset(("epoch", "queue_name", "tenant_id", "claim_order", "id")),
-        _("by queue and tenant, the next first"),
+        _("in claim order for each queue and tenant"),
         JobStatus.PENDING,
         {"epoch__gte": _PENDING_SINCE},
         finds=frozenset({"status", "queue_name", "tenant_id"}),
@@ -114,7 +114,7 @@ UNFINISHED: Final = (
         JobList(
             ActiveJob,
             Keyset(("scheduled_at", "id")),
-            _("the next first"),
+            _("soonest first"),
             status,
             {"status__in": sorted(WAITING)},
         )
@@ -123,7 +123,7 @@ UNFINISHED: Final = (
     JobList(
         ActiveJob,
         Keyset(("held_by", "tenant_id", "claim_order", "id")),
-        _("by what they wait for, the next first"),
+        _("in claim order for each gate"),
         JobStatus.BLOCKED,
         {"held_by__isnull": False},
         finds=frozenset({"status", "tenant_id"}),
@@ -131,16 +131,15 @@ UNFINISHED: Final = (
     ),
 )
 
-FINISHED: Final = (
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.COMPLETED),
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.DEAD),
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first"), JobStatus.CANCELLED),
+FINISHED: Final = tuple(
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("newest first"), status)
+    for status in (JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED)
 )
 
 BY_STATUS: Final = {one.status: one for one in (*UNFINISHED, *FINISHED)}
 
 #: Both tables, for a search.
 ALL: Final = (
-    JobList(ActiveJob, _NEWEST, _("the newest first")),
-    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("the newest first")),
+    JobList(ActiveJob, _NEWEST, _("newest first")),
+    JobList(CompletedJob, _NEWEST_OF_HISTORY, _("newest first")),
 )

@@ -1,4 +1,4 @@
-"""Search syntax of the list of jobs: an id, parts of a name, ``queue:email``, ``order_id=7``."""
+"""The job list's search syntax: an id, part of a name, ``queue:email`` or ``order_id=7``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from django.utils.translation import gettext as _
 from ...definitions.arguments.payloads import stored_forms
 from ..common.base import BIGINT
 
-#: Words of a search, and their columns.
+#: The column that each search prefix filters by.
 WORDS: Final = {
     "id": "id",
     "job": "job_name",
@@ -33,7 +33,7 @@ _TERM: Final = re.compile(
 
 
 class SearchError(Exception):
-    """A search text is invalid. The message is for the user."""
+    """The search text is invalid. The message is shown to the user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,10 +41,10 @@ class Search:
     """Parsed search text. A job has to match all of it.
 
     Attributes:
-        columns: exact values, by column.
-        parts: of the job's name.
-        tags: that the job has.
-        arguments: names, and the texts of their values.
+        columns: Exact values by column.
+        parts: Substrings of the job name.
+        tags: Tags that the job must have.
+        arguments: Argument names, with their values as typed.
     """
 
     columns: dict[str, Any] = field(default_factory=dict)
@@ -54,12 +54,12 @@ class Search:
 
     @property
     def is_private(self) -> bool:
-        """True when the answer says something about payloads."""
+        """True if the results would reveal something about payloads."""
         return bool(self.tags or self.arguments or "idempotency_key" in self.columns)
 
     @property
     def is_exact(self) -> bool:
-        """True when it names values of columns only."""
+        """True if the search has only exact column values."""
         return not (self.parts or self.tags or self.arguments)
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
@@ -78,34 +78,34 @@ class Search:
 
 
 def parse(text: str) -> Search:
-    """Return what a text such as ``queue:email order_id=88412`` searches for.
+    """Parse a search such as ``queue:email order_id=88412``.
 
-    A number alone is an id, a word alone a part of a job's name. A value with spaces stands in
+    A bare number is an id, and a bare word is part of a job name. Values that contain spaces go in
     double quotes.
 
     Raises:
-        SearchError: the text is invalid.
+        SearchError: The text is invalid.
     """
     search = Search()
     rest = text.strip()
     while rest:
         term = _TERM.match(rest)
         if term is None or "\x00" in rest:
-            raise SearchError(_("“%(text)s” is no search.") % {"text": rest})
+            raise SearchError(_("“%(text)s” is not a valid search.") % {"text": rest})
         _add(search, term)
         rest = rest[term.end() :].lstrip()
     return search
 
 
 def whole_number(text: str) -> int:
-    """Return the number of a text such as ``17`` or ``#17``.
+    """Parse a number such as ``17`` or ``#17``.
 
     Raises:
-        SearchError: it has none, or one that no column can hold.
+        SearchError: The text isn't a number, or doesn't fit in a bigint.
     """
     match = _NUMBER.fullmatch(text)
     if match is None or int(match[1]) not in BIGINT:
-        raise SearchError(_("“%(text)s” is no number that can occur.") % {"text": text})
+        raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text})
     return int(match[1])
 
 
@@ -126,9 +126,9 @@ def _add_column(search: Search, text: str, column: str | None, value: str) -> No
     if column is None:
         words = ", ".join(f"{word}:" for word in (*WORDS, TAG))
         raise SearchError(
-            _("“%(text)s” is no search. The words before a colon are: %(words)s.")
+            _("“%(text)s” is not a valid search. Use one of these prefixes: %(words)s")
             % {"text": text, "words": words}
         )
     wanted = whole_number(value) if column in _NUMBERS else value
     if search.columns.setdefault(column, wanted) != wanted:
-        raise SearchError(_("One job cannot match two values of the same kind."))
+        raise SearchError(_("The filter has two different values for one field."))

@@ -1,8 +1,9 @@
-"""The two tables of jobs, as far as a user may see them.
+"""The two job tables, limited to the rows that a user may see.
 
-Everything that the admin shows or changes of jobs starts here, and so from the ``get_queryset`` of
-each table's admin: a project that limits that limits every list, count, search and act.
-Maintenance has no request to ask it with, so a bulk act then takes only jobs that were ticked.
+Everything that the admin shows or changes starts from the ``get_queryset`` of each table's
+ModelAdmin, so a project that overrides it restricts every list, count, search and action. The
+maintenance process has no request to call it with, so bulk actions then apply only to jobs that
+the user selected individually.
 """
 
 from __future__ import annotations
@@ -10,23 +11,20 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
-from django.db import models
+from django.contrib.admin import AdminSite
+from django.db import connections, models
 from django.http import HttpRequest
 
 from ...administration.tenants import tenants_of, within
+from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
-from ...store.bundles import Bundle
+from ...store.monitoring.transactions import read_only
 from ..common.base import is_storable
 
 
-def visible_jobs(site: Any, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:
-    """Return the rows that the user may see, by the model of their table.
-
-    Args:
-        site: of the admin.
-        request: of the user.
-    """
+def visible_jobs(site: AdminSite, request: HttpRequest) -> dict[Any, models.QuerySet[Any]]:
+    """Return the jobs that the user may see, by model, with unfinished jobs first."""
     pages = [
         site.get_model_admin(model)
         for model in (ActiveJob, CompletedJob)
@@ -42,7 +40,7 @@ def visible_jobs(site: Any, request: HttpRequest) -> dict[Any, models.QuerySet[A
 def ungrouped(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
     """Return the same rows without GROUP BY.
 
-    Django groups by the id alone, which to PostgreSQL is only a part of the history's key.
+    Django groups by the id alone, but the history's real primary key has more columns.
     """
     if jobs.query.group_by is None:
         return jobs
@@ -51,8 +49,10 @@ def ungrouped(jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
     return rows
 
 
-def find_visible_job(site: Any, request: HttpRequest, job_id: int) -> Any:
-    """Return a job, whichever table it is in; None if the user may not see it."""
+def find_visible_job(
+    site: AdminSite, request: HttpRequest, job_id: int
+) -> ActiveJob | CompletedJob | None:
+    """Return a job from either table, or None if the user may not see it."""
     return find_among(visible_jobs(site, request), job_id) if is_storable(job_id) else None
 
 
@@ -62,9 +62,9 @@ def is_narrowed(jobs: models.QuerySet[Any], request: HttpRequest) -> bool:
     return bool(jobs.query.where != usual.query.where)
 
 
-def visible_ids(site: Any, request: HttpRequest, ids: Sequence[int]) -> tuple[int, ...]:
-    """Return the ids of those jobs that the user may see, whichever table they are in."""
-    bundle = Bundle()
+def visible_ids(site: AdminSite, request: HttpRequest, ids: Sequence[int]) -> tuple[int, ...]:
+    """Return those of ``ids`` that the user may see, in either table."""
     tables = visible_jobs(site, request).values()
-    found = [bundle.rows(jobs.filter(pk__in=ids).only("pk")) for jobs in tables]
-    return tuple(sorted({job.pk for rows in found for job in rows()}))
+    with read_only(connections[get_settings().database]):
+        found = {job.pk for jobs in tables for job in jobs.filter(pk__in=ids).only("pk")}
+    return tuple(sorted(found))

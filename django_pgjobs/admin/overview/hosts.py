@@ -19,45 +19,45 @@ _WORKERS_AT_MOST: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Host:
-    """The workers of one machine.
+    """The workers on one host.
 
     Attributes:
-        name: of the host.
-        workers: how many.
-        silent: how many of them have missed two heartbeats.
-        draining: how many of the others claim nothing more.
-        running: jobs that they have.
-        slots: jobs that the rest can run at a time.
-        heard_at: the last heartbeat of the one that is silent longest.
+        name: The hostname.
+        workers: The number of workers.
+        unresponsive: How many of them have missed two heartbeats.
+        draining: How many of the responsive ones have stopped claiming jobs.
+        running: The number of jobs in flight.
+        slots: The total concurrency of the workers that are still claiming jobs.
+        last_seen: The oldest of the workers' latest heartbeats.
     """
 
     name: str
     workers: int
-    silent: int
+    unresponsive: int
     draining: int
     running: int
     slots: int
-    heard_at: datetime
+    last_seen: datetime
 
 
 @dataclass(frozen=True, slots=True)
 class Hosts:
-    """All of them, with the number of workers that are alive and silent."""
+    """All hosts, with the total numbers of live and unresponsive workers."""
 
     hosts: list[Host]
     alive: int
-    silent: int
+    unresponsive: int
 
 
 def workers_with_silence() -> QuerySet[Any]:
-    """Return all workers, each with ``is_silent`` by the server's clock."""
+    """Return all workers, with ``is_silent`` true if unresponsive by the database's clock."""
     since = Now() - get_settings().silent_after
     workers: QuerySet[Any] = JobWorker.objects.annotate(is_silent=Q(heartbeat_at__lt=since))
     return workers
 
 
 def claiming_workers() -> QuerySet[Any]:
-    """Return the workers that are neither silent nor draining."""
+    """Return the workers that are neither unresponsive nor draining."""
     return workers_with_silence().filter(is_silent=False, is_draining=False)
 
 
@@ -67,8 +67,8 @@ def read_hosts() -> Hosts:
     hosts = [
         _host_of(name, list(group)) for name, group in groupby(workers, key=attrgetter("hostname"))
     ]
-    silent = sum(host.silent for host in hosts)
-    return Hosts(hosts, sum(host.workers for host in hosts) - silent, silent)
+    unresponsive = sum(host.unresponsive for host in hosts)
+    return Hosts(hosts, sum(host.workers for host in hosts) - unresponsive, unresponsive)
 
 
 def _host_of(name: str, workers: list[Any]) -> Host:

@@ -4,35 +4,36 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import Final
 
+from ...administration.actors import Actor
 from ...administration.tenants import tenants_of, within
 from ...models import ActiveJob, CompletedJob, CronSchedule
-from ...store.bundles import Bundle
 from ...store.maintenance.partitions import CLOCK_SKEW
+from ..common.markup import short_class
 
 _AT_MOST: Final = 5
 
 
 @dataclass(frozen=True, slots=True)
 class NextSchedule:
-    """A schedule, and how its last job stands.
+    """A schedule and the state of its latest job.
 
     Attributes:
-        schedule: its row.
-        job: the last one, unfinished or finished; None if there is none, or not any more.
-        took: how long its last attempt did; None while it is unfinished.
-        error: class of the error of which it is dead; else empty.
+        schedule: The schedule.
+        job: Its latest job, or None if there is none or it has been deleted.
+        took: The duration of that job's last attempt, or None if the job is unfinished.
+        error: The job's error class, or empty.
     """
 
     schedule: CronSchedule
-    job: Any = None
+    job: ActiveJob | CompletedJob | None = None
     took: timedelta | None = None
     error: str = ""
 
 
-def read_next_schedules(user: Any) -> list[NextSchedule]:
-    """Return the next schedules of the tenants that a user may see, the first one first."""
+def read_next_schedules(user: Actor) -> list[NextSchedule]:
+    """Return the next schedules of the tenants that the user may see, soonest first."""
     enabled = CronSchedule.objects.filter(
         enabled=True, removed_at__isnull=True, next_run_at__isnull=False
     )
@@ -44,16 +45,13 @@ def read_next_schedules(user: Any) -> list[NextSchedule]:
     if fired:
         since = min(schedule.last_run_at or schedule.created_at for schedule in fired)
         history = history.filter(completed_at__gt=since - CLOCK_SKEW)
-    bundle = Bundle()
-    unfinished = bundle.rows(ActiveJob.objects.only("status").filter(pk__in=keys))
-    finished = bundle.rows(history.filter(pk__in=keys))
-    jobs = {job.pk: job for job in (*unfinished(), *finished())}
-    return [_with_last_run(schedule, jobs) for schedule in schedules]
+    tables = (ActiveJob.objects.only("status"), history)
+    jobs = {job.pk: job for table in tables for job in table.filter(pk__in=keys)}
+    return [_with_last_run(one, jobs.get(one.last_job_id)) for one in schedules]
 
 
-def _with_last_run(schedule: CronSchedule, jobs: dict[int, Any]) -> NextSchedule:
-    job = jobs.get(schedule.last_job_id or 0)
+def _with_last_run(schedule: CronSchedule, job: ActiveJob | CompletedJob | None) -> NextSchedule:
     if not isinstance(job, CompletedJob):
         return NextSchedule(schedule, job)
     took = job.completed_at - job.locked_at if job.locked_at else None
-    return NextSchedule(schedule, job, took, (job.error_class or "").rpartition(".")[2])
+    return NextSchedule(schedule, job, took, short_class(job.error_class))

@@ -1,4 +1,4 @@
-"""Overview: problems with their remedies, queues, errors, workers and schedules on one page."""
+"""The overview: problems and their fixes, queues, errors, workers and schedules."""
 
 from __future__ import annotations
 
@@ -19,55 +19,53 @@ from ...conf import get_settings
 from ...observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tenants, read_symptoms
 from ...observability.problems import Problem
 from ...observability.site_problems import problems_of_locks
-from ...store.bundles import Bundle
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ..common.shards import ask_those_up, shard_of_page, silence_of, with_shard
-from ..common.timeouts import in_time, shared
+from ..common.timeouts import cached, in_time
 from ..errors import read_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
+from .fixes import Fix, fix_for, is_visible
 from .hosts import read_hosts
 from .next_schedules import read_next_schedules
-from .remedies import Remedy, is_visible, remedy_of
 
-Shown = tuple[Problem, Remedy | None]
+Shown = tuple[Problem, Fix | None]
 
 _HOUR: Final = timedelta(hours=1)
-#: Whether an error is new is told by so much of the history: all of it would take long to plan.
+#: How far back to check whether an error is new. Planning all partitions would be slow.
 _WEEK: Final = timedelta(days=7)
 _ERRORS_AT_MOST: Final = 5
 
 
 def overview(request: HttpRequest) -> dict[str, Any]:
-    """Return the context of the page; a section is None if its figures took too long.
+    """Return the page's context, limited to what the user may see.
 
-    Args:
-        request: of a member of staff, who gets only what he may see. Whoever is limited to some
-            tenants sees none of the figures that all of them share.
+    A section is None if its queries timed out. Users who are limited to some tenants see no
+    statistics that all tenants share.
     """
     if not get_settings().shards:
         return _overview(request)
-    # The sections are of one shard, the problems of all.
+    # The sections show one shard, but the problems come from all of them.
     shown = shard_of_page(request)
-    pages, silent = ask_those_up(
+    pages, down = ask_those_up(
         lambda: _overview(request) if get_settings().database == shown else _only_problems(request)
     )
-    detail = _("Its jobs wait, and no new ones can be enqueued there.")
+    detail = _("Its jobs are not running, and no new jobs can be enqueued on it.")
     problems: list[Shown] = [
-        (Problem(silence_of(one), detail, is_error=True), None) for one in silent
+        (Problem(silence_of(one), detail, is_error=True), None) for one in down
     ]
     problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
     problems.sort(key=lambda one: not one[0].is_error)
     title = _title_of(
         len(problems),
-        is_late=any(page["is_late"] for page in pages.values()),
-        is_well=all(page["is_well"] for page in pages.values()),
+        timed_out=any(page["timed_out"] for page in pages.values()),
+        is_healthy=all(page["is_healthy"] for page in pages.values()),
     )
     return pages.get(shown, {"request": request}) | {"problems": problems, "title": title}
 
 
-def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
-    there = remedy and replace(
-        remedy, address=with_shard(remedy.address, alias), about=with_shard(remedy.about, alias)
+def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
+    there = fix and replace(
+        fix, url=with_shard(fix.url, alias), about=with_shard(fix.about, alias)
     )
     return replace(problem, text=f"{alias}: {problem.text}"), there
 
@@ -75,22 +73,22 @@ def _of_shard(alias: str, problem: Problem, remedy: Remedy | None) -> Shown:
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
     tenants = tenants_of(request.user)
     if tenants is None:
-        health = shared(request, _read_health, "health")
+        health = cached(request, _read_health, "health")
         found = health.problems if health else None
     else:
         health = None
         key = (sorted(tenants), get_language())
-        found = shared(request, lambda: _read_own_problems(tenants), "own", key)
-    shown = [(problem, remedy_of(problem, request)) for problem in found or ()]
+        found = cached(request, lambda: _read_own_problems(tenants), "own", key)
+    shown = [(problem, fix_for(problem, request)) for problem in found or ()]
     if found is None and tenants is None:
-        # Without a button: the page of findings knows of a lock only when maintenance has looked.
+        # No button: the health page shows a lock only after the maintenance process has seen it.
         shown = [(problem, None) for problem in in_time(_read_locks) or ()]
     return {
         "health": health,
         "problems": [one for one in shown if is_visible(one[0], request)],
-        "is_late": found is None,
-        # Not the same as no problems: the user may not see all of them.
-        "is_well": health is not None and not health.problems,
+        "timed_out": found is None,
+        # An empty list of problems isn't enough, because some may be hidden from this user.
+        "is_healthy": health is not None and not health.problems,
     }
 
 
@@ -104,13 +102,13 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
     found = _only_problems(request)
     health = found["health"]
-    figures = _read_figures() if sees["queues"] else QueueFigures()
+    figures = (in_time(read_figures) if sees["queues"] else None) or QueueFigures()
     return found | {
         "request": request,
         "title": _title_of(
-            len(found["problems"]), is_late=found["is_late"], is_well=found["is_well"]
+            len(found["problems"]), timed_out=found["timed_out"], is_healthy=found["is_healthy"]
         ),
-        "calm": _praise(figures) if found["is_well"] and sees["queues"] else "",
+        "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,
         "may_pause": may(user, PAUSE_QUEUE),
@@ -131,9 +129,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
 
 def _read_health() -> Symptoms:
     settings = get_settings()
-    wrapper = connections[settings.database]
-    with wrapper.wrap_database_errors:
-        return read_symptoms(wrapper.connection, settings)
+    return read_symptoms(connections[settings.database], settings)
 
 
 def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:
@@ -146,23 +142,19 @@ def _read_locks() -> list[Problem]:
     return list(problems_of_locks(ServerState.from_facts(facts)))
 
 
-def _read_figures() -> QueueFigures:
-    return in_time(lambda: read_figures(Bundle())) or QueueFigures()
-
-
-def _title_of(problems: int, *, is_late: bool, is_well: bool) -> str:
-    if is_late:
-        return _("The database takes long to answer")
+def _title_of(problems: int, *, timed_out: bool, is_healthy: bool) -> str:
+    if timed_out:
+        return _("The database is responding slowly")
     if not problems:
-        return _("All is well") if is_well else _("Overview")
+        return _("No problems") if is_healthy else _("Overview")
     return ngettext("%(count)d problem", "%(count)d problems", problems) % {"count": problems}
 
 
-def _praise(figures: QueueFigures) -> str:
+def _summary(figures: QueueFigures) -> str:
     completed = sum(sum(hour.completed) for hour in figures.hours.values())
     text = ngettext(
-        "%(count)s job was completed in the last hour.",
-        "%(count)s jobs were completed in the last hour.",
+        "%(count)s job completed in the last hour.",
+        "%(count)s jobs completed in the last hour.",
         completed,
     )
     return text % {"count": number_format(completed, force_grouping=True)}

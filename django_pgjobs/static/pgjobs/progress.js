@@ -1,5 +1,5 @@
-// Progress bars: each is replaced by a fresh one once a second, and the page is loaded again when
-// its work has ended. Where the page has htmx, that does it.
+// Refreshes each progress bar once a second, and reloads the page when the job or batch finishes.
+// If the page uses htmx, htmx does this instead.
 
 async function update(bar) {
   const response = await fetch(bar.dataset.pgjobsUrl, { headers: { Accept: "text/html" } });
@@ -8,7 +8,7 @@ async function update(bar) {
   } else if (response.ok) {
     bar.outerHTML = await response.text();
   } else if (response.status < 500) {
-    // Expired, or gone: it will not come back.
+    // The link has expired or the job is gone, so stop polling.
     delete bar.dataset.pgjobsUrl;
   }
 }
@@ -16,7 +16,7 @@ async function update(bar) {
 async function updateAll() {
   if (!document.hidden && !window.htmx) {
     const bars = [...document.querySelectorAll("[data-pgjobs-url]")];
-    // Without an answer a bar stays as it is until the next try.
+    // If a request fails, its bar stays as it is until the next try.
     await Promise.allSettled(bars.map(update));
   }
   setTimeout(updateAll, 1000);

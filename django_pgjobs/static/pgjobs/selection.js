@@ -1,7 +1,7 @@
 /*
-    Selection of rows: one box ticks all of the page, and a text counts them.
+    Row selection: a checkbox that selects the whole page, and a count of the selected rows.
 
-    It listens to the whole page, so it also works for rows that a live refresh has brought.
+    The listener is on the document, so it also works for rows added by a live refresh.
 */
 "use strict";
 

@@ -1,0 +1,130 @@
+"""The button next to each problem on the overview."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from django.http import HttpRequest
+from django.utils import timezone
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration.actors import may
+from ...administration.operations import MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB
+from ...administration.workers import MANAGE_WORKER
+from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
+from ...observability.health import DEAD_WITHIN
+from ...observability.problems import Problem, Subject
+from ...states import JobStatus
+from ..common.links import address_of
+
+#: The permission needed to see problems about each subject. Other subjects need none.
+_PERMISSIONS: Final[Mapping[Subject, str]] = {
+    Subject.PAUSED_QUEUE: "django_pgjobs.view_activejob",
+    Subject.QUEUE: "django_pgjobs.view_activejob",
+    Subject.JOB: "django_pgjobs.view_activejob",
+    Subject.DEAD_JOBS: "django_pgjobs.view_completedjob",
+    Subject.OPEN_BREAKER: "django_pgjobs.view_breaker",
+    Subject.BREAKER: "django_pgjobs.view_breaker",
+    Subject.WORKER: "django_pgjobs.view_jobworker",
+    Subject.DRAINS: "django_pgjobs.view_activejob",
+    Subject.PENDING_JOBS: "django_pgjobs.view_activejob",
+    Subject.SCHEDULE: "django_pgjobs.view_cronschedule",
+    Subject.DATABASE: "django_pgjobs.view_databasestate",
+    Subject.TENANT_MOVE: "django_pgjobs.view_databasestate",
+}
+
+#: The page that shows each subject: the button's label, the model and the page name.
+_PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
+    Subject.PAUSED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.DEAD_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),
+    Subject.OPEN_BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
+    Subject.BREAKER: (gettext_lazy("View breakers"), "breaker", "changelist"),
+    Subject.WORKER: (gettext_lazy("View workers"), "jobworker", "changelist"),
+    Subject.DRAINS: (gettext_lazy("View workers"), "jobworker", "changelist"),
+    Subject.PENDING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.SCHEDULE: (gettext_lazy("View schedules"), "cronschedule", "changelist"),
+    Subject.DATABASE: (gettext_lazy("How to fix it"), "databasestate", "changelist"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Fix:
+    """A button that fixes a problem, or links to the page where it can be fixed.
+
+    Attributes:
+        label: The button's text. It ends in "…" if a confirmation follows.
+        url: The URL that the button opens or posts to.
+        action: An admin action of the list at ``url`` to run immediately. Empty for a link.
+        key: The primary key of the row to run ``action`` on.
+        about: The URL of the page that shows the problem's subject.
+    """
+
+    label: str
+    url: str
+    action: str = ""
+    key: str = ""
+    about: str = ""
+
+
+def is_visible(problem: Problem, request: HttpRequest) -> bool:
+    """Return whether the user may see a problem."""
+    permission = _PERMISSIONS.get(problem.subject)
+    return permission is None or may(request.user, permission)
+
+
+def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
+    """Return the button that fixes a problem or, failing that, shows its subject."""
+    link = _link(problem, request)
+    if link is None:
+        return None
+    return replace(_action(problem.subject, problem.name, request) or link, about=link.url)
+
+
+def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | None:
+    """Return the button that helps a job that is waiting for an open breaker or a paused queue."""
+    if isinstance(job, ActiveJob) and job.status == JobStatus.BLOCKED:
+        kind, _space, name = (job.held_by or "").partition(" ")
+        if kind == "breaker" and Breaker.objects.filter(pk=name, state="open").exists():
+            return _action(Subject.OPEN_BREAKER, name, request)
+    paused = QueueConfig.objects.filter(pk=job.queue_name, paused=True)
+    if job.status == JobStatus.PENDING and paused.exists():
+        return _action(Subject.PAUSED_QUEUE, job.queue_name, request)
+    return None
+
+
+def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
+    user = request.user
+    match subject:
+        case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
+            label = _("Resume %(queue)s…") % {"queue": name}
+            return Fix(label, address_of(request, "queueconfig", "resume", queue=name))
+        case Subject.DEAD_JOBS if name and may(user, REDRIVE_JOB):
+            # Only the jobs that the problem counted, not those that died of this error weeks ago.
+            since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
+            query = {"status": "dead", "fingerprint": name, "since": since}
+            return Fix(_("Redrive…"), address_of(request, "completedjob", "redrive", **query))
+        case Subject.WORKER if may(user, MANAGE_WORKER):
+            return Fix(_("Run its jobs now…"), address_of(request, "jobworker", "run", id=name))
+        case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER):
+            return Fix(_("Probe now"), address_of(request, "breaker"), "probe_breakers", name)
+    return None
+
+
+def _link(problem: Problem, request: HttpRequest) -> Fix | None:
+    if problem.subject not in _PAGES:
+        return None
+    label, model, page = _PAGES[problem.subject]
+    if model == "jobworker" and not may(request.user, _PERMISSIONS[Subject.WORKER]):
+        return None
+    args = [problem.name] if page == "change" else []
+    query = {
+        Subject.JOB: {"job": problem.name},
+        Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
+        Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
+    }.get(problem.subject, {})
+    return Fix(str(label), address_of(request, model, page, *args, **query))
