@@ -1,4 +1,4 @@
-"""Admin of quotas: how many jobs producers may enqueue and have pending."""
+"""The quota admin: limits on how many jobs producers may enqueue and have pending."""
 
 from __future__ import annotations
 
@@ -18,16 +18,11 @@ _NUMBERS: Final = ("max_enqueue_per_minute", "max_backlog", "max_pending_jobs")
 
 
 class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
-    """A quota, within the limits of the table's constraints."""
+    """Validates a quota against the table's constraints."""
 
     class Meta:
         model = Quota
-        fields: ClassVar[Any] = (
-            "tenant_id",
-            "queue_name",
-            "below_priority",
-            *_NUMBERS,
-        )
+        fields: ClassVar[Any] = ("tenant_id", "queue_name", "below_priority", *_NUMBERS)
         widgets: ClassVar[Any] = {"queue_name": forms.TextInput}
 
     def clean_queue_name(self) -> str:
@@ -37,20 +32,20 @@ class QuotaForm(forms.ModelForm):  # type: ignore[type-arg]
         return name
 
     def clean(self) -> Any:
-        """Require one of the numbers, and none below zero."""
+        """Require at least one maximum, and reject negative ones."""
         values = super().clean() or {}
         numbers = {name: values.get(name) for name in _NUMBERS}
         for name, number in numbers.items():
             if number is not None and number < 0:
-                self.add_error(name, _("Give 0 or more."))
+                self.add_error(name, _("Enter 0 or a positive number."))
         if not self.errors and set(numbers.values()) == {None}:
-            raise forms.ValidationError(_("Give at least one of the three maximums."))
+            raise forms.ValidationError(_("Enter at least one of the three maximums."))
         return values
 
 
 @admin.register(Quota)
 class QuotaAdmin(ConfigAdmin):
-    """Quotas, with the numbers of jobs that maintenance has counted."""
+    """Quotas, with the job counts that the maintenance process last recorded."""
 
     form = QuotaForm
     list_display = (
@@ -65,8 +60,8 @@ class QuotaAdmin(ConfigAdmin):
     ordering = ("tenant_id", "queue_name", "id")
 
     def changelist_view(self, request: HttpRequest, extra_context: Any = None) -> Any:
-        """Show the list, and whether anything is refused at all."""
+        """Show the list, with a warning if quotas are turned off."""
         if not get_settings().quotas:
-            text = _('Nothing is refused: PGJOBS["QUOTAS"] is off in the project\'s settings.')
+            text = _('Quotas are not enforced because PGJOBS["QUOTAS"] is off.')
             self.message_user(request, text, messages.WARNING)
         return super().changelist_view(request, extra_context)

@@ -1,4 +1,4 @@
-"""Admin of workers: the silent ones first, what each is doing, and drains."""
+"""The worker admin: what each worker is running, draining, and recovering a dead worker's jobs."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ..administration import workers
-from ..administration.actors import may
+from ..administration.actors import User, may
 from ..conf import get_settings
 from ..models import JobWorker
 from ..observability.durations import duration
@@ -22,84 +22,84 @@ from .common.base import ReadOnlyAdmin
 from .common.columns import moment
 from .common.lists import ListPage
 from .common.timeouts import in_time
-from .confirmations.single import Asked, Question
+from .confirmations.base import Prompt, RowConfirmation
 from .overview.hosts import claiming_workers
 
 _WORKERS_AT_MOST: Final = 500
 
 
-def _ask_drain(worker: JobWorker) -> Asked:
-    interval = duration(get_settings().heartbeat_interval)
+def _drain_prompt(worker: JobWorker) -> Prompt:
     others = claiming_workers().exclude(pk=worker.pk)
-    left = set(worker.queues).difference(*others.values_list("queues", flat=True))
-    alone = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
-    return Asked(
-        title=_("Drain %(worker)s?") % {"worker": name_of(worker)},
-        sentences=(
-            _(
-                "It finishes the jobs that it has and claims nothing more. It learns of it with "
-                "its next heartbeat, within %(time)s."
-            )
-            % {"time": interval},
-            _("It goes on living: stop it when it has no jobs, or let it claim again."),
-            *([alone % {"queues": ", ".join(sorted(left))}] if left else []),
-        ),
-        button=_("Drain it"),
+    unserved = set(worker.queues).difference(*others.values_list("queues", flat=True))
+    effect = _(
+        "The worker will finish its running jobs and claim no new ones. This takes effect at its "
+        "next heartbeat, within %(time)s."
     )
+    paragraphs = [
+        effect % {"time": duration(get_settings().heartbeat_interval)},
+        _("The process keeps running. Stop it once it is idle, or resume it."),
+    ]
+    if unserved:
+        warning = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
+        paragraphs.append(warning % {"queues": ", ".join(sorted(unserved))})
+    title = _("Drain %(worker)s?") % {"worker": name_of(worker)}
+    return Prompt(title, paragraphs, _("Drain worker"))
 
 
-def _drain(user: Any, worker: JobWorker, reason: str) -> str:
+def _drain(user: User, worker: JobWorker, reason: str) -> str:
     workers.drain_worker(user, worker.pk, reason=reason)
     return _("Worker %(worker)s is draining.") % {"worker": name_of(worker)}
 
 
-def _ask_run(worker: JobWorker) -> Asked:
-    return Asked(
-        title=_("Run the jobs of %(worker)s now?") % {"worker": name_of(worker)},
-        sentences=(
-            _(
-                "Other workers take them over within %(time)s. Whatever this one still reports "
-                "about them does not count."
-            )
-            % {"time": duration(get_settings().reaper_interval)},
-            _(
-                "Make sure that its process is dead. If it is only cut off from the database, its "
-                "jobs go on there until it notices, and run twice at the same time."
-            ),
-        ),
-        button=_("Run them now"),
-        is_dangerous=True,
+def _recover_prompt(worker: JobWorker) -> Prompt:
+    effect = _(
+        "Other workers will take over the jobs within %(time)s. Any results that this worker "
+        "still reports for them will be ignored."
+    )
+    warning = _(
+        "Make sure that its process is dead. If it has only lost its database connection, it "
+        "keeps running the jobs until it notices, so they run twice at the same time."
+    )
+    return Prompt(
+        title=_("Recover the jobs of %(worker)s now?") % {"worker": name_of(worker)},
+        paragraphs=[effect % {"time": duration(get_settings().reaper_interval)}, warning],
+        button=_("Recover jobs"),
     )
 
 
-def _run(user: Any, worker: JobWorker, reason: str) -> str:
+def _recover(user: User, worker: JobWorker, reason: str) -> str:
     jobs = len(workers.run_jobs_of(user, worker.pk, reason=reason))
     if not jobs:
-        text = _("The jobs of %(worker)s have come back already, or it was heard of again.")
+        text = _("The jobs of %(worker)s were already recovered, or it is responding again.")
         return text % {"worker": name_of(worker)}
-    text = ngettext(
-        "%(count)d job runs again in a moment.", "%(count)d jobs run again in a moment.", jobs
-    )
-    return text % {"count": jobs}
+    return ngettext(
+        "%(count)d job will run again shortly.", "%(count)d jobs will run again shortly.", jobs
+    ) % {"count": jobs}
 
 
-DRAIN: Final = Question(
-    name="drain", permission=workers.MANAGE_WORKER, describe=_ask_drain, act=_drain
+DRAIN: Final = RowConfirmation(
+    name="drain", permission=workers.MANAGE_WORKER, prompt=_drain_prompt, run=_drain
 )
-RUN: Final = Question(name="run", permission=workers.MANAGE_WORKER, describe=_ask_run, act=_run)
+RECOVER: Final = RowConfirmation(
+    name="run",
+    permission=workers.MANAGE_WORKER,
+    prompt=_recover_prompt,
+    run=_recover,
+    is_dangerous=True,
+)
 
 
-def name_of(worker: Any) -> str:
-    """Return a worker's host and process id, by which people know it."""
+def name_of(worker: JobWorker) -> str:
+    """Return a worker's display name: its hostname and process id."""
     return f"{worker.hostname}:{worker.pid}"
 
 
 @admin.register(JobWorker)
 class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
-    """Workers that run, and dead ones that maintenance has not removed yet."""
+    """Running workers, and dead ones that the maintenance process has not removed yet."""
 
     list_template = "pgjobs/workers.html"
-    pages = (DRAIN.page, RUN.page)
+    pages = (DRAIN.page, RECOVER.page)
     actions = ("resume_workers",)
     fields: ClassVar[Any] = (
         "worker_id",
@@ -116,41 +116,35 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
     )
 
     started = moment("started_at", gettext_lazy("started at"))
-    heartbeat = moment("heartbeat_at", gettext_lazy("heartbeat at"))
+    heartbeat = moment("heartbeat_at", gettext_lazy("last seen"))
     idle = moment("idle_since", gettext_lazy("idle since"))
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return the workers with their jobs, and which process leads maintenance."""
+        """Return the workers with their jobs, and the maintenance leader."""
         found = in_time(_read_workers)
-        silent = [worker for worker in found or () if worker.is_silent]
         return {
-            "heading": _("Workers")
-            if found is None
-            else _heading(len(found) - len(silent), len(silent)),
+            "heading": _("Workers") if found is None else _heading(found),
             "release": get_settings().current_release,
             "workers": found,
-            "silent": [worker for worker in silent if worker.running],
+            "unresponsive": [one for one in found or () if one.is_silent and one.running],
             "leader": in_time(_read_leader),
             "may_manage": self.has_manage_permission(request),
         }
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
-        """Return whether the user may drain workers and let them claim again."""
+        """Return whether the user may drain, resume and recover workers."""
         return may(request.user, workers.MANAGE_WORKER)
 
-    @admin.action(
-        description=gettext_lazy("Let selected workers claim again"), permissions=["manage"]
-    )
-    def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
+    @admin.action(description=gettext_lazy("Resume selected workers"), permissions=["manage"])
+    def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[JobWorker]) -> None:
         """Let draining workers claim jobs again."""
         for worker in queryset:
             workers.resume_worker(request.user, worker.pk)
-            text = _("Worker %(worker)s claims jobs again.") % {"worker": name_of(worker)}
+            text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name_of(worker)}
             self.message_user(request, text, messages.SUCCESS)
 
     @admin.display(description=gettext_lazy("queues"))
     def queue_names(self, worker: JobWorker) -> str:
-        """Return the queues that the worker serves."""
         return ", ".join(worker.queues)
 
     @admin.display(description=gettext_lazy("running"))
@@ -180,8 +174,11 @@ def _read_leader() -> str | None:
     ).leader_id
 
 
-def _heading(alive: int, silent: int) -> str:
-    count = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
-    if not silent:
-        return count
-    return _("%(workers)s alive, %(silent)d silent") % {"workers": count, "silent": silent}
+def _heading(found: list[WorkerRow]) -> str:
+    unresponsive = sum(worker.is_silent for worker in found)
+    alive = len(found) - unresponsive
+    text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
+    if not unresponsive:
+        return text
+    values = {"workers": text, "count": unresponsive}
+    return _("%(workers)s alive, %(count)d unresponsive") % values

@@ -1,7 +1,7 @@
 """Mutation testing of the admin's guards in Python: ``make mutants``.
 
-Each is taken out of a copy of the project, in which its test must then fail. The guards in SQL are
-in ``tests/protocol/mutants.py``.
+Each guard is removed from a copy of the project, and its test must then fail. The guards in SQL
+are in ``tests/protocol/mutants.py``.
 """
 
 from __future__ import annotations
@@ -20,12 +20,12 @@ from tools.postgres_binaries import home
 
 ROOT = Path(__file__).parents[2]
 
-#: Not below the root where the tests run against the wheel.
+#: Not below ROOT when the tests run against the wheel.
 PACKAGE = Path(django_pgjobs.__file__).parent
 
 
 class Mutant(NamedTuple):
-    """A file of the package with ``guard`` replaced, and the test that must notice."""
+    """A file in which ``guard`` is replaced by ``without``, and the test that must then fail."""
 
     file: str
     guard: str
@@ -38,47 +38,59 @@ DIRECT = "admin/test_direct_actions.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
-    "more jobs than were agreed to": Mutant(
+    "more jobs than were confirmed": Mutant(
         "admin/confirmations/bulk.py",
-        " and not has_grown:",
+        " or selection.has_grown(request.POST):",
         ":",
-        BULK + "it_asks_again_when_more_jobs_match_than_it_has_said",
+        BULK + "it_asks_again_when_more_jobs_match_than_were_confirmed",
     ),
-    "a recount that is cut short": Mutant(
+    "a truncated recount": Mutant(
         "admin/confirmations/bulk.py",
-        "_has_grown(counted,",
-        "_has_grown(counts,",
-        BULK + "it_asks_again_when_it_can_no_longer_count_to_the_end",
+        "in self.upper_bounds.items()",
+        "in self.counts.items()",
+        BULK + "it_asks_again_when_the_recount_is_truncated",
     ),
     "a shard that was left out": Mutant(
         "admin/confirmations/bulk.py",
-        "(is_open and alias in agreed)",
-        "is_open",
+        "(allows_more and alias in confirmed)",
+        "allows_more",
         "shards/test_operating.py::test_a_shard_that_was_left_out_of_the_question_is_not_acted_on",
     ),
-    "jobs that come after the question": Mutant(
+    "jobs that arrive after the confirmation": Mutant(
         "admin/confirmations/bulk.py",
         'query.get("until") or local_time().isoformat()',
         'query.get("until", local_time().isoformat())',
-        BULK + "an_empty_time_does_not_take_in_later_jobs",
+        BULK + "an_empty_until_does_not_include_later_jobs",
     ),
     "a blank condition": Mutant(
-        "admin/confirmations/bulk.py",
+        "admin/confirmations/bulk_forms.py",
         ", strip=False",
         "",
         BULK + "a_blank_condition_selects_nothing",
     ),
-    "ids of a table without the right to see it": Mutant(
+    "ids of a table without the permission to view it": Mutant(
         "admin/confirmations/bulk.py",
-        "self._begin(request, _in_sight(page, request, wanted),",
-        "self._begin(request, wanted,",
+        "_restrict(page, request, selection.wanted)",
+        "selection.wanted",
         BULK + "an_id_does_not_reach_into_a_table_that_the_user_may_not_see",
     ),
     "a filter that reaches hidden jobs": Mutant(
         "admin/confirmations/bulk.py",
         "if is_narrowed(page.get_queryset(request), request):",
         "if False:",
-        BULK + "no_act_reaches_jobs_that_the_project_hides",
+        BULK + "no_action_reaches_jobs_that_the_project_hides",
+    ),
+    "a confirmation without the permission to view": Mutant(
+        "admin/confirmations/base.py",
+        "self.may_view(page, request) and ",
+        "",
+        BULK + "a_bulk_action_needs_its_own_and_the_view_permission",
+    ),
+    "a confirmation without the action's permission": Mutant(
+        "admin/confirmations/base.py",
+        " and self.is_allowed(request)",
+        "",
+        "admin/test_pauses.py::test_pausing_and_resuming_need_the_permission",
     ),
     "a direct action without its permissions": Mutant(
         "admin/confirmations/direct_actions.py",
@@ -94,17 +106,17 @@ MUTANTS = {
     ),
     "a posted filter that reaches hidden jobs": Mutant(
         "admin/confirmations/bulk.py",
-        "_in_sight(page, request, self._read(query))",
-        "self._read(query)",
+        "_restrict(page, request, parse_filter(query, self.filter))",
+        "parse_filter(query, self.filter)",
         DIRECT + "jobs_that_the_project_hides_are_not_reached",
     ),
     "a posted filter that ignores the URL": Mutant(
         "admin/confirmations/bulk.py",
         "request.GET[name] != query.get(name)",
         "False",
-        DIRECT + "a_filter_that_is_unclear_cancels_nothing",
+        DIRECT + "an_ambiguous_filter_cancels_nothing",
     ),
-    "a form that tells of other tenants": Mutant(
+    "a form that reveals other tenants": Mutant(
         "admin/common/base.py",
         "return OwnForm",
         "return form",
@@ -134,7 +146,7 @@ MUTANTS = {
         "_add_dead_jobs(bundle, settings)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
-    "problems without the right to see their subject": Mutant(
+    "problems without the permission to view their subject": Mutant(
         "admin/overview/page.py",
         " if is_visible(one[0], request)",
         "",
@@ -149,7 +161,7 @@ def test_the_mutant_is_killed(name, tmp_path):
     for folder in (PACKAGE, ROOT / "tests", ROOT / "tools"):
         shutil.copytree(folder, tmp_path / folder.name, ignore=shutil.ignore_patterns("*.pyc"))
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
-    # Each run starts a server of its own.
+    # Each run starts its own server.
     environment = {
         key: value
         for key, value in os.environ.items()

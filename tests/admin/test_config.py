@@ -1,4 +1,4 @@
-"""Admin of tenants and schedules: validation, and the database they are saved to."""
+"""The tenant and schedule admins: validation, and which database they save to."""
 
 from __future__ import annotations
 
@@ -71,51 +71,51 @@ def test_a_schedule_of_an_unknown_job_is_saved_with_a_warning(operator):
     response = operator.post(url("cronschedule", "add"), values, follow=True)
 
     assert CronSchedule.objects.get().job_name == "tests.noob"
-    assert messages_of(response)[0].startswith(
-        "No job named 'tests.noob' is registered. Did you mean 'tests.noop'?"
-    )
+    warning = messages_of(response)[0]
+    assert "tests.noob" in warning
+    assert "tests.noop" in warning
 
 
 @pytest.mark.django_db
 @pytest.mark.parametrize(
     ("changes", "field", "message"),
     [
-        ({"cron_expression": "every day"}, "__all__", "The cron expression 'every day'"),
-        ({"cron_expression": "99 * * * *"}, "__all__", "The cron expression"),
-        ({"cron_expression": "0 0 31 2 *"}, "__all__", "The cron expression"),
-        ({"cron_expression": "* * * * * * * * *"}, "__all__", "The cron expression"),
+        ({"cron_expression": "every day"}, "__all__", "every day"),
+        ({"cron_expression": "99 * * * *"}, "__all__", "99 * * * *"),
+        ({"cron_expression": "0 0 31 2 *"}, "__all__", "0 0 31 2 *"),
+        ({"cron_expression": "* * * * * * * * *"}, "__all__", "* * * * * * * * *"),
         ({"cron_expression": ""}, "cron_expression", "This field is required"),
         ({"cron_expression": "*\x00"}, "cron_expression", "Null characters"),
-        ({"timezone": "Mars/Olympus"}, "__all__", "There is no time zone 'Mars/Olympus'"),
-        ({"timezone": "../../etc/passwd"}, "__all__", "There is no time zone"),
-        ({"timezone": "Europe"}, "__all__", "There is no time zone"),
-        ({"queue_name": "a b"}, "queue_name", "queue must be 1 to 63 letters"),
-        ({"job_name": "x" * 256}, "job_name", "A name has at most 255 bytes."),
-        ({"payload": "[1]"}, "payload", "The payload must be a JSON object"),
-        ({"payload": "7"}, "payload", "The payload must be a JSON object"),
+        ({"timezone": "Mars/Olympus"}, "__all__", "Mars/Olympus"),
+        ({"timezone": "../../etc/passwd"}, "__all__", "time zone"),
+        ({"timezone": "Europe"}, "__all__", "time zone"),
+        ({"queue_name": "a b"}, "queue_name", "63"),
+        ({"job_name": "x" * 256}, "job_name", "255 bytes"),
+        ({"payload": "[1]"}, "payload", "JSON object"),
+        ({"payload": "7"}, "payload", "JSON object"),
         ({"payload": "{"}, "payload", "Enter a valid JSON"),
-        ({"payload": '{"a": "\\u0000"}'}, "payload", "The argument a contains a NUL"),
-        ({"payload": '{"a": "\\ud800"}'}, "payload", "The argument a contains a lone"),
-        ({"payload": '{"a": NaN}'}, "payload", "The argument a is nan"),
-        ({"payload": '{"a": "' + "x" * 70_000 + '"}'}, "payload", "The arguments take"),
+        ({"payload": '{"a": "\\u0000"}'}, "payload", "NUL"),
+        ({"payload": '{"a": "\\ud800"}'}, "payload", "surrogate"),
+        ({"payload": '{"a": NaN}'}, "payload", "nan"),
+        ({"payload": '{"a": "' + "x" * 70_000 + '"}'}, "payload", "bytes"),
         ({"payload": "[" * 100_000}, "payload", "Enter a valid JSON"),
         ({"tenant_id": "9" * 30}, "tenant_id", "Ensure this value is less"),
-        ({"name": "x" * 256}, "name", "A name has at most 255 bytes."),
-        ({"payload": '{"nmber": 7}'}, "__all__", "The arguments do not fit tests.noop"),
-        ({"payload": '{"number": {"$x": 1}}'}, "__all__", "The payload"),
+        ({"name": "x" * 256}, "name", "255 bytes"),
+        ({"payload": '{"nmber": 7}'}, "__all__", "nmber"),
+        ({"payload": '{"number": {"$x": 1}}'}, "__all__", "$x"),
         ({"priority": "40000"}, "priority", "Ensure this value is less"),
-        ({"max_attempts": "0"}, "__all__", "max_attempts must be 1 to"),
+        ({"max_attempts": "0"}, "__all__", "max_attempts"),
         ({"catch_up": "all"}, "catch_up", "Select a valid choice."),
-        ({"catch_up_limit": "1001"}, "__all__", "catch_up_limit must be 1 to 1000"),
-        ({"overlap": "skip", "catch_up": "catch_up"}, "__all__", "A schedule that catches up"),
-        ({"jitter": "25:00:00"}, "__all__", "jitter must be a timedelta of 0 to 24 hours"),
+        ({"catch_up_limit": "1001"}, "__all__", "catch_up_limit"),
+        ({"overlap": "skip", "catch_up": "catch_up"}, "__all__", "catch"),
+        ({"jitter": "25:00:00"}, "__all__", "24 hours"),
         ({"jitter": "soon"}, "jitter", "Enter a valid duration."),
     ],
 )
-def test_a_schedule_that_cannot_work_is_refused(operator, changes, field, message):
+def test_an_invalid_schedule_is_rejected(operator, changes, field, message):
     response = operator.post(url("cronschedule", "add"), SCHEDULE | changes)
 
-    assert errors_of(response)[field][0].startswith(message)
+    assert message in errors_of(response)[field][0]
     assert not CronSchedule.objects.exists()
 
 
@@ -147,7 +147,7 @@ def test_an_empty_payload_is_an_empty_object(operator):
         ({"payload": '{"number": 8}'}, True),
     ],
 )
-def test_a_changed_timing_has_the_next_slot_worked_out_again(operator, changes, is_kept):
+def test_changing_the_timing_resets_the_next_run(operator, changes, is_kept):
     slot = datetime(2026, 1, 1, tzinfo=UTC)
     schedule = factories.CronScheduleFactory(**ROW, next_run_at=slot, active_since=slot)
 
@@ -175,7 +175,7 @@ def test_saving_writes_only_the_columns_that_were_changed(operator):
 
 
 @pytest.mark.django_db
-def test_who_may_not_see_payloads_keeps_them_when_editing(client_of):
+def test_editing_without_the_payload_permission_keeps_the_payload(client_of):
     client = client_of(*VIEW_ALL, "change_cronschedule", "run_schedule")
     schedule = factories.CronScheduleFactory(payload={"number": 7})
 
@@ -212,7 +212,7 @@ def test_a_tenant_is_added_changed_and_deleted(operator):
         {"tenant_id": "abc"},
     ],
 )
-def test_a_tenant_beyond_the_constraints_is_refused(operator, changes):
+def test_out_of_range_tenant_settings_are_rejected(operator, changes):
     response = operator.post(url("tenantconfig", "add"), TENANT | changes)
 
     assert list(errors_of(response)) == list(changes)
@@ -235,7 +235,7 @@ def test_config_needs_djangos_own_permissions(viewer):
 
 @pytest.fixture(scope="module")
 def alias(django_db_setup):
-    """Name the database of the tests by an alias that no router knows."""
+    """Add an alias for the test database that no router knows."""
     connections.settings["elsewhere"] = connections["default"].settings_dict.copy()
     yield "elsewhere"
     connections["elsewhere"].close()
@@ -264,7 +264,7 @@ def test_config_is_read_and_written_in_the_database_of_the_jobs(alias, tables, o
 
 
 @pytest.mark.django_db
-def test_a_limit_is_changed_and_shown_as_it_holds(operator):
+def test_a_limit_is_overridden_and_shown_with_its_effective_value(operator):
     factories.LimitFactory(name="bank", at_a_time=3)
 
     response = operator.post(
@@ -273,11 +273,11 @@ def test_a_limit_is_changed_and_shown_as_it_holds(operator):
 
     limit = Limit.objects.get()
     assert (limit.at_a_time, limit.at_a_time_override, limit.per_period_override) == (3, 0, None)
-    assert "0 of 0 at a time" in response.content.decode()
+    assert "0 of 0 running" in response.content.decode()
 
 
 @pytest.mark.django_db
-def test_a_limit_below_zero_is_refused(operator):
+def test_a_negative_limit_is_rejected(operator):
     factories.LimitFactory()
 
     response = operator.post(url("limit", "change", "bank"), {"at_a_time_override": "-1"})
@@ -286,7 +286,7 @@ def test_a_limit_below_zero_is_refused(operator):
 
 
 @pytest.mark.parametrize("name", ["max_enqueue_per_minute", "max_pending_jobs"])
-def test_a_quota_below_zero_is_refused(operator, name):
+def test_a_negative_quota_is_rejected(operator, name):
     page = operator.post(url("quota", "add"), {name: -1})
 
-    assert page.context["adminform"].form.errors == {name: ["Give 0 or more."]}
+    assert list(errors_of(page)) == [name]

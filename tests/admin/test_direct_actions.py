@@ -12,7 +12,7 @@ from .conftest import VIEW_ALL, url
 
 pytestmark = pytest.mark.django_db
 
-#: Model, action and permission; a function that makes a row, and a query that finds the result.
+#: Model, action and permission; a factory for a row, and a query that finds the result.
 ACTIONS = [
     ("activejob", "cancel_jobs", "cancel_job", factories.pending_job, CompletedJob.objects.all()),
     ("completedjob", "redrive_jobs", "redrive_job", factories.dead_job, ActiveJob.objects.all()),
@@ -125,7 +125,7 @@ def test_a_filter_in_the_body_redrives_the_matching_jobs(operator):
         ("?job=other", {"job": ""}),
     ],
 )
-def test_a_filter_that_is_unclear_cancels_nothing(operator, query, fields):
+def test_an_ambiguous_filter_cancels_nothing(operator, query, fields):
     factories.pending_job()
 
     operator.post(url("activejob", "cancel") + query, fields)

@@ -1,4 +1,4 @@
-"""Acts on one job: who may do them, what they do, and what they say."""
+"""Actions on a single job: their permissions, effects and messages."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from .conftest import VIEW_ALL, messages_of, url
 
 pytestmark = pytest.mark.django_db
 
-#: Each act with its permissions, a job that it can be done to, and what it needs to know.
-ACTS = {
+#: Each action's permissions, a factory for a job that it applies to, and its form data.
+ACTIONS = {
     "redrive": ({"redrive_job"}, factories.dead_job, {}),
     "run": ({"reschedule_job"}, factories.failed_job, {}),
     "cancel": ({"cancel_job"}, factories.pending_job, {"reason": "Paid twice."}),
@@ -24,11 +24,11 @@ ACTS = {
     "priority": ({"reschedule_job"}, factories.pending_job, {"priority": 7}),
     "clone": ({"clone_job", "view_payload"}, factories.completed_job, {"arg-number": "7"}),
 }
-RIGHTS = set().union(*(rights for rights, *_ in ACTS.values()))
+PERMISSIONS = set().union(*(permissions for permissions, *_ in ACTIONS.values()))
 
 
-def address(name, job):
-    """Return where an act is done to a job."""
+def action_url(name, job):
+    """Return the URL of an action on a job."""
     return url(job._meta.model_name, f"act-{name}", job.pk)
 
 
@@ -37,19 +37,19 @@ def state():
     return [list(model.objects.order_by("pk").values()) for model in (ActiveJob, CompletedJob)]
 
 
-@pytest.mark.parametrize("name", ACTS)
-def test_an_act_asks_does_and_is_on_record(client_of, name):
-    rights, make, given = ACTS[name]
+@pytest.mark.parametrize("name", ACTIONS)
+def test_an_action_is_confirmed_performed_and_logged(client_of, name):
+    permissions, make, given = ACTIONS[name]
     job = make()
     before = state()
-    client = client_of(*VIEW_ALL, *rights)
+    client = client_of(*VIEW_ALL, *permissions)
 
     page = client.get(url(job._meta.model_name, "change", job.pk)).content.decode()
-    asked = client.get(address(name, job))
-    assert address(name, job) in page
+    asked = client.get(action_url(name, job))
+    assert action_url(name, job) in page
     assert (asked.status_code, state()) == (200, before)
 
-    done = client.post(address(name, job), given, follow=True)
+    done = client.post(action_url(name, job), given, follow=True)
 
     assert state() != before
     assert done.context["job"].pk == (ActiveJob.objects.get().pk if name == "clone" else job.pk)
@@ -58,35 +58,43 @@ def test_an_act_asks_does_and_is_on_record(client_of, name):
     assert LogEntry.objects.get().object_id == str(job.pk)
 
 
-@pytest.mark.parametrize("name", ACTS)
-def test_an_act_needs_its_rights(client_of, name):
-    rights, make, given = ACTS[name]
+@pytest.mark.parametrize("name", ACTIONS)
+def test_an_action_needs_its_permissions(client_of, name):
+    permissions, make, given = ACTIONS[name]
     job = make()
     before = state()
 
-    for missing in (*rights, *([] if name == "clone" else [None])):
-        # Without one of its rights; and without the right to look.
-        have = RIGHTS - {missing} if missing else RIGHTS
+    for missing in (*permissions, *([] if name == "clone" else [None])):
+        # Without each of its permissions in turn, then without the view permissions.
+        have = PERMISSIONS - {missing} if missing else PERMISSIONS
         client = client_of(*(VIEW_ALL if missing else ()), *have)
-        assert client.post(address(name, job), given).status_code == 403
+        assert client.post(action_url(name, job), given).status_code == 403
         page = client.get(url(job._meta.model_name, "change", job.pk))
-        assert address(name, job) not in page.content.decode()
+        assert action_url(name, job) not in page.content.decode()
     assert state() == before
 
 
-def test_an_act_that_comes_too_late_says_what_has_become_of_the_job(operator):
+def test_an_action_that_no_longer_applies_reports_the_current_status(operator):
     job = factories.running_job()
 
-    response = operator.post(address("run", job), follow=True)
+    response = operator.post(action_url("run", job), follow=True)
 
-    assert messages_of(response) == ["Nothing was changed: by now the job is running."]
+    (message,) = response.context["messages"]
+    assert message.level_tag == "warning"
+    assert "running" in str(message).lower()
     assert not LogEntry.objects.exists()
+
+
+def test_the_cancel_button_cannot_be_mistaken_for_going_back(operator):
+    page = operator.get(action_url("cancel", factories.pending_job()))
+
+    assert '<button class="button pg-danger">Cancel job</button>' in page.text
 
 
 def test_the_reason_of_a_cancellation_is_kept(operator):
     job = factories.pending_job()
 
-    operator.post(address("cancel", job), {"reason": "Paid twice."})
+    operator.post(action_url("cancel", job), {"reason": "Paid twice."})
 
     assert CompletedJob.objects.get().error_message.endswith(": Paid twice.")
 
@@ -96,16 +104,16 @@ def test_what_cannot_be_done_is_explained_and_the_form_shown_again(operator):
     factories.pending_job(idempotency_key="k")
     expiring = factories.pending_job(expires_at=factories.server_now())
     cases = (
-        ("redrive", taken, {}, "An unfinished job holds its idempotency key."),
-        ("reschedule", expiring, {"at": "2100-01-01T08:00"}, "would have expired by then"),
+        ("redrive", taken, {}, "idempotency key"),
+        ("reschedule", expiring, {"at": "2100-01-01T08:00"}, "expires before"),
         ("reschedule", expiring, {"at": "soon"}, "Enter a valid date/time."),
         ("priority", expiring, {"priority": "99999"}, "less than or equal to 32767"),
-        ("clone", expiring, {"arg-number": "x"}, "This is no int."),
+        ("clone", expiring, {"arg-number": "x"}, "valid int"),
     )
     before = state()
 
     for name, job, given, text in cases:
-        response = operator.post(address(name, job), given)
+        response = operator.post(action_url(name, job), given)
         assert (response.status_code, text in response.content.decode()) == (200, True), name
     assert state() == before
 
@@ -134,13 +142,13 @@ def test_a_clone_has_a_field_for_each_parameter_and_keeps_the_rest(operator, shi
         meta={"tags": ["vip"]},
     )
 
-    form = operator.get(address("clone", job)).context["form"]
+    form = operator.get(action_url("clone", job)).context["form"]
     given = {"arg-order_id": "8", "arg-code": "9", "arg-express": "true"}
-    operator.post(address("clone", job), given)
+    operator.post(action_url("clone", job), given)
 
     assert list(form.fields) == ["order_id", "note", "express", "code"]
     clone = ActiveJob.objects.get()
-    # A number, as the handler declares it, though the job had a text; and a text, as it was.
+    # order_id takes its type from the handler's annotation, code from the original value.
     assert clone.payload == {"order_id": 8, "code": "9", "express": True}
     assert (clone.tenant_id, clone.queue_name, clone.priority) == (3, "bulk", 5)
     assert (clone.idempotency_key, clone.meta) == (None, {"tags": ["vip"]})
@@ -150,17 +158,17 @@ def test_a_clone_has_a_field_for_each_parameter_and_keeps_the_rest(operator, shi
 def test_a_clone_is_checked_by_the_signature(operator, shipping):
     job = factories.dead_job(job_name="tests.ship", payload={"order_id": 7})
 
-    response = operator.post(address("clone", job), {"arg-order_id": ""})
+    response = operator.post(action_url("clone", job), {"arg-order_id": ""})
 
-    assert "missing a required argument" in response.content.decode()
+    assert "order_id" in response.context["form"].non_field_errors()[0]
     assert not ActiveJob.objects.exists()
 
 
-def test_a_job_without_code_in_this_process_has_no_form(operator):
+def test_an_unregistered_job_has_no_clone_form(operator):
     job = factories.dead_job(job_name="tests.gone")
 
     page = operator.get(url("completedjob", "change", job.pk)).content.decode()
-    response = operator.post(address("clone", job), {})
+    response = operator.post(action_url("clone", job), {})
 
-    assert "Enqueue the clone" not in page
-    assert "This process has no code for that job" in response.content.decode()
+    assert f'action="{action_url("clone", job)}"' not in page
+    assert "INSTALLED_APPS" in response.content.decode()

@@ -1,4 +1,4 @@
-"""The audit log in the admin: where acts came from, and its file."""
+"""The audit log in the admin: its labels, the origin of actions, and the CSV export."""
 
 from __future__ import annotations
 
@@ -22,7 +22,26 @@ def rows_of(response):
     return list(csv.DictReader(line.decode() for line in response.streaming_content))
 
 
-def test_an_act_has_the_address_of_its_client_or_else_the_host(admin_client):
+@pytest.mark.parametrize(
+    ("action", "subject", "ids", "expected"),
+    [
+        ("cancel jobs", "", [108], "cancelled job #108"),
+        ("cancel jobs", "108", [], "cancelled job #108"),
+        ("cancel jobs", "", [1, 2, 3, 4], "cancelled jobs #1, #2, #3 …"),
+        ("cancel jobs", "1, 2 …", [], "cancelled jobs #1, #2 …"),
+        ("cancel jobs", "tenant:7", [], "cancelled jobs (tenant:7)"),
+        ("cancel jobs", "", [], "cancelled jobs"),
+        ("stop to cancel jobs", "108", [], "stopped cancelling jobs #108"),
+        ("pause queue", "108", [], "paused queue 108"),
+    ],
+)
+def test_a_job_id_does_not_read_like_a_count(viewer, action, subject, ids, expected):
+    factories.AuditEntryFactory(act=action, subject=subject, details={"ids": ids})
+
+    assert f">{expected}</a>" in viewer.get(url("auditentry")).text
+
+
+def test_the_origin_is_the_client_ip_address_or_else_the_hostname(admin_client):
     admin_client.post(
         url("tenantconfig", "add"),
         {"tenant_id": 7, "quota_weight": 10, "priority_boost": 0},
@@ -36,7 +55,7 @@ def test_an_act_has_the_address_of_its_client_or_else_the_host(admin_client):
     assert "admin, 10.0.3.7" in admin_client.get(url("auditentry")).text
 
 
-def test_the_file_has_all_that_match_and_no_formula(admin_client):
+def test_the_csv_has_all_matching_entries_and_escapes_formulas(admin_client):
     entries = AuditEntry.objects.bulk_create(
         AuditEntry(actor="anna", act="pause queue", subject="a", reason="=1+1")
         for _ in range(1_001)
@@ -50,11 +69,11 @@ def test_the_file_has_all_that_match_and_no_formula(admin_client):
     assert rows[0]["reason"] == "'=1+1"
 
 
-def test_the_file_needs_the_right_to_see_the_log(client_of):
+def test_the_csv_needs_the_permission_to_view_the_log(client_of):
     assert client_of("view_activejob").get(url("auditentry"), {"csv": 1}).status_code == 403
 
 
-def test_a_bulk_act_is_found_by_a_job_and_its_file_says_what_was_done(admin_client):
+def test_a_bulk_action_is_found_by_job_id_and_exported_with_its_actual_count(admin_client):
     job = factories.pending_job()
     act = bulk.ask(None, "cancel", UnfinishedFilter(), reason="Wrong file.", total=12)
     bulk.work_on(act.pk)

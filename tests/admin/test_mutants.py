@@ -1,4 +1,4 @@
-"""The list of the admin's mutants fits the code. ``make mutants`` runs them."""
+"""The admin's mutants match the code. ``make mutants`` runs them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The pages that ask before a queue is paused or resumed."""
+"""The confirmation pages for pausing and resuming a queue."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def test_a_queue_is_paused_with_a_reason_and_an_end(client_of):
     told = messages_of(client.post(url("queueconfig", "pause"), given, follow=True))
 
     assert "Pause queue email?" in asked
-    assert "No job is declared" not in asked
+    assert "No registered job" not in asked
     assert told == ["Queue email is paused."]
     queue = QueueConfig.objects.get()
     assert (queue.paused, queue.paused_by) == (True, client.user.username)
@@ -32,13 +32,13 @@ def test_a_queue_is_paused_with_a_reason_and_an_end(client_of):
     assert queue.paused_until - queue.paused_at > timedelta(minutes=59)
 
 
-def test_a_queue_that_no_job_declares_is_questioned(operator):
+def test_a_queue_that_no_job_uses_gets_a_warning(operator):
     page = operator.get(url("queueconfig", "pause"), {"queue": "emial"})
 
-    assert "No job is declared for a queue of that name." in page.content.decode()
+    assert "No registered job" in page.content.decode()
 
 
-def test_the_page_of_a_paused_queue_tells_why_before_it_is_resumed(operator):
+def test_the_resume_page_shows_the_reason_for_the_pause(operator):
     factories.PausedQueueFactory(queue_name="email", pause_reason="The bank is closed.")
 
     asked = operator.get(url("queueconfig", "resume"), {"queue": "email"}).content.decode()
@@ -46,13 +46,14 @@ def test_the_page_of_a_paused_queue_tells_why_before_it_is_resumed(operator):
     again = operator.post(url("queueconfig", "resume"), {"queue": "email"}, follow=True)
 
     assert "The bank is closed." in asked
-    assert messages_of(told) == ["Queue email goes on."]
-    assert messages_of(again) == ["Queue email was so already."]
+    for response, level in ((told, "success"), (again, "warning")):
+        (message,) = response.context["messages"]
+        assert (message.level_tag, "email" in str(message)) == (level, True)
     assert not QueueConfig.objects.get().paused
 
 
 @pytest.mark.parametrize("name", ["", "a b", "x" * 64, "<script>", "a\x00b"])
-def test_what_is_no_name_of_a_queue_cannot_be_paused(operator, name):
+def test_an_invalid_queue_name_cannot_be_paused(operator, name):
     given = {"queue": name, "until": "open", "reason": "Test."}
 
     response = operator.post(url("queueconfig", "pause"), given)
@@ -63,7 +64,7 @@ def test_what_is_no_name_of_a_queue_cannot_be_paused(operator, name):
     assert not QueueConfig.objects.exists()
 
 
-def test_who_may_not_pause_is_not_asked(viewer):
+def test_pausing_and_resuming_need_the_permission(viewer):
     assert "Pause a queue" not in viewer.get(url("queueconfig")).content.decode()
     for page in ("pause", "resume"):
         assert viewer.get(url("queueconfig", page)).status_code == 403

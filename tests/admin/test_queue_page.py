@@ -15,7 +15,7 @@ from .conftest import url
 pytestmark = pytest.mark.django_db
 
 
-def test_a_paused_queue_tells_why_and_what_is_pending(operator):
+def test_a_paused_queue_shows_the_reason_and_its_pending_jobs(operator):
     due = factories.server_now() - timedelta(hours=1)
     factories.pending_jobs(2, queue_name="email", tenant_id=7, scheduled_at=due)
     factories.JobWorkerFactory(queues=["email", "bulk"])
@@ -27,28 +27,28 @@ def test_a_paused_queue_tells_why_and_what_is_pending(operator):
     assert "The templates are being migrated." in text
     assert f"{url('queueconfig', 'resume')}?queue=email" in text
     assert response.context["row"].is_late
-    (server,) = response.context["servers"]
-    assert server.others == "bulk"
+    (worker,) = response.context["workers"]
+    assert worker.others == "bulk"
     (line,) = response.context["pending"]
     assert (line.found.jobs, line.tenants) == (2, [(7, 2)])
 
 
 def test_a_queue_without_a_row_can_be_given_a_target(operator):
-    address = url("queueconfig", "change", "exports")
+    page = url("queueconfig", "change", "exports")
 
-    operator.post(address, {"target": "15 min", "priority_aging": ""})
+    operator.post(page, {"target": "15 min", "priority_aging": ""})
 
     assert QueueConfig.objects.get(pk="exports").target == timedelta(minutes=15)
     assert AuditEntry.objects.filter(subject="exports").exists()
-    assert 'value="15 min"' in operator.get(address).content.decode()
+    assert 'value="15 min"' in operator.get(page).content.decode()
 
 
-def test_who_may_only_look_changes_nothing(viewer):
-    address = url("queueconfig", "change", "email")
+def test_a_viewer_cannot_change_the_settings(viewer):
+    page = url("queueconfig", "change", "email")
 
-    assert b"<form method" not in viewer.get(address).content.split(b'id="pgjobs"')[1]
-    assert viewer.post(address, {"target": "1 s"}).status_code == 403
+    assert b"<form method" not in viewer.get(page).content.split(b'id="pgjobs"')[1]
+    assert viewer.post(page, {"target": "1 s"}).status_code == 403
 
 
-def test_no_queue_has_an_impossible_name(operator):
+def test_an_invalid_queue_name_is_not_found(operator):
     assert operator.get(url("queueconfig", "change", "a b")).status_code == 404

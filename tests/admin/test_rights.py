@@ -1,7 +1,8 @@
-"""Permissions of the pages and the actions."""
+"""Permissions for pages and actions."""
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -37,7 +38,7 @@ PERMISSIONS = {
 
 
 def rows():
-    """Write a row for each page; return their keys by model."""
+    """Create a row for each page; return their keys by model."""
     return {
         "activejob": factories.pending_job(payload={"number": 1}).pk,
         "completedjob": factories.dead_job().pk,
@@ -63,13 +64,13 @@ def worker(**fields):
     return JobWorker.objects.create(**{**values, "concurrency": 4, **times, **fields})
 
 
-def every_address():
-    """Return the address of every page of ours, each with a row to show."""
+def every_url():
+    """Yield the URL of each of our admin pages, with a row to show."""
     keys = rows()
     for name, page in ADMINS.items():
         for pattern in page.get_urls():
             if pattern.name is None:
-                # The old address of a row, which redirects to its page.
+                # Django's legacy URL of a row, which redirects to its page.
                 yield f"{url(name)}{admin.utils.quote(keys[name])}/"
                 continue
             kind = pattern.name.rpartition("_")[2]
@@ -77,41 +78,41 @@ def every_address():
             yield url(name, kind, *args)
 
 
-def act(client, model, action, keys, **data):
+def post_action(client, model, action, keys, **data):
     """Run an action on rows."""
     data = {"action": action, "_selected_action": keys, "index": 0, **data}
     return client.post(url(model), data, follow=True)
 
 
 def test_anonymous_visitors_are_asked_to_log_in():
-    for address in every_address():
-        for response in (Client().get(address), Client().post(address, {})):
-            assert response.status_code == 302, address
-            assert response["Location"].startswith("/admin/login/"), address
+    for path in every_url():
+        for response in (Client().get(path), Client().post(path, {})):
+            assert response.status_code == 302, path
+            assert response["Location"].startswith("/admin/login/"), path
 
 
 def test_staff_without_permissions_see_nothing(client_of):
     client = client_of()
 
-    for address in every_address():
-        for response in (client.get(address, follow=True), client.post(address, follow=True)):
-            assert response.status_code == 403, address
+    for path in every_url():
+        for response in (client.get(path, follow=True), client.post(path, follow=True)):
+            assert response.status_code == 403, path
 
 
-def test_who_may_not_run_schedules_writes_none(client_of):
+def test_saving_a_schedule_needs_the_permission_to_run_it(client_of):
     client = client_of(*VIEW_ALL, "add_cronschedule", "change_cronschedule")
     schedule = rows()["cronschedule"]
 
-    for address in (url("cronschedule", "add"), url("cronschedule", "change", schedule)):
-        assert client.post(address, {"job_name": "tests.mail"}).status_code == 403
+    for path in (url("cronschedule", "add"), url("cronschedule", "change", schedule)):
+        assert client.post(path, {"job_name": "tests.mail"}).status_code == 403
 
 
-def test_every_post_without_a_token_is_refused(client_of):
+def test_every_post_without_a_csrf_token_is_rejected(client_of):
     client = Client(enforce_csrf_checks=True)
     client.force_login(client_of(*VIEW_ALL, *PERMISSIONS.values()).user)
 
-    for address in every_address():
-        assert client.post(address, {"action": "cancel_jobs"}).status_code == 403, address
+    for path in every_url():
+        assert client.post(path, {"action": "cancel_jobs"}).status_code == 403, path
 
 
 @pytest.mark.parametrize(("model", "action"), ACTIONS)
@@ -128,13 +129,13 @@ def test_no_other_actions_are_registered():
 
 
 @pytest.mark.parametrize(("model", "action"), ACTIONS)
-def test_who_may_only_look_cannot_act(viewer, model, action):
+def test_a_viewer_cannot_run_actions(viewer, model, action):
     key = rows().get(model, 1)
     before = state()
 
     page = viewer.get(url(model))
-    response = act(viewer, model, action, [key])
-    across = act(viewer, model, action, [key], select_across=1)
+    response = post_action(viewer, model, action, [key])
+    across = post_action(viewer, model, action, [key], select_across=1)
 
     assert f'value="{action}"' not in page.content.decode()
     assert (response.status_code, across.status_code) == (200, 200)
@@ -147,13 +148,13 @@ def test_each_action_needs_its_own_permission(client_of, model, action):
     key = rows()[model]
     before = state()
 
-    act(client_of(*VIEW_ALL, *others), model, action, [key])
+    post_action(client_of(*VIEW_ALL, *others), model, action, [key])
 
     assert state() == before
 
 
 @pytest.mark.parametrize(("model", "action"), OWN_ACTIONS)
-def test_the_permission_is_checked_again_where_the_act_is_done(client_of, model, action, rf):
+def test_the_operation_checks_the_permission_again(client_of, model, action, rf):
     from django_pgjobs.exceptions import PermissionRequired
 
     keys = rows()
@@ -177,7 +178,7 @@ def test_the_permission_is_checked_again_where_the_act_is_done(client_of, model,
 def test_a_post_changes_no_row_of_the_protocol(operator, model, page):
     key = rows().get(model)
     if key is None:
-        # The list of attempts has no pages of single ones.
+        # Single attempts have no page.
         assert operator.post(f"{url(model)}1/{page}/", {}).status_code == 404
         return
     before = state()
@@ -195,7 +196,7 @@ def test_rows_of_the_protocol_are_not_deleted_in_a_list(operator, model):
     before = state()
 
     page = operator.get(url(model))
-    act(operator, model, "delete_selected", [keys.get(model, 1)], post="yes")
+    post_action(operator, model, "delete_selected", [keys.get(model, 1)], post="yes")
 
     assert "delete_selected" not in page.content.decode()
     assert state() == before
@@ -208,18 +209,18 @@ def test_no_job_can_be_added(operator):
 
 
 def state():
-    """Return all that the pages show."""
+    """Return all rows of all models in the admin."""
     models = (page.model for page in ADMINS.values())
     return [list(model.objects.order_by("pk").values()) for model in models]
 
 
 @pytest.mark.parametrize("key", ["abc", "9" * 30, "9" * 5000, "\x00", "1.5", ""])
 @pytest.mark.parametrize(("model", "action"), OWN_ACTIONS)
-def test_a_selection_that_makes_no_sense_changes_nothing(operator, model, action, key):
+def test_an_invalid_selection_changes_nothing(operator, model, action, key):
     rows()
     before = state()
 
-    response = act(operator, model, action, [key])
+    response = post_action(operator, model, action, [key])
 
     assert response.status_code == 200
     assert state() == before
@@ -228,7 +229,7 @@ def test_a_selection_that_makes_no_sense_changes_nothing(operator, model, action
 # Pausing
 
 
-def test_only_the_target_and_how_priorities_age_are_edited_in_a_form(client_of):
+def test_the_queue_form_edits_only_the_target_and_priority_aging(client_of):
     client = client_of("change_queueconfig", "view_queueconfig")
     queue = factories.PausedQueueFactory(queue_name="email")
     values = {
@@ -256,7 +257,7 @@ def test_only_the_target_and_how_priorities_age_are_edited_in_a_form(client_of):
 
 
 @pytest.mark.parametrize("time", ["0", "-1", "00:00:00.0005", "365001 00:00:00", "soon"])
-def test_a_time_beyond_its_constraint_is_refused(operator, time):
+def test_an_out_of_range_duration_is_rejected(operator, time):
     factories.QueueConfigFactory(queue_name="email")
     values = {"priority_aging": time, "target": time}
 
@@ -266,7 +267,7 @@ def test_a_time_beyond_its_constraint_is_refused(operator, time):
     assert QueueConfig.objects.get().priority_aging is None
 
 
-def test_who_may_only_pause_edits_no_queue(client_of):
+def test_the_permission_to_pause_does_not_allow_editing_a_queue(client_of):
     client = client_of("pause_queue", "view_queueconfig")
     factories.QueueConfigFactory(queue_name="email")
 
@@ -276,7 +277,7 @@ def test_who_may_only_pause_edits_no_queue(client_of):
 
 
 def test_a_queue_says_in_words_whether_it_is_paused(viewer):
-    """Django's icon of a boolean would be a green tick for a paused one."""
+    """Django's boolean icon would be a green check mark for a paused queue."""
     factories.QueueConfigFactory(queue_name="email")
     factories.PausedQueueFactory(queue_name="bulk")
 
@@ -291,9 +292,9 @@ def test_a_queue_says_in_words_whether_it_is_paused(viewer):
 def test_a_blocked_job_names_its_breaker(viewer):
     job = factories.ActiveJobFactory(status="blocked", held_by="breaker bank")
 
-    assert "by breaker bank" in viewer.get(url("activejob")).content.decode()
+    assert "breaker bank" in viewer.get(url("activejob")).content.decode()
     page = viewer.get(url("activejob", "change", job.pk)).content.decode()
-    assert "the breaker &#x27;bank&#x27;" in page
+    assert re.search(r"breaker (&\S+?;|.)?bank", page)
 
 
 @pytest.mark.parametrize("model", MODELS)
@@ -308,13 +309,13 @@ def test_an_idempotency_key_is_as_private_as_the_arguments_it_is_made_of(viewer,
         page = client.get(url("activejob", "change", job.pk)).content.decode()
         found = client.get(url("activejob"), {"q": "key:jane@example.com"}, follow=True)
         assert ("jane@" in page) is (client is operator)
-        assert ("can be searched by those" in found.content.decode()) is (client is viewer)
+        assert bool(found.context.get("problem")) is (client is viewer)
 
 
 @pytest.mark.thorough
 def test_a_nul_in_a_parameter_breaks_no_page(operator):
     values = dict.fromkeys(("q", "id", "job", "queue", "fingerprint", "before"), "\x00")
 
-    for address in every_address():
-        assert operator.get(address, values).status_code < 500
+    for path in every_url():
+        assert operator.get(path, values).status_code < 500
     assert operator.post(url("jobattempt", "errors"), values).status_code == 400

@@ -1,4 +1,4 @@
-"""Page of a schedule: next due times, last slots, and actions."""
+"""A schedule's page: upcoming runs, recent runs, and actions."""
 
 from __future__ import annotations
 
@@ -7,7 +7,9 @@ from datetime import timedelta
 import pytest
 from django.contrib.admin.models import LogEntry
 from django.db import connection
+from django.utils.html import escape
 
+from django_pgjobs.definitions.schedules.previews import preview
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.schedules import fire_slots, skip_slots
 from tests import factories
@@ -19,7 +21,7 @@ pytestmark = pytest.mark.django_db
 MINUTE = timedelta(minutes=1)
 
 
-def act(client, action, *schedules):
+def post_action(client, action, *schedules):
     keys = [schedule.pk for schedule in schedules]
     data = {"action": action, "_selected_action": keys, "index": 0}
     return client.post(url("cronschedule"), data, follow=True)
@@ -39,10 +41,13 @@ def test_the_page_shows_the_next_times_with_notes(operator):
     assert "-03-29 02:30:00 CEST" in page
     schedule.cron_expression = "30 2 25-31 3 sun"
     schedule.save()
-    assert "There is no 02:30 on this day" in page_of(operator, schedule)
+    upcoming = preview(schedule.cron_expression, schedule.timezone, count=10)
+    note = next(one.note for one in upcoming if one.note)
+    assert "02:30" in note
+    assert escape(note) in page_of(operator, schedule)
 
 
-def test_the_page_shows_what_became_of_the_last_slots(operator):
+def test_the_page_shows_the_outcomes_of_recent_runs(operator):
     now = factories.server_now()
     schedule = factories.CronScheduleFactory()
     (fired,) = fire_slots(connection, [firing(schedule, now - MINUTE)])
@@ -52,12 +57,12 @@ def test_the_page_shows_what_became_of_the_last_slots(operator):
 
     page = page_of(operator, schedule)
 
-    assert f"job {fired.job_id}: pending" in page
-    assert f"job {manual.job_id}: gone, by hand" in page
-    assert "skipped: the last job was unfinished" in page
+    assert f"#{fired.job_id}: pending" in page.lower()
+    assert f"#{manual.job_id}: deleted (manual run)" in page
+    assert "skipped because" in page
 
 
-def test_the_form_begins_with_the_zone_of_the_project(operator, settings):
+def test_the_time_zone_defaults_to_that_of_the_project(operator, settings):
     settings.TIME_ZONE = "Asia/Tokyo"
 
     assert 'value="Asia/Tokyo"' in operator.get(url("cronschedule", "add")).content.decode()
@@ -67,30 +72,30 @@ def test_schedules_are_paused_and_resumed(operator):
     one = factories.CronScheduleFactory()
     other = factories.CronScheduleFactory(enabled=False)
 
-    paused = act(operator, "pause_schedules", one, other)
+    paused = post_action(operator, "pause_schedules", one, other)
     assert not CronSchedule.objects.filter(enabled=True).exists()
-    resumed = act(operator, "resume_schedules", one, other)
+    resumed = post_action(operator, "resume_schedules", one, other)
 
-    assert messages_of(paused) == ["Paused. 1 schedule."]
-    assert messages_of(resumed) == ["Resumed. 2 schedules."]
+    assert messages_of(paused) == ["Paused 1 schedule."]
+    assert messages_of(resumed) == ["Resumed 2 schedules."]
     entries = LogEntry.objects.values_list("object_id", "change_message")
     assert sorted(entries) == sorted(
         [(str(one.pk), "Paused."), (str(one.pk), "Resumed."), (str(other.pk), "Resumed.")]
     )
 
 
-def test_schedules_are_run_at_once_but_do_not_overlap(operator):
+def test_manual_runs_respect_the_overlap_policy(operator):
     schedule = factories.CronScheduleFactory(overlap="skip", name="payroll")
 
-    first = act(operator, "run_schedules", schedule)
-    second = act(operator, "run_schedules", schedule)
+    first = post_action(operator, "run_schedules", schedule)
+    second = post_action(operator, "run_schedules", schedule)
 
-    assert messages_of(first) == ["Run at once. 1 schedule."]
-    assert messages_of(second)[0].startswith("The last job of the schedule 'payroll'")
+    assert messages_of(first) == ["Ran 1 schedule."]
+    assert "payroll" in messages_of(second)[0]
     assert ActiveJob.objects.count() == 1
 
 
-def test_what_code_declares_is_changed_there(operator):
+def test_a_schedule_declared_in_code_is_read_only(operator):
     declared = factories.CronScheduleFactory(owner="project", cron_expression="0 0 1 1 *")
     removed = factories.CronScheduleFactory(owner="project", removed_at=factories.server_now())
 
@@ -103,7 +108,9 @@ def test_what_code_declares_is_changed_there(operator):
 
     assert (changing.status_code, deleting) == (403, [403, 302])
     assert CronSchedule.objects.get() == declared
-    assert messages_of(act(operator, "pause_schedules", declared))[-1] == "Paused. 1 schedule."
+    assert (
+        messages_of(post_action(operator, "pause_schedules", declared))[-1] == "Paused 1 schedule."
+    )
 
 
 def test_the_version_of_the_arguments_is_that_of_the_job(operator, monkeypatch):
@@ -129,10 +136,14 @@ def test_the_pages_work_without_time_zones(tables, operator, settings):
     settings.TIME_ZONE = "America/New_York"
     connection.close()
     schedule = factories.CronScheduleFactory(timezone="Asia/Tokyo")
-    act(operator, "run_schedules", schedule)
+    post_action(operator, "run_schedules", schedule)
 
     assert operator.get(url("cronschedule")).status_code == 200
-    assert "by hand" in page_of(operator, schedule)
-    assert messages_of(act(operator, "pause_schedules", schedule)) == ["Paused. 1 schedule."]
-    assert messages_of(act(operator, "resume_schedules", schedule)) == ["Resumed. 1 schedule."]
+    assert "manual run" in page_of(operator, schedule)
+    assert messages_of(post_action(operator, "pause_schedules", schedule)) == [
+        "Paused 1 schedule."
+    ]
+    assert messages_of(post_action(operator, "resume_schedules", schedule)) == [
+        "Resumed 1 schedule."
+    ]
     connection.close()

@@ -1,7 +1,8 @@
-"""Words for the acts of the audit log, which stores them as programs name them."""
+"""Display labels for the audit log, which stores actions under fixed, untranslated names."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Any, Final
 
@@ -9,11 +10,12 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration.actors import shown
+from ...models import AuditEntry
 
-#: Ids that stand for the subject of an act that has none.
-_IDS_NAMED: Final = 3
+#: The most job ids that are shown in place of a missing subject.
+_IDS_SHOWN: Final = 3
 
-_WORDS: Final[Mapping[str, Any]] = {
+_LABELS: Final = {
     "cancel jobs": gettext_lazy("cancelled jobs"),
     "change limit": gettext_lazy("changed limit"),
     "change priority": gettext_lazy("changed the priority of jobs"),
@@ -27,10 +29,10 @@ _WORDS: Final[Mapping[str, Any]] = {
     "delete schedule": gettext_lazy("deleted schedule"),
     "delete tenant": gettext_lazy("deleted the settings of tenant"),
     "drain worker": gettext_lazy("drained worker"),
-    "erase jobs": gettext_lazy("erased jobs with personal data"),
+    "erase jobs": gettext_lazy("erased personal data in jobs"),
     "erase traces": gettext_lazy("erased personal data outside jobs"),
-    "hold tenant": gettext_lazy("held the jobs of tenant"),
-    "move tenant": gettext_lazy("moved a tenant here:"),
+    "hold tenant": gettext_lazy("put a hold on tenant"),
+    "move tenant": gettext_lazy("moved a tenant to this shard:"),
     "mute error": gettext_lazy("muted error"),
     "open breaker": gettext_lazy("opened breaker"),
     "pause queue": gettext_lazy("paused queue"),
@@ -38,42 +40,58 @@ _WORDS: Final[Mapping[str, Any]] = {
     "probe breaker": gettext_lazy("probed breaker"),
     "purge jobs": gettext_lazy("deleted jobs"),
     "redrive jobs": gettext_lazy("redrove jobs"),
-    "release tenant": gettext_lazy("released the jobs of tenant"),
+    "release tenant": gettext_lazy("released the hold on tenant"),
     "reschedule jobs": gettext_lazy("rescheduled jobs"),
     "resume queue": gettext_lazy("resumed queue"),
     "resume schedule": gettext_lazy("resumed schedule"),
-    "resume worker": gettext_lazy("let worker claim again"),
-    "run jobs of silent worker": gettext_lazy("ran the jobs of silent worker"),
+    "resume worker": gettext_lazy("resumed worker"),
+    "run jobs of silent worker": gettext_lazy("recovered the jobs of unresponsive worker"),
     "run schedule": gettext_lazy("ran schedule"),
-    "set target": gettext_lazy("set the target of queue"),
+    "set target": gettext_lazy("set the target wait time of queue"),
     "stop to cancel jobs": gettext_lazy("stopped cancelling jobs"),
     "stop to purge jobs": gettext_lazy("stopped deleting jobs"),
     "stop to redrive jobs": gettext_lazy("stopped redriving jobs"),
     "stop to reschedule jobs": gettext_lazy("stopped rescheduling jobs"),
     "unmute error": gettext_lazy("unmuted error"),
-    "write schedule": gettext_lazy("wrote schedule"),
+    "write schedule": gettext_lazy("saved schedule"),
+}
+
+#: The actions whose subject is a list of job ids or a filter, with their labels for one job.
+_FOR_ONE_JOB: Final = {
+    "cancel jobs": gettext_lazy("cancelled job"),
+    "change priority": gettext_lazy("changed the priority of job"),
+    "erase jobs": gettext_lazy("erased personal data in job"),
+    "purge jobs": gettext_lazy("deleted job"),
+    "redrive jobs": gettext_lazy("redrove job"),
+    "reschedule jobs": gettext_lazy("rescheduled job"),
 }
 
 
-def in_words(act: str) -> str:
-    """Return an act in the past tense, as in "paused queue"; one that is not known as it is."""
-    return str(_WORDS.get(act, act))
+def label_of(action: str) -> str:
+    """Return an action in the past tense, such as "paused queue". Unknown names are kept."""
+    return str(_LABELS.get(action, action))
 
 
-def sentence_of(entry: Any) -> str:
-    """Return what an entry is about, as in "paused queue email" or "cancelled jobs 17, 18"."""
-    ids = entry.details.get("ids", [])
-    subject = entry.subject or ", ".join(map(str, ids[:_IDS_NAMED]))
+def sentence_of(entry: AuditEntry) -> str:
+    """Describe an entry, such as "paused queue email" or "cancelled jobs #17, #18"."""
+    label, subject = label_of(entry.act), entry.subject
+    if not subject and (ids := entry.details.get("ids")):
+        subject = ", ".join(map(str, ids[:_IDS_SHOWN])) + (" …" if len(ids) > _IDS_SHOWN else "")
     if not subject:
-        return in_words(entry.act)
-    text = _("%(act)s %(subject)s") % {"act": in_words(entry.act), "subject": subject}
-    return f"{text} …" if not entry.subject and len(ids) > _IDS_NAMED else text
+        return label
+    if entry.act.removeprefix("stop to ") in _FOR_ONE_JOB:
+        if subject.isdecimal():
+            label = str(_FOR_ONE_JOB.get(entry.act, label))
+        # Without "#", an id reads like a count.
+        is_ids = subject[0].isdecimal()
+        subject = re.sub(r"\d+", r"#\g<0>", subject) if is_ids else f"({subject})"
+    return _("%(action)s %(subject)s") % {"action": label, "subject": subject}
 
 
 def reason_to_stop(stopped: Mapping[str, Any]) -> str:
-    """Translate why a bulk act was stopped."""
+    """Explain why a bulk action stopped early."""
     if "by" in stopped:
         return _("Stopped by %(actor)s.") % {"actor": shown(stopped["by"])}
     if "dead" in stopped:
-        return _("It stopped when %(dead)d of the first %(of)d had died again.") % stopped
-    return _("It stopped when %(failed)d of %(of)d had failed again.") % stopped
+        return _("Stopped because %(dead)d of the first %(of)d jobs died again.") % stopped
+    return _("Stopped because %(failed)d of %(of)d jobs failed again.") % stopped

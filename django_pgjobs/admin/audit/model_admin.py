@@ -1,10 +1,9 @@
-"""Admin of the audit log: who has done what, and how far bulk acts are."""
+"""The audit log admin, which also shows the progress of bulk actions."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import timedelta
-from operator import itemgetter
 from typing import Any, Final
 
 from django import forms
@@ -26,19 +25,18 @@ from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
 from ...store.administer import Ends, count_ends
-from ...store.bundles import Bundle
-from ..common.base import BIGINT, ReadOnlyAdmin, is_key
+from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
 from ..common.links import address_of, id_in
-from .labels import in_words, sentence_of
+from .labels import label_of, sentence_of
 
-#: Entries on a page.
+#: Entries per page.
 _PAGE: Final = 100
 
-#: From so many of the newest entries the names are taken that one can choose.
-_NAMES_OF: Final = 1_000
+#: The dropdowns offer the users and actions found in this many of the newest entries.
+_CHOICES_FROM: Final = 1_000
 
-#: Ids of jobs that the page of an entry shows.
+#: The most job ids that an entry's page shows.
 _IDS_SHOWN: Final = 100
 
 _PERIODS: Final = {
@@ -47,14 +45,14 @@ _PERIODS: Final = {
 }
 
 _PACE: Final = {
-    "rate": gettext_lazy("Jobs a second"),
+    "rate": gettext_lazy("Jobs per second"),
     "trial": gettext_lazy("Jobs to try first"),
-    "tolerance": gettext_lazy("Share that may fail again"),
+    "tolerance": gettext_lazy("Tolerated failure rate"),
 }
 
 
 class LogForm(forms.Form):
-    """The fields above the log."""
+    """The search and filter fields above the log."""
 
     q = forms.CharField(required=False, max_length=255)
     who = forms.CharField(required=False, max_length=255)
@@ -65,7 +63,7 @@ class LogForm(forms.Form):
     before = forms.IntegerField(required=False, min_value=0, max_value=BIGINT.stop - 1)
 
     def condition(self, *, shows_origins: bool) -> Q:
-        """Return the condition of what was chosen."""
+        """Return the filter that the submitted values describe."""
         given = self.cleaned_data
         condition = Q()
         if given["q"]:
@@ -84,7 +82,7 @@ class LogForm(forms.Form):
 
 
 def _mentioning(text: str) -> Q:
-    """Return the filter of a log search: by subject and reason, and for a number by job id."""
+    """Return a filter that searches subjects and reasons and, for a number, job ids."""
     condition = Q(subject__icontains=text) | Q(reason__icontains=text)
     if (job_id := id_in(text)) is None:
         return condition
@@ -94,37 +92,39 @@ def _mentioning(text: str) -> Q:
 
 @dataclass(frozen=True, slots=True)
 class Progress:
-    """How far a bulk act is.
+    """The progress of a bulk action.
 
     Attributes:
-        act: its row.
-        ends: how the last jobs that it has redriven have fared.
-        time_left: at its rate; None where it has none.
+        outcomes: the outcomes of the jobs that it redrove most recently.
+        time_left: an estimate from its rate limit, or None if it has none.
     """
 
-    act: BulkAct
-    ends: Ends
+    action: BulkAct
+    outcomes: Ends
     time_left: timedelta | None
 
     @property
     def left(self) -> int:
-        """Return how many jobs are still to come."""
-        return max(0, self.act.total - self.act.done - self.act.skipped)
+        """The number of jobs still to be processed."""
+        return max(0, self.action.total - self.action.done - self.action.skipped)
 
     @property
     def failed_percent(self) -> int:
-        """Return the part that has failed again."""
-        return -(-100 * self.ends.failed // max(1, self.act.total))
+        """The percentage of jobs that failed again, rounded up."""
+        return self._percent(self.outcomes.failed)
 
     @property
     def done_percent(self) -> int:
-        """Return the part that is dealt with, without what has failed again."""
-        return max(0, 100 - -(-100 * self.left // max(1, self.act.total)) - self.failed_percent)
+        """The percentage of processed jobs, excluding those that failed again."""
+        return max(0, 100 - self._percent(self.left) - self.failed_percent)
+
+    def _percent(self, jobs: int) -> int:
+        return -(-100 * jobs // max(1, self.action.total))
 
 
 @admin.register(AuditEntry)
 class AuditEntryAdmin(ReadOnlyAdmin):
-    """Acts of operators, the newest first: from the admin, from commands and from Python."""
+    """Actions taken in the admin, by management commands and from Python, newest first."""
 
     def get_urls(self) -> list[URLPattern]:
         """Return the URLs of the log and of its entries."""
@@ -132,19 +132,19 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         return [pattern for pattern in super().get_urls() if pattern.name in names]
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
-        """Return the acts that concern none but the user's tenants."""
+        """Return the entries that concern only the user's tenants."""
         entries = super().get_queryset(request)
         tenants = tenants_of(request.user)
         if tenants is None:
             return entries
-        # An empty list is within everybody's tenants.
+        # An empty list is a subset of any user's tenants, so only its own actor sees that entry.
         own = Q(actor=request.user.get_username()) | ~Q(tenants__within=[])
         return entries.filter(own, tenants__within=sorted(tenants))
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
-        """Show what people have asked for, without the batches of bulk acts."""
+        """Show the log. A bulk action is one entry: its individual batches are left out."""
         if not self.has_view_permission(request):
             raise PermissionDenied
         form = LogForm(request.GET)
@@ -155,28 +155,22 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             wanted = entries.filter(form.condition(shows_origins=shows_origins))
         if "csv" in request.GET:
             return export_log(wanted, shows_origins=shows_origins)
-        bundle = Bundle()
-        newest = bundle.rows(entries.only("actor", "act")[:_NAMES_OF])
-        page = bundle.rows(wanted[: _PAGE + 1])
-        bulks = bundle.rows(BulkAct.objects.filter(pk__in=wanted[:_PAGE].values("pk")))
-        names = {(entry.actor, entry.act) for entry in newest()}
-        found, acts = page(), {act.pk: act for act in bulks()}
-        response: HttpResponse = self.render(
+        names = set(entries.values_list("actor", "act")[:_CHOICES_FROM])
+        found = list(wanted[: _PAGE + 1])
+        bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in found[:_PAGE]])
+        return self.render(
             request,
             "pgjobs/log.html",
-            title=_("Who did what"),
+            title=_("Audit log"),
             parents=(),
             form=form,
             shows_origins=shows_origins,
-            actors=sorted({actor for actor, _act in names}),
-            acts=sorted(
-                ((act, in_words(act)) for act in {act for _actor, act in names}), key=itemgetter(1)
-            ),
+            actors=sorted({actor for actor, _action in names}),
+            actions=sorted({(label_of(action), action) for _actor, action in names}),
             periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
-            rows=[(entry, acts.get(entry.pk)) for entry in found[:_PAGE]],
+            rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
             older=_older(request, found) if len(found) > _PAGE else None,
         )
-        return response
 
     def changeform_view(
         self,
@@ -185,57 +179,47 @@ class AuditEntryAdmin(ReadOnlyAdmin):
         form_url: str = "",
         extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
-        """Show an entry and, of a bulk act, how far it is. A POST stops that."""
+        """Show an entry, with its progress if it is a bulk action. A POST stops the action."""
         if not self.has_view_permission(request):
             raise PermissionDenied
-        entry, act = self._find(request, object_id or "")
+        entry = self.get_object(request, object_id or "")
         if entry is None:
             raise Http404
         if request.method == "POST":
             return self._stop(request, entry)
-        progress = _progress_of(act) if act else None
+        action = BulkAct.objects.filter(pk=entry.pk).first()
         ids = entry.details.get("ids", [])
-        response: HttpResponse = self.render(
+        return self.render(
             request,
             "pgjobs/entry.html",
             title=capfirst(sentence_of(entry)),
             entry=entry,
             shows_origins=_may_see_origins(request),
-            progress=progress,
-            may_stop=act
-            and act.ended_at is None
-            and may(request.user, bulk.KINDS[act.act].permission),
+            progress=_progress_of(action) if action else None,
+            may_stop=action
+            and action.ended_at is None
+            and may(request.user, bulk.KINDS[action.act].permission),
             details=_details_of(entry),
             ids=ids[:_IDS_SHOWN],
             has_more_ids=len(ids) > _IDS_SHOWN,
         )
-        return response
 
-    def _find(self, request: HttpRequest, key: str) -> tuple[Any, Any]:
-        """Return an entry and its bulk act; None for what there is not."""
-        if not is_key(AuditEntry, key):
-            return None, None
-        bundle = Bundle()
-        entry = bundle.first(self.get_queryset(request).filter(pk=key))
-        act = bundle.first(BulkAct.objects.filter(pk=key))
-        return entry(), act()
-
-    def _stop(self, request: HttpRequest, entry: Any) -> HttpResponse:
+    def _stop(self, request: HttpRequest, entry: AuditEntry) -> HttpResponse:
         try:
             is_stopped = bulk.stop(request.user, entry.pk)
         except OperationError as error:
             raise PermissionDenied(str(error)) from None
         if not is_stopped:
-            self.message_user(request, _("It had ended already."), messages.WARNING)
+            self.message_user(request, _("This action had already finished."), messages.WARNING)
         return HttpResponseRedirect(address_of(request, "auditentry", "change", entry.pk))
 
 
 def _may_see_origins(request: HttpRequest) -> bool:
-    """Return whether the user may see hosts and addresses: only an operator of all tenants."""
+    """Return whether the user may see hostnames and IP addresses. That requires all tenants."""
     return tenants_of(request.user) is None
 
 
-def _details_of(entry: Any) -> dict[str, Any]:
+def _details_of(entry: AuditEntry) -> dict[str, Any]:
     """Flatten the details of an audit entry by one level, and leave out its job ids."""
     flat: dict[str, Any] = {}
     for name, value in entry.details.items():
@@ -246,15 +230,16 @@ def _details_of(entry: Any) -> dict[str, Any]:
     return flat
 
 
-def _older(request: HttpRequest, found: list[Any]) -> str:
+def _older(request: HttpRequest, found: list[AuditEntry]) -> str:
     query = request.GET.copy()
     query["before"] = str(found[_PAGE - 1].pk)
     return f"?{query.urlencode()}"
 
 
-def _progress_of(act: Any) -> Progress:
+def _progress_of(action: BulkAct) -> Progress:
     connection = connections[get_settings().database]
-    ends = count_ends(connection, act.watched, since=act.asked_at) if act.watched else Ends()
-    left = act.total - act.done - act.skipped
-    is_timed = act.rate and act.ended_at is None and left > 0
-    return Progress(act, ends, timedelta(seconds=left / act.rate) if is_timed else None)
+    watched = action.watched
+    outcomes = count_ends(connection, watched, since=action.asked_at) if watched else Ends()
+    left = action.total - action.done - action.skipped
+    is_timed = action.rate and action.ended_at is None and left > 0
+    return Progress(action, outcomes, timedelta(seconds=left / action.rate) if is_timed else None)

@@ -1,1 +1,1 @@
-"""Confirmation pages: they show what an action will do and ask for a reason."""
+"""Confirmation pages, which show what an action will do and ask for a reason."""

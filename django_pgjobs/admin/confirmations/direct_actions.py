@@ -1,7 +1,7 @@
 """Admin actions that a script or a project's own form posts to a list, without a confirmation.
 
-They take Django's fields ``action`` and ``_selected_action``. The lists do not offer them: their
-buttons lead to confirmation pages.
+They take Django's ``action`` and ``_selected_action`` fields. The lists themselves do not offer
+these actions: their buttons lead to confirmation pages.
 """
 
 from __future__ import annotations
@@ -15,22 +15,22 @@ from django.core.exceptions import PermissionDenied
 from django.http import HttpRequest, HttpResponseRedirect
 from django.utils.translation import gettext as _
 
-from ...administration.actors import may
+from ...administration.actors import User, may
 from ...shards import on_shard
 from ..common.base import GuardedAdmin, is_key
 
 
 class DirectAction(NamedTuple):
-    """The permission of an action, and a function of the user and the selected primary keys."""
+    """An action's permission, and a function that takes the user and the selected primary keys."""
 
     permission: str
-    run: Callable[[Any, list[Any]], object]
+    run: Callable[[User, list[Any]], object]
 
 
-def for_each(operation: Callable[[Any, Any], object]) -> Callable[[Any, list[Any]], None]:
+def for_each(operation: Callable[[User, Any], object]) -> Callable[[User, list[Any]], None]:
     """Return a function that calls an operation for each key, on all shards."""
 
-    def run(user: Any, keys: list[Any]) -> None:
+    def run(user: User, keys: list[Any]) -> None:
         with on_shard(None):
             for key in keys:
                 operation(user, key)

@@ -1,4 +1,4 @@
-"""Progress of a batch: its parts, the time that is left, and a graph of its steps."""
+"""A batch's progress: its job counts, the estimated time left, and a graph of its steps."""
 
 from __future__ import annotations
 
@@ -15,71 +15,71 @@ from ...observability.durations import duration
 from ...states import JobStatus
 from ...store.monitoring.lists import BatchRow, StepRow
 
-#: Pixels of a step in the graph, and from one to the next.
+#: The size of a step's box in the graph and the grid spacing, in pixels.
 _WIDTH: Final = 190
 _HEIGHT: Final = 44
 _COLUMN: Final = 250
 _ROW: Final = 58
 
-#: A graph of more steps tells nothing.
+#: A graph with more steps is unreadable.
 _STEPS_AT_MOST: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
 class BatchLine:
-    """A batch as the pages show it."""
+    """A batch, with the values that the templates show."""
 
     row: BatchRow
 
     @property
     def name(self) -> str:
-        """Its name, or else its id."""
+        """The batch's name, or its id if it has none."""
         return self.row.name or str(self.row.id)
 
     @property
     def total(self) -> int:
-        """How many members it has by now."""
-        return self.row.unfinished + self.ended
+        """The number of jobs in the batch so far."""
+        return self.row.unfinished + self.finished
 
     @property
-    def ended(self) -> int:
-        """How many of them have ended."""
+    def finished(self) -> int:
+        """The number of jobs in a final state."""
         return self.row.completed + self.row.dead + self.row.cancelled
 
     @property
     def done(self) -> float:
-        """Which part has been completed, from 0 to 1."""
+        """The share of completed jobs, from 0 to 1."""
         return self.row.completed / max(1, self.total)
 
     @property
     def failed(self) -> float:
-        """Which part is dead or cancelled, from 0 to 1."""
+        """The share of dead and cancelled jobs, from 0 to 1."""
         return (self.row.dead + self.row.cancelled) / max(1, self.total)
 
     @property
     def time_left(self) -> timedelta | None:
-        """How long it takes at the pace so far; None while nobody can tell."""
-        if not self.ended or self.row.paused or not self.row.unfinished:
+        """The time left at the average rate so far, or None if it cannot be estimated."""
+        if not self.finished or self.row.paused or not self.row.unfinished:
             return None
-        return (timezone.now() - self.row.created_at) / self.ended * self.row.unfinished
+        return (timezone.now() - self.row.created_at) / self.finished * self.row.unfinished
 
     @property
     def took(self) -> timedelta | None:
-        """From its creation to its end; None while it is unfinished."""
+        """The time from creation until the last job finished, or None while unfinished."""
         last = self.row.last_at
         return None if self.row.unfinished or last is None else last - self.row.created_at
 
     @property
     def then(self) -> str:
-        """The jobs that run when it has ended, each with its condition."""
+        """The callbacks and their conditions, as one string."""
         return "; ".join(text for _id, _status, text in self.callbacks)
 
     @property
     def callbacks(self) -> list[tuple[int, JobStatus, str]]:
         """The callbacks of the batch: id, status, and name with condition."""
         conditions = {
-            "success": _("%(job)s, if none fails"),
-            "failure": _("%(job)s, if one fails"),
+            "success": _("%(job)s, if no job fails"),
+            "failure": _("%(job)s, if any job fails"),
         }
         row = self.row
         jobs = zip(row.then_ids, row.then_statuses, row.then_names, row.then_wants, strict=True)
@@ -91,20 +91,20 @@ class BatchLine:
 
 @dataclass(frozen=True, slots=True)
 class StepLine:
-    """A step as the page shows it."""
+    """A step: the jobs in a batch that have the same job name."""
 
     row: StepRow
     batch_id: int
 
     @property
     def total(self) -> int:
-        """How many jobs it has by now."""
+        """The number of jobs in the step so far."""
         row = self.row
         return row.waiting + row.running + row.completed + row.dead + row.cancelled
 
     @property
     def state(self) -> str:
-        """The state that says most about it."""
+        """The job status that best summarizes the step."""
         row = self.row
         if row.running:
             return "running"
@@ -116,10 +116,10 @@ class StepLine:
 
     @property
     def text(self) -> str:
-        """How far it has come."""
+        """The step's progress, as text."""
         row = self.row
         if row.waiting == self.total:
-            return _("waits")
+            return _("waiting")
         if row.completed == self.total and row.began_at and row.ended_at:
             return _("completed in %(time)s") % {"time": duration(row.ended_at - row.began_at)}
         return _("%(completed)d of %(total)d completed") % {
@@ -129,13 +129,13 @@ class StepLine:
 
     @property
     def query(self) -> str:
-        """Its jobs in the lists of jobs, as parameters of their addresses."""
+        """The query string that finds the step's jobs in the job list."""
         return urlencode({"q": f'batch:{self.batch_id} job:"{self.row.job_name}"'})
 
 
 @dataclass(frozen=True, slots=True)
 class StepBox:
-    """A step in the graph: where it stands, and what it says."""
+    """A step's position and labels in the graph."""
 
     x: int
     y: int
@@ -146,7 +146,7 @@ class StepBox:
 
 @dataclass(frozen=True, slots=True)
 class StepGraph:
-    """The steps of a batch from left to right, and a line from each to those that wait for it."""
+    """A batch's steps from left to right, with a line from each step to its dependents."""
 
     width: int
     height: int
@@ -155,34 +155,36 @@ class StepGraph:
 
 
 def draw_steps(steps: Sequence[StepLine]) -> StepGraph | None:
-    """Return the graph; None where no step waits for another, or there are too many."""
+    """Lay out the graph. Return None if the steps have no dependencies or are too many."""
     rows = [step.row for step in steps]
     if len(rows) > _STEPS_AT_MOST or not any(row.waits_for for row in rows):
         return None
     columns = _columns_of(rows)
-    places: dict[str, tuple[int, int]] = {}
+    positions: dict[str, tuple[int, int]] = {}
     for name, column in columns.items():
-        above = sum(columns[other] == column for other in places)
-        places[name] = (column * _COLUMN + 1, above * _ROW + 1)
+        above = sum(columns[other] == column for other in positions)
+        positions[name] = (column * _COLUMN + 1, above * _ROW + 1)
     lines = [
-        _line(places[parent], places[row.job_name])
+        _line(positions[parent], positions[row.job_name])
         for row in rows
         for parent in row.waits_for
-        if parent in places and parent != row.job_name
+        if parent in positions and parent != row.job_name
     ]
     boxes = [
-        StepBox(*places[step.row.job_name], _last_part(step.row.job_name), step.text, step.state)
+        StepBox(
+            *positions[step.row.job_name], _last_part(step.row.job_name), step.text, step.state
+        )
         for step in steps
     ]
-    width = max(x for x, _y in places.values()) + _WIDTH + 1
-    return StepGraph(width, max(y for _x, y in places.values()) + _HEIGHT + 1, boxes, lines)
+    width = max(x for x, _y in positions.values()) + _WIDTH + 1
+    return StepGraph(width, max(y for _x, y in positions.values()) + _HEIGHT + 1, boxes, lines)
 
 
 def _columns_of(steps: Sequence[StepRow]) -> dict[str, int]:
-    """Return the column of each step: behind all that it waits for."""
+    """Return each step's column, which is to the right of all the steps it depends on."""
     columns = {step.job_name: 0 for step in steps}
-    # Steps come in the order in which they were enqueued, so that parents are placed first. A job
-    # that waits for others of its own name stands beside them.
+    # Steps are in enqueue order, so parents are placed first. A step that depends on its own
+    # job name stays in the first column.
     for step in steps:
         before = [columns[name] for name in step.waits_for if name in columns]
         if step.waits_for and before and step.job_name not in step.waits_for:

@@ -1,4 +1,4 @@
-"""Admin of circuit breakers: open, close and probe them. The page of limits lists them."""
+"""The circuit breaker admin: open, close and probe. Breakers are listed on the limits page."""
 
 from __future__ import annotations
 
@@ -11,65 +11,66 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import operations
-from ...administration.actors import may
+from ...administration.actors import User, may
 from ...administration.probes import probe_breaker
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
 from ..common.base import ReadOnlyAdmin
 from ..common.columns import moment
 from ..common.lists import ListPage
+from ..confirmations.base import Prompt, RowConfirmation
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
-from ..confirmations.single import Asked, Question
-from .limits import read_holds
+from .limits import read_gates
 
 
-def _ask_open(breaker: Breaker) -> Asked:
-    return Asked(
-        title=_("Open the breaker %(name)s?") % {"name": breaker.name},
-        sentences=(
-            _("None of its jobs is claimed until somebody closes it: %(jobs)s.")
-            % {"jobs": ", ".join(breaker.job_names)},
-        ),
-        button=_("Open it"),
-        is_dangerous=True,
+def _open_prompt(breaker: Breaker) -> Prompt:
+    effect = _("These jobs will be blocked until the breaker is closed manually: %(jobs)s.")
+    return Prompt(
+        title=_("Open breaker %(name)s?") % {"name": breaker.name},
+        paragraphs=[effect % {"jobs": ", ".join(breaker.job_names)}],
+        button=_("Open breaker"),
     )
 
 
-def _open(user: Any, breaker: Breaker, reason: str) -> str:
+def _open(user: User, breaker: Breaker, reason: str) -> str:
     operations.open_breaker(user, breaker.pk, reason=reason)
-    return _("The breaker %(name)s is open.") % {"name": breaker.name}
+    return _("Breaker %(name)s is open.") % {"name": breaker.name}
 
 
-def _ask_close(breaker: Breaker) -> Asked:
-    return Asked(
-        title=_("Close the breaker %(name)s?") % {"name": breaker.name},
-        sentences=(
-            _("All the jobs that it holds back run as fast as the workers can."),
-            _("To find out whether that goes well, probe it instead: it lets some through first."),
-        ),
-        button=_("Close it"),
+def _close_prompt(breaker: Breaker) -> Prompt:
+    return Prompt(
+        title=_("Close breaker %(name)s?") % {"name": breaker.name},
+        paragraphs=[
+            _("All jobs that it blocks will start as fast as the workers can take them."),
+            _("To test the service first, probe the breaker instead. That runs only a few jobs."),
+        ],
+        button=_("Close breaker"),
     )
 
 
-def _close(user: Any, breaker: Breaker, reason: str) -> str:
+def _close(user: User, breaker: Breaker, reason: str) -> str:
     operations.close_breaker(user, breaker.pk, reason=reason)
-    return _("The breaker %(name)s is closed.") % {"name": breaker.name}
+    return _("Breaker %(name)s is closed.") % {"name": breaker.name}
 
 
-OPEN: Final = Question(
-    name="open", permission=operations.MANAGE_BREAKER, describe=_ask_open, act=_open
+OPEN: Final = RowConfirmation(
+    name="open",
+    permission=operations.MANAGE_BREAKER,
+    prompt=_open_prompt,
+    run=_open,
+    is_dangerous=True,
 )
-CLOSE: Final = Question(
-    name="close", permission=operations.MANAGE_BREAKER, describe=_ask_close, act=_close
+CLOSE: Final = RowConfirmation(
+    name="close", permission=operations.MANAGE_BREAKER, prompt=_close_prompt, run=_close
 )
 
 
 @admin.register(Breaker)
 class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
-    """The breakers that jobs declare, with their state and its reason."""
+    """The circuit breakers that jobs declare, with their state and the reason for it."""
 
     list_template = "pgjobs/limits.html"
-    read = read_holds
+    read = read_gates
     pages = (OPEN.page, CLOSE.page)
     actions = ("probe_breakers",)
     direct_actions: ClassVar[Any] = {
@@ -92,13 +93,13 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
     )
 
     changed = moment("changed_at", gettext_lazy("changed at"))
-    retry = moment("retry_at", gettext_lazy("probes from"))
+    retry = moment("retry_at", gettext_lazy("next probe"))
 
     @admin.display(description=gettext_lazy("jobs"))
     def jobs_text(self, breaker: Breaker) -> str:
-        """Return the names of the jobs; of a key, whose it is."""
+        """Return the job names or, for one key of a keyed breaker, its parent breaker."""
         if breaker.keyed_by is not None:
-            return _("Those of %(breaker)s with this key") % {"breaker": breaker.keyed_by}
+            return _("Jobs of %(breaker)s with this key") % {"breaker": breaker.keyed_by}
         return ", ".join(breaker.job_names)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
@@ -106,8 +107,8 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
         return may(request.user, operations.MANAGE_BREAKER)
 
     @admin.action(description=gettext_lazy("Probe selected breakers"), permissions=["manage"])
-    def probe_breakers(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        """Let some jobs of open breakers through now."""
+    def probe_breakers(self, request: HttpRequest, queryset: models.QuerySet[Breaker]) -> None:
+        """Let a few jobs through each open breaker now."""
         for breaker in queryset:
             try:
                 probe_breaker(request.user, breaker.pk)
@@ -116,5 +117,5 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
             except OperationError as error:
                 self.message_user(request, str(error), messages.WARNING)
             else:
-                text = _("The breaker %(name)s lets some jobs through.") % {"name": breaker.name}
+                text = _("Breaker %(name)s now lets a few jobs through.") % {"name": breaker.name}
                 self.message_user(request, text, messages.SUCCESS)

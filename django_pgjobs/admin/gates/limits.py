@@ -1,10 +1,10 @@
-"""Admin of what holds jobs back: circuit breakers, and limits with their keys, on one page."""
+"""The limit admin, and the page that lists circuit breakers and limits together."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django import forms
 from django.contrib import admin
@@ -19,30 +19,32 @@ from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_settings
 from ...models import Breaker, Limit, Quota
 from ...observability.durations import duration
-from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ...store.monitoring.gates import count_held
+from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
 from ..common.base import ConfigAdmin
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
 from ..common.timeouts import in_time
 
-#: Jobs that are held back are counted no further.
+if TYPE_CHECKING:
+    from django.utils.functional import _StrOrPromise
+
+#: Counts of blocked jobs stop here.
 COUNT_AT_MOST: Final = 10_000
 
-#: Keys of limits that are looked at, and shown.
-_WALKED: Final = 1_000
+#: The most keys of limits that are scanned, and the most that are shown.
+_SCANNED: Final = 1_000
 _SHOWN: Final = 100
 
 
 @dataclass(frozen=True, slots=True)
 class BreakerLine:
-    """A breaker as the page shows it.
+    """A row of the breaker table.
 
     Attributes:
-        breaker: its row.
-        job_names: of the jobs behind it, or behind the breaker that it is a key of.
-        held: jobs that it holds back.
-        chart: how calls behind it have ended in the last hour; None without any.
+        job_names: the jobs behind the breaker or, for a key, behind its parent.
+        held: the number of jobs that it blocks.
+        chart: successes and failures in the last hour; None if there were no calls.
     """
 
     breaker: Breaker
@@ -53,26 +55,15 @@ class BreakerLine:
 
 @dataclass(frozen=True, slots=True)
 class LimitLine:
-    """A limit or one of its keys as the page shows it.
-
-    Attributes:
-        row: its figures.
-        part: how much of it is used, from 0 to 1.
-        used: the same in words.
-    """
+    """A row of the limit table. ``part`` is the usage from 0 to 1; ``used`` spells it out."""
 
     row: LimitRow
     part: float
     used: str
 
 
-def read_holds(page: Any, request: HttpRequest) -> dict[str, Any]:
-    """Return what holds jobs back, as far as the user may see it.
-
-    Args:
-        page: the admin of limits or of breakers.
-        request: of the user.
-    """
+def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
+    """Return the template context, with the breakers and limits that the user may view."""
     may_see = {
         model: (other := page.admin_site._registry.get(model)) is not None
         and other.has_view_permission(request)
@@ -81,7 +72,7 @@ def read_holds(page: Any, request: HttpRequest) -> dict[str, Any]:
     limits = in_time(_read_limits) if may_see[Limit] else None
     return {
         "title": _("Limits"),
-        "heading": _("What holds jobs back"),
+        "heading": _("Circuit breakers and limits"),
         "breakers": in_time(_read_breakers) if may_see[Breaker] else None,
         "limits": None if limits is None else limits[:_SHOWN],
         "has_more": limits is not None and len(limits) > _SHOWN,
@@ -95,7 +86,7 @@ def read_holds(page: Any, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_breakers() -> list[BreakerLine]:
-    """Return the breakers, those that are not closed first, and the keys that are not closed."""
+    """Return the declared breakers and their keys that are not closed. Closed ones come last."""
     connection = connections[get_settings().database]
     rows = Breaker.objects.filter(Q(keyed_by=None) | ~Q(state=Breaker.State.CLOSED))
     declared = {row.pk: row for row in rows if row.keyed_by is None}
@@ -124,7 +115,7 @@ def _chart(hour: BreakerHour | None) -> Sparkline | None:
 def _read_limits() -> list[LimitLine]:
     rows = list_limits(
         connections[get_settings().database],
-        walked=_WALKED,
+        walked=_SCANNED,
         counted=COUNT_AT_MOST,
         limit=_SHOWN + 1,
     )
@@ -132,10 +123,10 @@ def _read_limits() -> list[LimitLine]:
 
 
 def _line_of(row: LimitRow) -> LimitLine:
-    """Return the table row of a limit: all its bounds in words, and the fullest as a bar."""
+    """Return a limit's table row. The text lists all its bounds; the bar shows the fullest."""
     period = duration(row.period)
     bounds = [
-        (row.inside, row.at_a_time, _("%(used)d of %(most)d at a time")),
+        (row.inside, row.at_a_time, _("%(used)d of %(most)d running")),
         (row.used, row.per_period, _("%(used)d of %(most)d in %(period)s")),
     ]
     parts = [
@@ -147,13 +138,13 @@ def _line_of(row: LimitRow) -> LimitLine:
         if used is not None and most is not None
     ]
     fullest = max((part for part, _text in parts), default=0.0)
-    return LimitLine(row, fullest, ", ".join(text for _part, text in parts) or _("no bound"))
+    return LimitLine(row, fullest, ", ".join(text for _part, text in parts) or _("unlimited"))
 
 
-def _override(label: Any) -> forms.IntegerField:
+def _override(label: _StrOrPromise) -> forms.IntegerField:
     return forms.IntegerField(
         label=label,
-        help_text=gettext_lazy("Empty for what the code declares; 0 lets nothing begin."),
+        help_text=gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs."),
         required=False,
         min_value=0,
         max_value=2**31 - 1,
@@ -161,10 +152,10 @@ def _override(label: Any) -> forms.IntegerField:
 
 
 class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
-    """Form of a limit: the overrides of its declared numbers."""
+    """Overrides the values that the code declares for a limit."""
 
-    at_a_time_override = _override(gettext_lazy("At a time"))
-    per_period_override = _override(gettext_lazy("Per period"))
+    at_a_time_override = _override(gettext_lazy("Concurrency override"))
+    per_period_override = _override(gettext_lazy("Per-period override"))
 
     class Meta:
         model = Limit
@@ -173,11 +164,11 @@ class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
 
 @admin.register(Limit)
 class LimitAdmin(ConfigAdmin, ListPage):
-    """The limits that jobs declare. A change holds for whatever begins from now on."""
+    """The limits that jobs declare. A change applies to jobs that start after it."""
 
     form = LimitForm
     list_template = "pgjobs/limits.html"
-    read = read_holds
+    read = read_gates
     fields: ClassVar[Any] = (
         "name",
         "at_a_time",

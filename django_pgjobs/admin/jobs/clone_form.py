@@ -1,4 +1,4 @@
-"""Form of a clone: a field for each parameter of the handler, checked by its signature."""
+"""The form for cloning a job: one field per handler parameter, validated by the signature."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import inspect
 from typing import Any, Final
 
 from django import forms
+from django.http import QueryDict
 from django.utils.translation import gettext as _
 
 from ...definitions.arguments.encryption import upcast_arguments
@@ -14,36 +15,37 @@ from ...definitions.arguments.typed_text import kinds_of, text_of, value_of
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
+from ...models.jobs import BaseJob
 
-#: Longer texts get several lines.
+#: Longer values get a textarea.
 _LINE: Final = 60
 
 
 class CloneForm(forms.Form):
-    """The arguments of a job, to be changed. ``cleaned_data["arguments"]`` has them by name."""
+    """Edits a job's arguments. ``cleaned_data["arguments"]`` has the result, by name."""
 
     prefix = "arg"
 
-    def __init__(self, job: Any, data: Any = None) -> None:
+    def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
         super().__init__(data)
         self.definition = registry.load(job.job_name)
         self.job = job
         self.in_files = files_of(job.payload).keys()
-        self.now = _arguments_of(job)
-        names = list(self.now)
+        self.original = _arguments_of(job)
+        names = list(self.original)
         if self.definition is not None:
             function = self.definition.function
-            self.kinds = kinds_of(function, self.now)
+            self.kinds = kinds_of(function, self.original)
             names = list(dict.fromkeys([*_parameters_of(self.definition), *names]))
         for name in names:
             if name not in self.in_files:
-                self.fields[name] = _field_of(name, self.now, self.definition)
+                self.fields[name] = _field_of(name, self.original, self.definition)
 
     def clean(self) -> dict[str, Any]:
-        """Read each value by its type, and check all of them by the signature."""
+        """Parse each value by its type, then validate all of them against the signature."""
         if self.definition is None:
             raise forms.ValidationError(
-                _("This process has no code for that job: is its app in INSTALLED_APPS?")
+                _("This job is not registered in this process. Is its app in INSTALLED_APPS?")
             )
         arguments = self._read_files()
         for name in self.fields:
@@ -57,29 +59,29 @@ class CloneForm(forms.Form):
         return {"arguments": arguments}
 
     def _read_files(self) -> dict[str, Any]:
-        """Return the arguments that are too large for a field: the clone has them as they are."""
+        """Return the arguments stored in files. They are too large to edit, so they are copied."""
         try:
             stored = upcast_arguments(self.job) if self.in_files else {}
         except AttemptError as error:
             raise forms.ValidationError(str(error)) from None
-        return {name: value for name, value in stored.items() if name not in self.now}
+        return {name: value for name, value in stored.items() if name not in self.original}
 
     def _read(self, name: str, arguments: dict[str, Any]) -> None:
         text = self.cleaned_data[name].replace("\r\n", "\n")
         kind = self.kinds[name]
-        if not text and not (kind is str and self.now.get(name) is not None):
-            # As it was: None, or else the default of the handler.
-            if name in self.now and self.now[name] is None:
+        if not text and not (kind is str and self.original.get(name) is not None):
+            # An empty field keeps an original None; otherwise the handler's default applies.
+            if name in self.original and self.original[name] is None:
                 arguments[name] = None
             return
         try:
             arguments[name] = value_of(text, kind)
         except ValueError:
             wanted = kind.__name__ if kind else "JSON"
-            self.add_error(name, _("This is no %(type)s.") % {"type": wanted})
+            self.add_error(name, _("Enter a valid %(type)s value.") % {"type": wanted})
 
 
-def _arguments_of(job: Any) -> dict[str, Any]:
+def _arguments_of(job: BaseJob) -> dict[str, Any]:
     try:
         return upcast_arguments(job, with_files=False)
     except (EncryptionKeyMissing, UndecodablePayload):
@@ -91,8 +93,10 @@ def _parameters_of(definition: JobDefinition) -> list[str]:
     return [one.name for one in parameters if one.kind is not inspect.Parameter.VAR_KEYWORD]
 
 
-def _field_of(name: str, now: dict[str, Any], definition: JobDefinition | None) -> forms.CharField:
-    value = now.get(name)
+def _field_of(
+    name: str, original: dict[str, Any], definition: JobDefinition | None
+) -> forms.CharField:
+    value = original.get(name)
     text = "" if value is None else text_of(value)
     parameter = definition.signature.parameters.get(name) if definition else None
     has_default = parameter is not None and parameter.default is not inspect.Parameter.empty

@@ -1,8 +1,7 @@
-"""Admin of jobs: one list of both tables, and one page of a job whichever table it is in."""
+"""Admins of the two job tables. They share one list, and show a job whichever table it is in."""
 
 from __future__ import annotations
 
-from functools import partial
 from typing import Any, ClassVar
 
 from django.contrib import admin
@@ -15,50 +14,43 @@ from ...administration import operations
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ..common.base import ReadOnlyAdmin, is_key, may_see_payloads
-from ..confirmations.bulk import (
-    CANCEL,
-    PURGE_FINISHED,
-    PURGE_UNFINISHED,
-    REDRIVE,
-    RESCHEDULE,
-    pages,
-)
+from ..confirmations.bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
-from .actions import ACTS, act_on_job
+from .actions import ACTIONS
 from .detail_page import show_job
 from .list_page import show_jobs
 from .tables import ungrouped
 
 
 class JobAdmin(ReadOnlyAdmin):
-    """A table of jobs. Each has the addresses of the list, of its jobs and of the acts on them."""
+    """Base class for both job tables."""
 
-    #: Columns that need the permission to see payloads.
+    #: Columns that require the permission to view payloads.
     private_fields: ClassVar[tuple[str, ...]]
 
     def get_queryset(self, request: HttpRequest) -> models.QuerySet[Any]:
-        """Return the jobs that the user may see."""
+        """Return the jobs that the user may view."""
         queryset = super().get_queryset(request)
         return queryset if may_see_payloads(request) else queryset.defer(*self.private_fields)
 
     def get_object(
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
-        """Return a job of this table, for Django's history and delete views."""
+        """Return a job from this table only, for Django's history and delete views."""
         jobs = {self.model: ungrouped(self.get_queryset(request))}
         return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
 
     def get_urls(self) -> list[URLPattern]:
-        """Return the addresses of the list, of each job, and of each act on one."""
-        acts = [
+        """Add a URL for each action on a single job."""
+        actions = [
             path(
-                f"<int:object_id>/{act.name}/",
-                self._guarded(partial(act_on_job, act)),
-                name=f"{self._url_prefix}_act-{act.name}",
+                f"<int:object_id>/{action.name}/",
+                self._guarded(action.view),
+                name=f"{self._url_prefix}_act-{action.name}",
             )
-            for act in ACTS
+            for action in ACTIONS
         ]
-        return [*acts, *super().get_urls()]
+        return [*actions, *super().get_urls()]
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
@@ -73,7 +65,7 @@ class JobAdmin(ReadOnlyAdmin):
         form_url: str = "",
         extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
-        """Show the page of a job. Nobody changes a row here."""
+        """Show a job. Its row cannot be edited."""
         if request.method == "POST":
             raise PermissionDenied
         return show_job(self, request, object_id)
@@ -81,9 +73,9 @@ class JobAdmin(ReadOnlyAdmin):
 
 @admin.register(ActiveJob)
 class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
-    """Jobs that are not finished."""
+    """Unfinished jobs."""
 
-    pages = pages(CANCEL, RESCHEDULE, PURGE_UNFINISHED)
+    pages = (CANCEL.page, RESCHEDULE.page, PURGE_UNFINISHED.page)
     direct_actions: ClassVar[Any] = {
         "cancel_jobs": DirectAction(operations.CANCEL_JOB, operations.cancel)
     }
@@ -92,9 +84,9 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
 
 @admin.register(CompletedJob)
 class CompletedJobAdmin(DirectActionAdmin, JobAdmin):
-    """Jobs that are completed, dead or cancelled."""
+    """Completed, dead and cancelled jobs."""
 
-    pages = pages(REDRIVE, PURGE_FINISHED)
+    pages = (REDRIVE.page, PURGE_FINISHED.page)
     direct_actions: ClassVar[Any] = {
         "redrive_jobs": DirectAction(operations.REDRIVE_JOB, operations.redrive)
     }

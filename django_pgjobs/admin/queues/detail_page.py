@@ -1,4 +1,4 @@
-"""The page of a queue: how it stands, its last hour, what is pending, and who serves it."""
+"""A queue's page: its state, its last hour, its pending jobs and its workers."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from statistics import median
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import connections
@@ -20,77 +20,61 @@ from ...administration.actors import may, shown
 from ...administration.operations import PAUSE_QUEUE
 from ...conf import get_settings
 from ...definitions.definition import queue_problems
-from ...models import ActiveJob, AuditEntry, QueueConfig
-from ...observability.health import add_queue_states
-from ...store.bundles import Bundle
+from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
+from ...observability.health import read_queue_states
 from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.pending import PendingJobs, read_pending
 from ...store.monitoring.queues import QueueState
 from ..common.charts import Sparkline, sparkline
 from ..common.links import address_of
 from ..common.timeouts import in_time
-from ..common.usual_times import add_usual_times
+from ..common.usual_times import find_usual_times
 from ..overview.hosts import workers_with_silence
 from .rows import QueueRow, failures_of, read_figures, row_of
 
-#: Pending jobs are looked at, and counted, no further.
+if TYPE_CHECKING:
+    from .model_admin import QueueConfigAdmin
+
+#: The most pending jobs that are examined and counted.
 _PENDING_AT_MOST: Final = 10_000
 _WORKERS_AT_MOST: Final = 1_000
-_ACTS_AT_MOST: Final = 5
+_ACTIONS_AT_MOST: Final = 5
 
-#: Those of the log whose subject is a queue, in words.
-_ACTS: Final = {
-    "pause queue": gettext_lazy("%(actor)s paused it"),
-    "resume queue": gettext_lazy("%(actor)s resumed it"),
-    "change queue": gettext_lazy("%(actor)s changed its settings"),
-    "set target": gettext_lazy("%(actor)s set its target"),
+#: Labels for the audit log actions whose subject is a queue.
+_ACTIONS: Final = {
+    "pause queue": gettext_lazy("%(actor)s paused the queue"),
+    "resume queue": gettext_lazy("%(actor)s resumed the queue"),
+    "change queue": gettext_lazy("%(actor)s changed the settings"),
+    "set target": gettext_lazy("%(actor)s set the target wait time"),
 }
 
 
 @dataclass(frozen=True, slots=True)
-class Server:
-    """A worker that serves the queue.
+class QueueWorker:
+    """A worker of this queue, how many of the queue's jobs it is running, and its other queues."""
 
-    Attributes:
-        worker: its row.
-        jobs: of the queue that it runs.
-        others: further queues that it serves.
-    """
-
-    worker: Any
+    worker: JobWorker
     jobs: int
     others: str
 
 
 @dataclass(frozen=True, slots=True)
 class PendingRow:
-    """Pending jobs of one name.
+    """The pending jobs with one job name.
 
     Attributes:
-        found: how many, of whom.
-        usual: how long half of the last ones took at most; None if none is known.
-        tenants: those that have most of them, each with the number of its jobs.
-        address: of the list of them.
+        usual: the median run time of recent jobs, if known.
+        tenants: the tenants with the most pending jobs, as (tenant, count).
     """
 
     found: PendingJobs
     usual: timedelta | None
     tenants: list[tuple[int, int]]
-    address: str
+    url: str
 
 
-def show_queue(page: Any, request: HttpRequest, name: str) -> HttpResponse:
-    """Return the page of a queue; save its settings for a POST request.
-
-    Args:
-        page: the admin of queues.
-        request: of a user who may see them.
-        name: of the queue, which need not have a row.
-
-    Raises:
-        PermissionDenied: the user may not see queues, or not change their settings.
-        Http404: no queue can have that name.
-    """
+def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpResponse:
+    """Show a queue, whether or not it has a row. A POST saves its settings."""
     if not page.has_view_permission(request):
         raise PermissionDenied
     config = page.get_object(request, name)
@@ -106,7 +90,7 @@ def show_queue(page: Any, request: HttpRequest, name: str) -> HttpResponse:
             page.save_model(request, form.instance, form, change=not config._state.adding)
             page.message_user(request, _("Saved."))
             return HttpResponseRedirect(request.path)
-    response: HttpResponse = page.render(
+    return page.render(
         request,
         "pgjobs/queue.html",
         title=_("Queue %(queue)s") % {"queue": name},
@@ -116,15 +100,14 @@ def show_queue(page: Any, request: HttpRequest, name: str) -> HttpResponse:
         may_pause=may(request.user, PAUSE_QUEUE),
         **_figures_of(name, request),
     )
-    return response
 
 
 def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
     row = in_time(lambda: _read_row(name, request))
     sections: dict[str, tuple[str, Callable[[], Any]]] = {
         "pending": ("activejob", lambda: _read_pending(name, request)),
-        "servers": ("jobworker", lambda: _read_servers(name)),
-        "acts": ("auditentry", lambda: _read_acts(name)),
+        "workers": ("jobworker", lambda: _read_workers(name)),
+        "actions": ("auditentry", lambda: _read_actions(name)),
     }
     seen = {
         section: read
@@ -134,7 +117,7 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
     now = timezone.now()
     return {
         "row": row,
-        "began_at": now - timedelta(hours=1),
+        "since": now - timedelta(hours=1),
         "until": now,
         "chart": _chart_of(row.hour) if row and row.hour else None,
         "busiest": max(row.hour.completed) if row and row.hour else 0,
@@ -145,10 +128,10 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
 
 
 def _read_row(name: str, request: HttpRequest) -> QueueRow:
-    bundle = Bundle()
-    states = add_queue_states(bundle, silent_after=get_settings().silent_after, queue=name)
-    figures = read_figures(bundle)
-    return row_of(next(iter(states()), QueueState(name)), figures, request)
+    settings = get_settings()
+    connection = connections[settings.database]
+    states = read_queue_states(connection, silent_after=settings.silent_after, queue=name)
+    return row_of(next(iter(states), QueueState(name)), read_figures(), request)
 
 
 def _chart_of(hour: QueueHistory) -> Sparkline | None:
@@ -158,7 +141,7 @@ def _chart_of(hour: QueueHistory) -> Sparkline | None:
 
 
 def _time_to_empty(row: QueueRow) -> timedelta | None:
-    """Return how long the pending jobs take at the pace of the minutes in which some ended."""
+    """Estimate the time to finish the pending jobs, from the median rate of non-idle minutes."""
     if row.state.pending >= _PENDING_AT_MOST:
         return None
     busy = [count for count in row.hour.completed if count] if row.hour else []
@@ -168,7 +151,7 @@ def _time_to_empty(row: QueueRow) -> timedelta | None:
 def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
     connection = connections[get_settings().database]
     found = read_pending(connection, name, most=_PENDING_AT_MOST)
-    usual = add_usual_times(Bundle(), {jobs.job_name for jobs in found})()
+    usual = find_usual_times({jobs.job_name for jobs in found})
     return [
         PendingRow(
             jobs,
@@ -180,26 +163,19 @@ def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
     ]
 
 
-def _read_acts(name: str) -> list[tuple[datetime, str, str]]:
-    entries = AuditEntry.objects.filter(subject=name, act__in=_ACTS)
+def _read_actions(name: str) -> list[tuple[datetime, str, str]]:
+    entries = AuditEntry.objects.filter(subject=name, act__in=_ACTIONS)
     return [
-        (entry.acted_at, _ACTS[entry.act] % {"actor": shown(entry.actor)}, entry.reason)
-        for entry in entries.order_by("-pk")[:_ACTS_AT_MOST]
+        (entry.acted_at, _ACTIONS[entry.act] % {"actor": shown(entry.actor)}, entry.reason)
+        for entry in entries.order_by("-pk")[:_ACTIONS_AT_MOST]
     ]
 
 
-def _read_servers(name: str) -> list[Server]:
+def _read_workers(name: str) -> list[QueueWorker]:
     running = ActiveJob.objects.running().of_queue(name).filter(locked_at__isnull=False)
-    bundle = Bundle()
-    owned = bundle.rows(running.only("locked_by"))
-    workers = bundle.rows(workers_with_silence().order_by("hostname", "pid")[:_WORKERS_AT_MOST])
-    jobs = Counter(job.locked_by for job in owned())
+    jobs = Counter(running.values_list("locked_by", flat=True))
     return [
-        Server(
-            worker,
-            jobs[worker.pk],
-            ", ".join(sorted(set(worker.queues) - {name})),
-        )
-        for worker in workers()
+        QueueWorker(worker, jobs[worker.pk], ", ".join(sorted(set(worker.queues) - {name})))
+        for worker in workers_with_silence().order_by("hostname", "pid")[:_WORKERS_AT_MOST]
         if name in worker.queues
     ]

@@ -1,4 +1,4 @@
-"""Admin of queues: pause, resume, target, and aging of priorities."""
+"""The queue admin: pausing and resuming, target wait times, and priority aging."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ from ..common.columns import NOTHING, moment
 from ..common.duration_field import ShortDurationField
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
 from .detail_page import show_queue
-from .pauses import pause_directly, show_pause, show_resume
+from .pauses import PAUSE, RESUME, pause_directly
 
 
 class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
-    """The target of a queue, and how fast its priorities age."""
+    """A queue's target wait time and priority aging."""
 
     class Meta:
         model = QueueConfig
@@ -37,7 +37,7 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
             "target": ShortDurationField,
             "priority_aging": ShortDurationField,
         }
-        labels: ClassVar[Any] = {"target": gettext_lazy("Target: a job starts within")}
+        labels: ClassVar[Any] = {"target": gettext_lazy("Target wait time")}
         help_texts: ClassVar[Any] = {"target": ""}
         widgets: ClassVar[Any] = {
             "target": forms.TextInput({"placeholder": lazy(duration, str)(TARGET)}),
@@ -54,14 +54,14 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
         time: timedelta | None = self.cleaned_data[name]
         if time is not None and not SHORTEST <= time <= LONGEST:
             raise forms.ValidationError(
-                _("Between one millisecond and a thousand years, or empty.")
+                _("Enter a duration from 1 millisecond to 1,000 years, or leave this empty.")
             )
         return time
 
 
 @admin.register(QueueConfig)
 class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
-    """Queues with a row: those that somebody has paused or changed. Any other simply runs."""
+    """Lists the queues that have been paused or configured. Other queues need no row."""
 
     form = QueueForm
     list_display = (
@@ -77,10 +77,7 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
     ordering = ("queue_name",)
     sortable_by = ()
     change_list_template = "pgjobs/queues.html"
-    pages = (
-        ("pause", gettext_lazy("Pause a queue"), operations.PAUSE_QUEUE, show_pause),
-        ("resume", None, operations.PAUSE_QUEUE, show_resume),
-    )
+    pages = (PAUSE.page, RESUME.page)
     direct_actions: ClassVar[Any] = {
         "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
         "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
@@ -88,7 +85,7 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
 
     @admin.display(description=gettext_lazy("state"))
     def state(self, queue: QueueConfig) -> str:
-        """Return it in words: the icon of a boolean would show a green tick for a paused queue."""
+        """Return the state as text: a boolean icon would be a green check for a paused queue."""
         return _("paused") if queue.paused else _("active")
 
     paused_since = moment("paused_at", gettext_lazy("paused at"))
@@ -96,17 +93,14 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
 
     @admin.display(description=gettext_lazy("paused by"))
     def pauser(self, queue: QueueConfig) -> str:
-        """Return who has paused it, in the language of the reader."""
         return shown(queue.paused_by) or NOTHING
 
     @admin.display(description=gettext_lazy("target"))
     def target_text(self, queue: QueueConfig) -> str:
-        """Return how long a job may be pending."""
         return duration(queue.target or TARGET)
 
     @admin.display(description=gettext_lazy("priority aging"))
     def aging_text(self, queue: QueueConfig) -> str:
-        """Return the time that counts as much as the next higher priority."""
         return duration(queue.priority_aging) if queue.priority_aging else NOTHING
 
     def has_add_permission(self, request: HttpRequest) -> bool:
@@ -121,7 +115,7 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
         """Pause the posted ``queue_name`` without a confirmation, or show the pause page."""
         if "queue_name" in request.POST:
             return pause_directly(self, request)
-        return show_pause(self, request)
+        return PAUSE.view(self, request)
 
     def changeform_view(
         self,

@@ -1,4 +1,4 @@
-"""Confirmation pages of pauses: what they hold up, until when, and why."""
+"""Confirmation pages for pausing and resuming a queue. Both actions apply to all shards."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import operations
-from ...administration.actors import may
+from ...administration.actors import User
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import QueueConfig
@@ -25,140 +25,136 @@ from ...observability.problems import COUNT_AT_MOST, counted
 from ...shards import on_shard
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState, read_queues
+from ..common.base import LinkedAdmin
 from ..common.links import overview_address
 from ..common.shards import ask_those_up, silence_of
+from ..confirmations.base import Confirmation, ReasonForm, reason_field
 from ..jobs.filters import known_queues
 
-#: When people are there.
+#: The hour at which the working day starts.
 _MORNING: Final = 9
 
 
-class QueueForm(forms.Form):
-    """A queue, and the reason of an act on it."""
+class ResumeForm(ReasonForm):
+    """The queue to resume, and an optional reason."""
 
     queue = forms.CharField(label=gettext_lazy("Queue"), max_length=63)
-    reason = forms.CharField(
-        label=gettext_lazy("Reason, for the log and for whoever comes next"),
-        max_length=1_000,
-        widget=forms.TextInput(attrs={"size": 60}),
-    )
 
 
-class PauseForm(QueueForm):
-    """How long a queue is paused."""
+class PauseForm(ResumeForm):
+    """The queue to pause, for how long, and a required reason."""
 
+    reason = reason_field(required=True)
     until = forms.ChoiceField(choices=[(name, name) for name in ("hour", "morning", "open")])
 
 
-class ResumeForm(QueueForm):
-    """A queue to resume."""
+class QueueConfirmation(Confirmation[str]):
+    """Confirms an action on the queue that the parameter ``queue`` names. It needs no row."""
 
-    reason = forms.CharField(
-        label=gettext_lazy("Reason, for the log"),
-        required=False,
-        max_length=1_000,
-        widget=forms.TextInput(attrs={"size": 60}),
-    )
+    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+        """Return True: the permission to pause queues is enough."""
+        return True
 
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        name = request.POST.get("queue") or request.GET.get("queue", "")
+        return self.confirm(page, request, name)
 
-def show_pause(page: Any, request: HttpRequest) -> HttpResponse:
-    """Ask until when and why a queue is paused, and pause it.
+    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        shards, unreachable = ask_those_up(lambda: _read_queue(name))
+        for alias in unreachable:
+            messages.warning(request, silence_of(alias))
+        return {
+            "parents": (),
+            "back": overview_address(request),
+            "name": name,
+            "pending": sum(state.pending for state, _rate in shards.values()),
+            "running": sum(state.running for state, _rate in shards.values()),
+            "rate": sum(rate for _state, rate in shards.values()),
+        }
 
-    Args:
-        page: the admin of queues.
-        request: may name the ``queue``.
-
-    Raises:
-        PermissionDenied: the user may not pause queues.
-    """
-    _require(request)
-    form = PauseForm(request.POST if request.method == "POST" else None)
-    ends = _ends()
-    if form.is_valid():
-        given = form.cleaned_data
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, name: str, form: forms.Form
+    ) -> HttpResponse | None:
         try:
-            with on_shard(None):
-                is_done = operations.pause(
-                    request.user,
-                    given["queue"],
-                    reason=given["reason"],
-                    until=ends.get(given["until"]),
-                )
+            return self.apply(page, request, **form.cleaned_data)
         except OperationError as error:
             form.add_error("queue", str(error))
-        else:
-            return _leave(page, request, given["queue"], is_done, _("Queue %(queue)s is paused."))
-    name = form.data.get("queue") or request.GET.get("queue", "")
-    return _ask(
-        page,
-        request,
-        "pgjobs/pause.html",
-        name,
-        title=_("Pause queue %(queue)s?") % {"queue": name} if name else _("Pause a queue"),
-        form=form,
-        until=form.data.get("until", "hour"),
-        hour=time_format(ends["hour"], "H:i"),
-        morning=time_format(ends["morning"], "H:i"),
-        queues=known_queues(QueueConfig.objects.values_list("pk", flat=True)),
-    )
+            return None
+
+    def apply(self, page: LinkedAdmin, request: HttpRequest, **data: str) -> HttpResponse:
+        """Run the operation on all shards, report the result, and redirect to the overview."""
+        with on_shard(None):
+            has_changed, text = self.run(request.user, data)
+        level = messages.SUCCESS if has_changed else messages.WARNING
+        page.message_user(request, text % {"queue": data["queue"]}, level)
+        return HttpResponseRedirect(overview_address(request))
+
+    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
+        """Run the operation. Return whether it changed the queue, and a message template."""
+        raise NotImplementedError
 
 
-def pause_directly(page: Any, request: HttpRequest) -> HttpResponse:
-    """Pause the queue that a script or a project's own form posts as ``queue_name``.
+class _Pause(QueueConfirmation):
+    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        context = super().describe(page, request, name)
+        return context | {
+            "title": _("Pause queue %(queue)s?") % {"queue": name} if name else self.label,
+            "button": _("Pause queue"),
+            "effects": list(_effects(context["running"], context["pending"], context["rate"])),
+            "until": request.POST.get("until", "hour"),
+            "ends": {choice: time_format(end, "H:i") for choice, end in _end_times().items()},
+            "queues": known_queues(QueueConfig.objects.values_list("pk", flat=True)),
+        }
 
-    Raises:
-        PermissionDenied: the user may not pause queues.
-    """
-    _require(request)
+    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
+        until = _end_times().get(data["until"])
+        if operations.pause(user, data["queue"], reason=data["reason"], until=until):
+            return True, _("Queue %(queue)s is paused.")
+        return False, _("Queue %(queue)s is already paused.")
+
+
+class _Resume(QueueConfirmation):
+    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        return super().describe(page, request, name) | {
+            "title": _("Resume queue %(queue)s?") % {"queue": name},
+            "button": _("Resume queue"),
+            "config": QueueConfig.objects.filter(pk=name.replace("\x00", ""), paused=True).first(),
+        }
+
+    def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
+        if operations.resume(user, data["queue"], reason=data["reason"]):
+            return True, _("Queue %(queue)s was resumed.")
+        return False, _("Queue %(queue)s is not paused.")
+
+
+PAUSE: Final = _Pause(
+    name="pause",
+    permission=operations.PAUSE_QUEUE,
+    label=gettext_lazy("Pause a queue"),
+    form=PauseForm,
+    template="pgjobs/pause.html",
+)
+RESUME: Final = _Resume(
+    name="resume",
+    permission=operations.PAUSE_QUEUE,
+    form=ResumeForm,
+    template="pgjobs/resume.html",
+)
+
+
+def pause_directly(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Pause the queue that a script or a project's own form posts as ``queue_name``."""
+    if not PAUSE.is_allowed(request):
+        raise PermissionDenied
     name = request.POST["queue_name"].strip()
     try:
-        with on_shard(None):
-            is_done = operations.pause(request.user, name)
+        return PAUSE.apply(page, request, queue=name, reason="", until="open")
     except OperationError as error:
         page.message_user(request, str(error), messages.ERROR)
-        return show_pause(page, request)
-    return _leave(page, request, name, is_done, _("Queue %(queue)s is paused."))
+        return PAUSE.view(page, request)
 
 
-def show_resume(page: Any, request: HttpRequest) -> HttpResponse:
-    """Show why a queue is paused, and resume it.
-
-    Args:
-        page: the admin of queues.
-        request: names the ``queue``.
-
-    Raises:
-        PermissionDenied: the user may not resume queues.
-    """
-    _require(request)
-    form = ResumeForm(request.POST if request.method == "POST" else None)
-    if form.is_valid():
-        given = form.cleaned_data
-        try:
-            with on_shard(None):
-                is_done = operations.resume(request.user, given["queue"], reason=given["reason"])
-        except OperationError as error:
-            form.add_error("queue", str(error))
-        else:
-            return _leave(page, request, given["queue"], is_done, _("Queue %(queue)s goes on."))
-    name = form.data.get("queue") or request.GET.get("queue", "")
-    return _ask(
-        page,
-        request,
-        "pgjobs/resume.html",
-        name,
-        title=_("Resume queue %(queue)s?") % {"queue": name},
-        form=form,
-        config=QueueConfig.objects.filter(pk=name.replace("\x00", ""), paused=True).first(),
-    )
-
-
-def _require(request: HttpRequest) -> None:
-    if not may(request.user, operations.PAUSE_QUEUE):
-        raise PermissionDenied
-
-
-def _ends() -> dict[str, datetime]:
+def _end_times() -> dict[str, datetime]:
     now = local_time()
     morning = now.replace(hour=_MORNING, minute=0, second=0, microsecond=0)
     return {
@@ -167,34 +163,8 @@ def _ends() -> dict[str, datetime]:
     }
 
 
-def _ask(
-    page: Any, request: HttpRequest, template: str, name: str, **context: Any
-) -> HttpResponse:
-    # The act is for all shards.
-    parts, silent = ask_those_up(lambda: _read_queue(name))
-    for alias in silent:
-        messages.warning(request, silence_of(alias))
-    state = QueueState(
-        name,
-        pending=sum(state.pending for state, _come in parts.values()),
-        running=sum(state.running for state, _come in parts.values()),
-    )
-    come = sum(come for _state, come in parts.values())
-    response: HttpResponse = page.render(
-        request,
-        template,
-        parents=(),
-        name=name,
-        state=state,
-        effects=list(_effects_on(state, come)),
-        back=overview_address(request),
-        **context,
-    )
-    return response
-
-
 def _read_queue(name: str) -> tuple[QueueState, float]:
-    """Return the state of a queue, and how many jobs come in a minute."""
+    """Return a queue's state, and the jobs enqueued per minute (0 if unknown)."""
     settings = get_settings()
     connection = connections[settings.database]
     queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=settings.silent_after)
@@ -203,45 +173,20 @@ def _read_queue(name: str) -> tuple[QueueState, float]:
     return state, sum(hour.arrived_per_minute or 0 for hour in hours)
 
 
-def _effects_on(state: QueueState, come: float) -> Iterator[str]:
-    """Yield what a pause does to the jobs of a queue, in sentences.
-
-    Args:
-        state: of the queue.
-        come: jobs a minute; 0 if that is not known.
-    """
-    if state.running:
-        yield _counted(
-            ngettext(
-                "%(count)s job is running and goes on.",
-                "%(count)s jobs are running and go on.",
-                state.running,
-            ),
-            state.running,
-        )
-    if state.pending:
-        yield _counted(
-            ngettext(
-                "%(count)s job is pending and waits.",
-                "%(count)s jobs are pending and wait.",
-                state.pending,
-            ),
-            state.pending,
-        )
-    if come >= 1:
-        yield _counted(_("About %(count)s come in a minute, and wait too."), round(come))
-    elif not (state.running or state.pending):
-        yield _("None of its jobs is pending or running. Those that come wait.")
-
-
-def _counted(sentence: str, count: int) -> str:
-    return sentence % {"count": counted(count)}
-
-
-def _leave(
-    page: Any, request: HttpRequest, name: str, is_done: bool, sentence: str
-) -> HttpResponse:
-    text = sentence if is_done else _("Queue %(queue)s was so already.")
-    level = messages.SUCCESS if is_done else messages.WARNING
-    page.message_user(request, text % {"queue": name}, level)
-    return HttpResponseRedirect(overview_address(request))
+def _effects(running: int, pending: int, rate: float) -> Iterator[str]:
+    """Yield sentences that describe how a pause affects a queue's jobs."""
+    if running:
+        yield ngettext(
+            "%(count)s running job will continue.",
+            "%(count)s running jobs will continue.",
+            running,
+        ) % {"count": counted(running)}
+    if pending:
+        yield ngettext(
+            "%(count)s pending job will wait.", "%(count)s pending jobs will wait.", pending
+        ) % {"count": counted(pending)}
+    if rate >= 1:
+        text = _("New jobs, about %(count)s per minute, will also wait.")
+        yield text % {"count": counted(round(rate))}
+    elif not (running or pending):
+        yield _("The queue has no pending or running jobs. New jobs will wait.")

@@ -1,4 +1,4 @@
-"""Queues with the figures of their last hour."""
+"""Table rows for queues, with statistics for the last hour."""
 
 from __future__ import annotations
 
@@ -7,18 +7,19 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
+from django.db import connections
 from django.http import HttpRequest
 from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
-from ...store.bundles import Bundle
+from ...conf import get_settings
 from ...store.monitoring.minutes import QueueHistory, read_history
-from ...store.monitoring.state import QueueState, count_unfinished
+from ...store.monitoring.queues import QueueState, count_unfinished
 from ..common.charts import Sparkline, sparkline
 from ..common.links import address_of
 from ..jobs.counts import Count
 
-#: No index has the queues of blocked jobs: each that is counted is read.
+#: No index covers the queue of a blocked job, so counting one means reading its row.
 _BLOCKED_AT_MOST: Final = 1_000
 
 
@@ -31,36 +32,32 @@ class QueueFigures:
 
     @property
     def is_cut(self) -> bool:
-        """True if there may be more blocked jobs."""
+        """Whether counting stopped early, so that there may be more blocked jobs."""
         return sum(self.blocked.values()) >= _BLOCKED_AT_MOST
 
 
-def read_figures(bundle: Bundle) -> QueueFigures:
-    """Read the figures of all queues, in one statement with the other reads of ``bundle``."""
-    history = bundle.add(read_history)
-    counts = bundle.add(count_unfinished, waiting=0, blocked=_BLOCKED_AT_MOST)
+def read_figures() -> QueueFigures:
+    """Read the statistics of all queues."""
+    connection = connections[get_settings().database]
+    counts = count_unfinished(connection, waiting=0, blocked=_BLOCKED_AT_MOST)
     return QueueFigures(
-        {hour.queue_name: hour for hour in history()},
-        {one.queue_name: one.jobs for one in counts()},
+        {hour.queue_name: hour for hour in read_history(connection)},
+        {one.queue_name: one.jobs for one in counts},
     )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueueRow:
-    """A queue that has work now, or had some in the last hour.
+    """A queue that has jobs now, or had some in the last hour.
 
     Attributes:
-        state: as of now.
-        hour: what it did; None where nothing is known.
-        chart: of that hour.
-        summary: the chart in words.
-        address: of its page.
-        pending: address of the jobs that are pending; likewise for the next three.
-        running: of those that run.
-        retried: of those that have failed and run again.
-        corpses: of the dead ones.
-        switch: address of the page that pauses or resumes it.
-        blocked: jobs that wait at a gate, and so are not pending.
+        hour: its statistics for the last hour, if there are any.
+        summary: the chart as text.
+        address: the URL of its page.
+        pending: the URL of its pending jobs. Likewise ``running``, ``retried`` (retrying jobs)
+            and ``corpses`` (dead jobs).
+        switch: the URL of the page that pauses or resumes it.
+        blocked: the number of jobs blocked by a gate, which do not count as pending.
     """
 
     state: QueueState
@@ -77,34 +74,34 @@ class QueueRow:
 
     @property
     def is_late(self) -> bool:
-        """Return whether the oldest job has waited longer than the target."""
+        """Whether the oldest pending job has waited longer than the target."""
         return (self.state.oldest_pending_age or timedelta(0)) > self.state.target
 
     @property
     def came(self) -> float | None:
-        """Return how many jobs come in a minute; None if that is not known."""
+        """Jobs enqueued per minute, or None if unknown."""
         return self.hour.arrived_per_minute if self.hour else 0
 
     @property
     def went(self) -> float:
-        """Return how many are completed in a minute."""
+        """Jobs completed per minute."""
         return self.hour.completed_per_minute if self.hour else 0
 
     @property
     def failed(self) -> int:
-        """Return how many attempts have failed in the hour and are tried again."""
+        """The number of attempts in the last hour that failed and were to be retried."""
         return sum(self.hour.failed) if self.hour else 0
 
     @property
     def dead(self) -> int:
-        """Return how many jobs have died in the hour."""
+        """The number of jobs that died in the last hour."""
         return sum(self.hour.dead) if self.hour else 0
 
 
 def rows_of(
     states: Iterable[QueueState], figures: QueueFigures, request: HttpRequest
 ) -> list[QueueRow]:
-    """Return a row for each queue, by name."""
+    """Return a row for each queue, sorted by name."""
     found = {state.queue_name: state for state in states}
     return [
         row_of(found.get(name, QueueState(name)), figures, request)
@@ -134,7 +131,7 @@ def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> Qu
 
 
 def failures_of(hour: QueueHistory) -> list[int]:
-    """Return how many attempts have failed in each minute, for good or not."""
+    """Return the failed attempts per minute, including final ones."""
     return [failed + dead for failed, dead in zip(hour.failed, hour.dead, strict=True)]
 
 

@@ -1,4 +1,4 @@
-"""Cron expressions in words, where they are as simple as most."""
+"""Describes common cron expressions in words."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ _NICKNAMES: Final = {
 _DAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat", "sun")
 
 
-def in_words(expression: str) -> str:
-    """Return a cron expression in words, or as it is where it says more than a time of day."""
+def describe_cron(expression: str) -> str:
+    """Describe a cron expression in words. One that is too complex is returned unchanged."""
     fields = _NICKNAMES.get(expression.lower(), expression).lower().split()
-    if len(fields) != 5:  # noqa: PLR2004 - there are more with seconds
+    if len(fields) != 5:  # noqa: PLR2004 - an expression with seconds has more fields
         return expression
     minute, hour, *days = fields
     if days == ["*", "*", "*"] and hour == "*":
@@ -68,5 +68,5 @@ def _name_of(weekday: str) -> str:
         if weekday.isdecimal()
         else next((index for index, name in enumerate(_DAYS) if name == weekday), len(_DAYS))
     )
-    # Cron begins with Sunday, Python with Monday.
+    # Cron weeks start on Sunday, Python weeks on Monday.
     return str(WEEKDAYS[(number - 1) % 7]) if number < len(_DAYS) else ""

@@ -1,4 +1,4 @@
-"""Form of a schedule: validates the cron expression, the options and the job's arguments."""
+"""The schedule form, which validates the cron expression, the options and the job's arguments."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from ...exceptions import (
 )
 from ...models import CronSchedule
 
-#: Fields of the form, and the options of ScheduleOptions that they set.
+#: Maps form fields to the arguments of ScheduleOptions.
 _OPTIONS = {
     "cron_expression": "cron",
     "timezone": "timezone",
@@ -47,7 +47,7 @@ _OPTIONS = {
 
 
 class PayloadField(forms.JSONField):
-    """A JSON field that shows the typed text again: its value may not be printable."""
+    """A JSON field that redisplays the submitted text: the parsed value may not be printable."""
 
     def to_python(self, value: Any) -> Any:
         try:
@@ -62,7 +62,7 @@ class PayloadField(forms.JSONField):
 
 
 class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
-    """A schedule, checked as one that code declares."""
+    """Validates a schedule the same way as one that is declared in code."""
 
     class Meta:
         model = CronSchedule
@@ -87,24 +87,24 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         widgets: ClassVar[Any] = {"payload": forms.Textarea({"rows": 8, "cols": 60})}
         help_texts: ClassVar[Any] = {
             "cron_expression": gettext_lazy(
-                "Minute, hour, day of the month, month, day of the week: 30 6 * * 1-5."
+                "Minute, hour, day of month, month and day of week, such as 30 6 * * 1-5."
             ),
-            "timezone": gettext_lazy("In which the expression is read, such as Europe/Vienna."),
-            "job_name": gettext_lazy("Name of a registered job."),
-            "payload": gettext_lazy('The job\'s arguments: a JSON object, such as {"days": 7}.'),
+            "timezone": gettext_lazy("The time zone of the expression, such as Europe/Vienna."),
+            "job_name": gettext_lazy("The name of a registered job."),
+            "payload": gettext_lazy('The job\'s arguments as a JSON object, such as {"days": 7}.'),
         }
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
         stored = self.instance.payload
         self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
-        self._payload, self._problem = _present_payload(self.instance)
-        # Those who have no field for it may not see it.
+        self._payload, self._problem = _current_payload(self.instance)
+        # The field is missing for users who may not view payloads.
         if "payload" in self.fields:
             if self.instance.pk:
                 self.initial["payload"] = self._payload
         elif self._encrypted:
-            # Nor may they have it decrypted for another job or tenant.
+            # They must not get the arguments decrypted for another job or tenant either.
             for name in self.fields.keys() & {"job_name", "tenant_id"}:
                 self.fields[name].disabled = True
 
@@ -117,7 +117,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
         if name:
-            _refuse_invalid(cron="@daily", queue=name)
+            _validate_options(cron="@daily", queue=name)
         return name
 
     def clean_payload(self) -> dict[str, Any]:
@@ -132,22 +132,22 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         return payload
 
     def clean(self) -> dict[str, Any]:
-        """Refuse a schedule that could not be fired, or whose job would refuse its arguments."""
+        """Reject a schedule that cannot fire, or whose job would reject its arguments."""
         values: dict[str, Any] = super().clean() or {}
         if not self.errors:
-            _refuse_invalid(**{_OPTIONS[name]: values[name] for name in _OPTIONS})
+            _validate_options(**{_OPTIONS[name]: values[name] for name in _OPTIONS})
             self._check_arguments(values)
-            _refuse_misplaced(values)
+            _validate_shard(values)
         return values
 
     def _check_arguments(self, values: dict[str, Any]) -> None:
-        # A user who may not see the payload has no field for it, but may choose another job.
+        # A user who may not view the payload has no field for it, but can still change the job.
         payload = values.get("payload", self._payload)
         if self._problem and payload == self._payload:
             raise ValidationError(self._problem)
         definition = registry.find(values["job_name"])
         if definition is None:
-            # No declaration says what to encrypt: what was encrypted stays so.
+            # Without a job definition to say what to encrypt, keep the same arguments encrypted.
             if names := self._encrypted - encrypted_names(payload):
                 owner = {name: values[name] for name in ("job_name", "tenant_id")}
                 payload = encrypt_arguments(payload, names, **owner)
@@ -156,7 +156,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         try:
             arguments = definition.bind((), decode_payload(json.dumps(payload)))
             limit = get_settings().max_payload_bytes
-            # bind() may have changed them, by the job's schema.
+            # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
             columns = {"job_name": definition.name, "payload": encoded}
             written = encrypted_columns(columns, values["tenant_id"])["payload"]
@@ -171,8 +171,8 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         self.instance.payload = payload
 
 
-def _present_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
-    """Return a payload decrypted and upcast; or else as far as it can be read, and why."""
+def _current_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
+    """Return the payload, decrypted and upcast, or else its readable part and the error."""
     if not schedule.pk:
         return schedule.payload, None
     try:
@@ -184,11 +184,11 @@ def _present_payload(schedule: CronSchedule) -> tuple[Any, str | None]:
 
 def _name(name: str) -> str:
     if len(name.encode()) > MAX_NAME_BYTES:
-        raise ValidationError(_("A name has at most %d bytes.") % MAX_NAME_BYTES)
+        raise ValidationError(_("The name must be at most %d bytes long.") % MAX_NAME_BYTES)
     return name
 
 
-def _refuse_misplaced(values: dict[str, Any]) -> None:
+def _validate_shard(values: dict[str, Any]) -> None:
     try:
         shard = route_schedule(
             values["name"], values["tenant_id"], values["queue_name"], values["job_name"]
@@ -196,11 +196,11 @@ def _refuse_misplaced(values: dict[str, Any]) -> None:
     except OperationError as error:
         raise ValidationError(str(error)) from None
     if shard != get_settings().database:
-        text = _("This schedule belongs on the shard %(shard)s. Choose that one first.")
+        text = _("This schedule belongs on shard %(shard)s. Switch to that shard first.")
         raise ValidationError(text % {"shard": shard})
 
 
-def _refuse_invalid(**options: Any) -> None:
+def _validate_options(**options: Any) -> None:
     try:
         ScheduleOptions(**options)
     except InvalidSchedule as error:

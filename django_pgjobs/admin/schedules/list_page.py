@@ -1,4 +1,4 @@
-"""List of schedules: late ones first, then by what is due next, each with its last runs."""
+"""The schedule list: late schedules first, then by next run, each with its recent runs."""
 
 from __future__ import annotations
 
@@ -9,34 +9,34 @@ from itertools import groupby
 from operator import attrgetter
 from typing import Any, Final
 
-from django.db import models
+from django.db import connections, models
 from django.db.models import Case, Value, When
 from django.db.models.functions import Now
 from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
+from ...conf import get_settings
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
 from ...models import AuditEntry, CronSchedule
 from ...observability.durations import local_time
 from ...states import JobStatus
-from ...store.bundles import Bundle
 from ...store.monitoring.lists import RunRow, list_runs
 from ..common.charts import HEIGHT
-from .descriptions import in_words
+from .descriptions import describe_cron
 
 SHOWN: Final = 100
 
 _RUNS: Final = 20
 
-#: Times that are shown after the next one.
+#: How many scheduled times are shown after the next one.
 _FURTHER: Final = 3
 
-#: A schedule is late when it has been due for so long.
+#: A schedule is late once it has been due for this long.
 _LATE_AFTER: Final = timedelta(minutes=1)
 
-#: Pixels of a bar of the chart with its gap.
+#: The width of a bar in the chart, including its gap, in pixels.
 _STEP: Final = 6
 
 _FAILED: Final = frozenset({JobStatus.DEAD.value, JobStatus.CANCELLED.value})
@@ -44,7 +44,7 @@ _FAILED: Final = frozenset({JobStatus.DEAD.value, JobStatus.CANCELLED.value})
 
 @dataclass(frozen=True, slots=True)
 class Run:
-    """A run of a schedule as the page shows it."""
+    """One run of a schedule, with its status label."""
 
     row: RunRow
     label: str
@@ -52,7 +52,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class RunChart:
-    """A bar for each run, the last one at the right; see ``charts.Sparkline`` for the paths."""
+    """One bar per run, the latest on the right. See ``charts.Sparkline`` for the paths."""
 
     width: int
     axis: str
@@ -63,16 +63,13 @@ class RunChart:
 
 @dataclass(frozen=True, slots=True)
 class ScheduleLine:
-    """A schedule as the page shows it.
+    """A row of the schedule list.
 
     Attributes:
-        schedule: its row.
-        when: its cron expression in words.
-        is_late: it is due and has not fired.
-        further: the times after the next one.
-        last: its last run, or None.
-        chart: of its last runs, or None.
-        pause: who has paused it and why, or None.
+        when: the cron expression in words.
+        is_late: whether the schedule is overdue.
+        further: the scheduled times after the next one.
+        pause: the audit entry that says who paused it and why.
     """
 
     schedule: CronSchedule
@@ -85,20 +82,15 @@ class ScheduleLine:
 
 
 def read_schedules(rows: models.QuerySet[CronSchedule], text: str) -> list[ScheduleLine]:
-    """Return the first schedules, at most one more than are shown.
-
-    Args:
-        rows: those that the user may see.
-        text: part of the name of those that he looks for, or empty.
-    """
+    """Return the schedules whose name contains ``text``, up to one more than the page shows."""
     if text:
         rows = rows.filter(name__icontains=text)
     found = list(rows.order_by(_urgency(), "next_run_at", "name", "tenant_id")[: SHOWN + 1])
-    bundle = Bundle()
-    last_runs = bundle.add(list_runs, [schedule.pk for schedule in found], limit=_RUNS)
-    entries = bundle.rows(_pauses_of([one.name for one in found if not one.enabled]))
-    runs = {key: list(group) for key, group in groupby(last_runs(), attrgetter("schedule_id"))}
-    pauses = {(one.subject, tenant): one for one in entries() for tenant in one.tenants or ()}
+    connection = connections[get_settings().database]
+    last_runs = list_runs(connection, [schedule.pk for schedule in found], limit=_RUNS)
+    entries = _pauses_of([one.name for one in found if not one.enabled])
+    runs = {key: list(group) for key, group in groupby(last_runs, attrgetter("schedule_id"))}
+    pauses = {(one.subject, tenant): one for one in entries for tenant in one.tenants or ()}
     return [_line_of(schedule, runs.get(schedule.pk, ()), pauses) for schedule in found]
 
 
@@ -113,7 +105,7 @@ def _urgency() -> Case:
 
 
 def _pauses_of(names: Sequence[str]) -> models.QuerySet[Any]:
-    """Return the last entry of the log about the pause of each schedule, of each tenant."""
+    """Return the latest "pause schedule" audit entry for each schedule name and tenant."""
     entries = AuditEntry.objects.filter(act="pause schedule", subject__in=names)
     return entries.order_by("subject", "tenants", "-pk").distinct("subject", "tenants")
 
@@ -125,7 +117,7 @@ def _line_of(
     due_at: datetime | None = schedule.next_run_at
     return ScheduleLine(
         schedule,
-        in_words(schedule.cron_expression),
+        describe_cron(schedule.cron_expression),
         is_late=is_live and due_at is not None and due_at < timezone.now() - _LATE_AFTER,
         further=_further(schedule) if is_live and due_at is not None else "",
         last=Run(runs[0], _label_of(runs[0])) if runs else None,
@@ -134,9 +126,9 @@ def _line_of(
     )
 
 
-def _further(schedule: Any) -> str:
-    """Return the times after the next one: as times on the same day, else as days."""
-    # Without USE_TZ it has no zone.
+def _further(schedule: CronSchedule) -> str:
+    """Format the times after the next one: as times within 12 hours of it, otherwise as dates."""
+    # Without USE_TZ, the datetime is naive.
     due_at = schedule.next_run_at.astimezone()
     try:
         slots = preview(schedule.cron_expression, schedule.timezone, count=_FURTHER, after=due_at)
@@ -150,11 +142,11 @@ def _further(schedule: Any) -> str:
 def _label_of(run: RunRow) -> str:
     if run.job_id is None:
         return _("skipped")
-    return str(JobStatus(run.status).label) if run.status else _("gone")
+    return str(JobStatus(run.status).label) if run.status else _("deleted")
 
 
 def _chart(name: str, runs: Sequence[RunRow]) -> RunChart:
-    """Return a bar for each run: upwards as long as it took, downwards where it failed."""
+    """Draw one bar per run: up in proportion to its run time, or down if it failed."""
     in_order = list(reversed(runs))
     failed = [run.status in _FAILED for run in in_order]
     axis = HEIGHT - 8 if any(failed) else HEIGHT - 1

@@ -1,8 +1,8 @@
-"""Admin of schedules: add, edit, pause, resume and run them."""
+"""The schedule admin: add, edit, pause, resume and run schedules."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from django.conf import settings
@@ -16,7 +16,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import schedules
-from ...administration.actors import may
+from ...administration.actors import User, may
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.previews import preview
@@ -28,39 +28,39 @@ from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
 from ..common.lists import ListPage
 from ..common.timeouts import in_time
-from ..confirmations.single import Asked, Question
+from ..confirmations.base import Prompt, RowConfirmation
 from .forms import ScheduleForm
 from .list_page import SHOWN, read_schedules
 
-#: Times on the page of a schedule.
+#: How many upcoming and recent scheduled times a schedule's page shows.
 _UPCOMING: Final = 10
 _RECENT: Final = 20
 
 
-def _ask_pause(schedule: CronSchedule) -> Asked:
-    return Asked(
-        title=_("Pause %(name)s?") % {"name": schedule.name},
-        sentences=(
-            _("It fires no more until somebody resumes it. What is due meanwhile never runs."),
-            _("A job of it that runs now goes on."),
-        ),
-        button=_("Pause it"),
+def _pause_prompt(schedule: CronSchedule) -> Prompt:
+    return Prompt(
+        title=_("Pause schedule %(name)s?") % {"name": schedule.name},
+        paragraphs=[
+            _("It will enqueue no jobs until it is resumed. Missed runs are not made up later."),
+            _("Jobs that are already running will continue."),
+        ],
+        button=_("Pause schedule"),
     )
 
 
-def _pause(user: Any, schedule: CronSchedule, reason: str) -> str:
+def _pause(user: User, schedule: CronSchedule, reason: str) -> str:
     schedules.pause_schedule(user, schedule.pk, reason=reason)
-    return _("%(name)s is paused.") % {"name": schedule.name}
+    return _("Schedule %(name)s is paused.") % {"name": schedule.name}
 
 
-PAUSE: Final = Question(
-    name="pause", permission=schedules.PAUSE_SCHEDULE, describe=_ask_pause, act=_pause
+PAUSE: Final = RowConfirmation(
+    name="pause", permission=schedules.PAUSE_SCHEDULE, prompt=_pause_prompt, run=_pause
 )
 
 
 @admin.register(CronSchedule)
 class CronScheduleAdmin(ConfigAdmin, ListPage):
-    """Schedules. Those that code declares can be paused and run here, and changed there."""
+    """Schedules. Those declared in code can be paused and run here, but not edited."""
 
     form = ScheduleForm
     list_template = "pgjobs/schedules.html"
@@ -82,7 +82,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     created = moment("created_at", gettext_lazy("created at"))
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return the schedules, those that are late first."""
+        """Return the schedules, late ones first."""
         text = request.GET.get("q", "").replace("\x00", "").strip()
         rows = self.get_queryset(request)
         if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
@@ -99,26 +99,26 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         }
 
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
-        """Return the fields; the payload only for those who may see payloads."""
+        """Return the fields. The payload requires the permission to view payloads."""
         fields = [*ScheduleForm.Meta.fields, *(self.readonly_fields if obj else ())]
         return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
         return {"timezone": settings.TIME_ZONE, **super().get_changeform_initial_data(request)}
 
-    # Rights
+    # Permissions
 
     def has_add_permission(self, request: HttpRequest) -> bool:
-        """Return whether the user may add schedules: they run any job, so that right is needed."""
+        """Also require the permission to run schedules, because a schedule can run any job."""
         return super().has_add_permission(request) and self.has_run_permission(request)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Return whether the user may change a schedule: not one that code declares."""
+        """Also require the permission to run schedules. Those declared in code are read-only."""
         may_change = super().has_change_permission(request, obj)
         return may_change and self.has_run_permission(request) and not (obj and obj.owner)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        """Return whether the user may delete a schedule: not one that a deploy would restore."""
+        """Forbid deleting a schedule declared in code: the next deploy would restore it."""
         is_declared = obj is not None and obj.owner and obj.removed_at is None
         return super().has_delete_permission(request, obj) and not is_declared
 
@@ -127,14 +127,14 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         return may(request.user, schedules.PAUSE_SCHEDULE)
 
     def has_run_permission(self, request: HttpRequest) -> bool:
-        """Return whether the user may run schedules at once."""
+        """Return whether the user may run schedules manually."""
         return may(request.user, schedules.RUN_SCHEDULE)
 
     # Columns
 
     @admin.display(description=gettext_lazy("state"))
-    def state(self, schedule: Any) -> str:
-        """Return whether it fires, or why it does not."""
+    def state(self, schedule: CronSchedule) -> str:
+        """Return "active", or the reason why the schedule does not fire."""
         if schedule.removed_at is not None:
             return _("removed from code")
         if not schedule.enabled:
@@ -142,22 +142,22 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         return schedule.problem or _("active")
 
     @admin.display(description=gettext_lazy("declared by"))
-    def declared_by(self, schedule: Any) -> str:
-        """Return the code base that declares it."""
+    def declared_by(self, schedule: CronSchedule) -> str:
+        """Return the codebase that declares the schedule."""
         return schedule.owner or NOTHING
 
-    @admin.display(description=gettext_lazy("next times"))
-    def upcoming(self, schedule: Any) -> str:
-        """Return its next due times, with notes about changes of the clock."""
+    @admin.display(description=gettext_lazy("upcoming runs"))
+    def upcoming(self, schedule: CronSchedule) -> str:
+        """Return the next scheduled times, with notes about DST changes."""
         try:
             slots = preview(schedule.cron_expression, schedule.timezone, count=_UPCOMING)
         except InvalidSchedule as error:
             return str(error)
         return _lines((date_format(slot.at, "D Y-m-d H:i:s T"), slot.note) for slot in slots)
 
-    @admin.display(description=gettext_lazy("last slots"))
-    def recent(self, schedule: Any) -> str:
-        """Return its last slots, each with its job."""
+    @admin.display(description=gettext_lazy("recent runs"))
+    def recent(self, schedule: CronSchedule) -> str:
+        """Return the latest scheduled times, each with its job."""
         connection = connections[get_settings().database]
         records = list_slots(connection, schedule_id=schedule.pk, limit=_RECENT)
         return (
@@ -168,7 +168,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     # Saving
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
-        """Write the schedule; restart it when its timing has changed."""
+        """Save the schedule, and restart it if its timing has changed."""
         if change and schedules.TIMING & set(form.changed_data):
             for name, value in schedules.restart().items():
                 setattr(obj, name, value)
@@ -188,28 +188,32 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     @admin.action(description=gettext_lazy("Pause selected schedules"), permissions=["pause"])
     def pause_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        """Stop the selected schedules."""
-        self._act(request, queryset, schedules.pause_schedule, _("Paused."))
+        done = self._apply(request, queryset, schedules.pause_schedule, _("Paused."))
+        text = ngettext("Paused %(count)d schedule.", "Paused %(count)d schedules.", done)
+        self._report(request, text, done)
 
     @admin.action(description=gettext_lazy("Resume selected schedules"), permissions=["pause"])
     def resume_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        """Resume the selected schedules."""
-        self._act(request, queryset, schedules.resume_schedule, _("Resumed."))
+        done = self._apply(request, queryset, schedules.resume_schedule, _("Resumed."))
+        text = ngettext("Resumed %(count)d schedule.", "Resumed %(count)d schedules.", done)
+        self._report(request, text, done)
 
-    @admin.action(description=gettext_lazy("Run selected schedules at once"), permissions=["run"])
+    @admin.action(description=gettext_lazy("Run selected schedules now"), permissions=["run"])
     def run_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        """Enqueue the jobs of the selected schedules."""
-        self._act(request, queryset, schedules.run_schedule, _("Run at once."))
+        done = self._apply(request, queryset, schedules.run_schedule, _("Run manually."))
+        text = ngettext("Ran %(count)d schedule.", "Ran %(count)d schedules.", done)
+        self._report(request, text, done)
 
-    def _act(
+    def _apply(
         self,
         request: HttpRequest,
         queryset: models.QuerySet[Any],
-        operation: Callable[[Any, int], Any],
+        operation: Callable[[User, int], object],
         entry: str,
-    ) -> None:
+    ) -> int:
+        """Apply an operation, log ``entry`` for each affected schedule, and return their count."""
         done = 0
-        # In the order in which migrate locks them.
+        # Lock the rows in the same order as migrate does.
         for schedule in queryset.order_by("pk"):
             try:
                 is_done = operation(request.user, schedule.pk)
@@ -221,18 +225,20 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             if is_done:
                 self.log_change(request, schedule, entry)
                 done += 1
-        text = ngettext("%(entry)s %(count)d schedule.", "%(entry)s %(count)d schedules.", done)
+        return done
+
+    def _report(self, request: HttpRequest, text: str, done: int) -> None:
         level = messages.SUCCESS if done else messages.INFO
-        self.message_user(request, text % {"entry": entry, "count": done}, level)
+        self.message_user(request, text % {"count": done}, level)
 
 
-def _lines(pairs: Any) -> str:
+def _lines(pairs: Iterable[tuple[object, object]]) -> str:
     return format_html_join("", "<div>{} {}</div>", pairs)
 
 
 def _describe(record: SlotRecord) -> str:
     if record.job_id is None:
-        return _("skipped: the last job was unfinished")
-    status = JobStatus(record.status).label if record.status else _("gone")
-    text = _("job %(id)d: %(status)s") % {"id": record.job_id, "status": status}
-    return _("%(run)s, by hand") % {"run": text} if record.kind == "manual" else text
+        return _("skipped because the previous job had not finished")
+    status = JobStatus(record.status).label if record.status else _("deleted")
+    text = _("job #%(id)d: %(status)s") % {"id": record.job_id, "status": status}
+    return _("%(run)s (manual run)") % {"run": text} if record.kind == "manual" else text

@@ -1,0 +1,155 @@
+"""The flow of every confirmation page: a GET describes the action, and a valid POST performs it.
+
+There is one subclass per kind of subject: ``RowConfirmation`` below, ``BulkConfirmation``,
+``JobAction`` and ``QueueConfirmation``. All render ``pgjobs/confirm.html`` or extend it.
+"""
+
+from __future__ import annotations
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+
+from django import forms
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
+from django.utils.translation import gettext_lazy
+
+from ...administration.actors import User, may
+from ...exceptions import OperationError, PermissionRequired
+from ..common.base import LinkedAdmin
+from ..common.links import address_of
+
+if TYPE_CHECKING:
+    from django.utils.functional import _StrOrPromise
+
+T = TypeVar("T")
+
+
+def reason_field(*, required: bool) -> forms.CharField:
+    """Return the field that asks why the user takes an action."""
+    return forms.CharField(
+        label=gettext_lazy("Reason"),
+        help_text=gettext_lazy("Saved in the audit log."),
+        required=required,
+        max_length=1_000,
+        widget=forms.TextInput(attrs={"size": 60}),
+    )
+
+
+class ReasonForm(forms.Form):
+    """Asks for an optional reason."""
+
+    reason = reason_field(required=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class Confirmation(ABC, Generic[T]):
+    """The confirmation page of one action on a subject of type ``T``.
+
+    Attributes:
+        name: the last part of the page's URL.
+        label: the text of links to the page. Without one, the list does not link to it.
+        is_dangerous: whether the submit button is red.
+    """
+
+    name: str
+    permission: str
+    label: _StrOrPromise | None = None
+    form: type[forms.Form] = ReasonForm
+    template: str = "pgjobs/confirm.html"
+    is_dangerous: bool = False
+
+    @property
+    def page(self) -> tuple[str, _StrOrPromise | None, str, Callable[..., HttpResponse]]:
+        """The entry for ``LinkedAdmin.pages``."""
+        return self.name, self.label, self.permission, self.view
+
+    def view(self, page: LinkedAdmin, request: HttpRequest, **url_args: Any) -> HttpResponse:
+        """Check the user's permissions, then handle the request."""
+        if not (self.may_view(page, request) and self.is_allowed(request)):
+            raise PermissionDenied
+        return self.respond(page, request, **url_args)
+
+    def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
+        """Return whether the user may view this kind of subject."""
+        return page.has_view_permission(request)
+
+    def is_allowed(self, request: HttpRequest) -> bool:
+        """Return whether the user may perform the action."""
+        return may(request.user, self.permission)
+
+    def make_form(self, subject: T, data: QueryDict | None) -> forms.Form:
+        """Return the form, bound to ``data`` for a POST request."""
+        return self.form(data)
+
+    def confirm(self, page: LinkedAdmin, request: HttpRequest, subject: T) -> HttpResponse:
+        """Perform the action if a valid form was posted; otherwise show the form."""
+        form = self.make_form(subject, request.POST if request.method == "POST" else None)
+        if form.is_valid() and (response := self.perform(page, request, subject, form)):
+            return response
+        context = self.describe(page, request, subject)
+        return page.render(
+            request, self.template, form=form, is_dangerous=self.is_dangerous, **context
+        )
+
+    @abstractmethod
+    def respond(
+        self, page: LinkedAdmin, request: HttpRequest, *args: Any, **kwargs: Any
+    ) -> HttpResponse:
+        """Find the subject that the request names, and pass it to ``confirm()``."""
+
+    @abstractmethod
+    def describe(self, page: LinkedAdmin, request: HttpRequest, subject: T) -> dict[str, Any]:
+        """Return the template context: at least ``title``, ``button`` and the URL ``back``."""
+
+    @abstractmethod
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, subject: T, form: forms.Form
+    ) -> HttpResponse | None:
+        """Perform the action and return a redirect, or None to show the form again."""
+
+
+class Prompt(NamedTuple):
+    """The texts of the confirmation page for one row."""
+
+    title: str
+    paragraphs: Sequence[str]
+    button: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class RowConfirmation(Confirmation[T]):
+    """Confirms an action on the row that ``?id=`` names, then returns to the list.
+
+    Attributes:
+        prompt: returns the texts for a row.
+        run: takes the user, the row and the reason, and returns a success message.
+    """
+
+    prompt: Callable[[T], Prompt]
+    run: Callable[[User, T, str], str]
+
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        row = page.get_object(request, request.GET.get("id", ""))
+        if row is None:
+            raise Http404
+        return self.confirm(page, request, row)
+
+    def describe(self, page: LinkedAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
+        return self.prompt(row)._asdict() | {"back": address_of(request, page.opts.model_name)}
+
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, row: T, form: forms.Form
+    ) -> HttpResponse:
+        try:
+            message = self.run(request.user, row, form.cleaned_data["reason"])
+        except PermissionRequired:
+            raise
+        except OperationError as error:
+            page.message_user(request, str(error), messages.WARNING)
+        else:
+            page.message_user(request, message, messages.SUCCESS)
+        return HttpResponseRedirect(address_of(request, page.opts.model_name))

@@ -1,0 +1,117 @@
+"""The inputs of a bulk action: the filter in its URL, and the forms on its confirmation page."""
+
+from __future__ import annotations
+
+from dataclasses import fields
+from datetime import datetime
+from typing import Any, Final
+
+from django import forms
+from django.http import QueryDict
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration.bulk import Pace
+from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ...administration.operations import wanted_ids
+from ...exceptions import OperationError
+from ...observability.durations import local_time
+from ..common.base import BIGINT, is_storable
+from ..common.links import id_in
+from ..common.shards import PARAMETER
+from .base import reason_field
+
+#: The number of jobs that a trial redrives before the rest.
+_TRIAL: Final = 5
+
+#: A redrive stops when this share of its jobs fails again.
+_TOLERANCE: Final = 1 / 10
+
+
+def _check_time(value: datetime) -> None:
+    if not is_storable(value):
+        raise forms.ValidationError(forms.DateTimeField.default_error_messages["invalid"])
+
+
+class FilterForm(forms.Form):
+    """The filter in a query string. Values are not stripped, or a space would match all jobs."""
+
+    job = forms.CharField(required=False, max_length=255, strip=False)
+    queue = forms.CharField(required=False, max_length=63, strip=False)
+    tenant = forms.IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
+    batch = forms.IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
+    status = forms.CharField(required=False, max_length=9, strip=False)
+    fingerprint = forms.CharField(required=False, max_length=255, strip=False)
+    since = forms.DateTimeField(required=False, validators=[_check_time])
+    until = forms.DateTimeField(required=False, validators=[_check_time])
+
+
+def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFilter]) -> JobFilter:
+    """Return the job ids in a query string or, if it has none, its filter.
+
+    Raises:
+        OperationError: a parameter is unknown or invalid.
+    """
+    if "id" in query:
+        # The list always sends an empty id, so that an empty selection is not read as "no filter".
+        ids: list[Any] = [id_in(text) or text for text in query.getlist("id") if text]
+        return ChosenJobs(tuple(wanted_ids(ids)))
+    form = FilterForm(query)
+    # Ignoring an unknown parameter would apply the action to more jobs than intended.
+    known = {PARAMETER, *(field.name for field in fields(kind))}
+    if unknown := sorted(name for name in query if query[name] and name not in known):
+        raise OperationError(_("This action cannot filter by %(name)s.") % {"name": unknown[0]})
+    if not form.is_valid():
+        name, errors = next(iter(form.errors.items()))
+        raise OperationError(f"{name}: {errors[0]}")
+    values: dict[str, Any] = {
+        name: local_time(value) if isinstance(value, datetime) else value
+        for name, value in form.cleaned_data.items()
+        if value not in ("", None)
+    }
+    return kind(**values)
+
+
+class BulkForm(forms.Form):
+    """Asks for the reason of a bulk action, which is required."""
+
+    reason = reason_field(required=True)
+
+    def arguments(self) -> dict[str, Any]:
+        """Return the keyword arguments for ``bulk.ask()``."""
+        return {"reason": self.cleaned_data["reason"]}
+
+
+class RescheduleForm(BulkForm):
+    """Also asks for the new start time."""
+
+    at = forms.DateTimeField(
+        label=gettext_lazy("Earliest start"),
+        required=False,
+        validators=[_check_time],
+        widget=forms.DateTimeInput(attrs={"type": "datetime-local"}),
+        help_text=gettext_lazy("Leave empty to run the jobs now."),
+    )
+
+    def arguments(self) -> dict[str, Any]:
+        at = self.cleaned_data["at"]
+        return super().arguments() | {"options": {"at": local_time(at).isoformat()} if at else {}}
+
+
+class RedriveForm(BulkForm):
+    """Also asks how fast to redrive."""
+
+    pace = forms.ChoiceField(
+        choices=[(name, name) for name in ("trial", "rate", "all")], initial="trial"
+    )
+    rate = forms.FloatField(min_value=0.01, max_value=1_000, initial=10, required=False)
+    stops = forms.BooleanField(required=False, initial=True)
+
+    def arguments(self) -> dict[str, Any]:
+        data = self.cleaned_data
+        pace = Pace(
+            rate=(data["rate"] or 1.0) if data["pace"] == "rate" else None,
+            trial=_TRIAL if data["pace"] == "trial" else 0,
+            tolerance=_TOLERANCE if data["stops"] else None,
+        )
+        return super().arguments() | {"pace": pace}

@@ -1,0 +1,126 @@
+"""What the confirmation page of each bulk action says: its button, its effects, its warnings."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Final
+
+from django.db.models import Q
+from django.utils import timezone
+from django.utils.formats import number_format
+from django.utils.text import Truncator
+from django.utils.translation import gettext as _
+from django.utils.translation import ngettext
+
+from ...administration.bulk import Preview
+from ...conf import get_settings
+from ...models import CompletedJob
+from ...observability.durations import duration
+from ...observability.obstacles import attempts_of
+from ...states import JobStatus
+from ..overview.hosts import claiming_workers
+
+#: The cause of a failure this recent is probably not fixed yet.
+_RECENT: Final = timedelta(minutes=15)
+
+
+def format_count(count: int) -> str:
+    """Return a number with thousands separators."""
+    return number_format(count, force_grouping=True)
+
+
+def button_text(action: str, jobs: int) -> str:
+    """Return the label of the submit button, such as "Redrive 143 jobs"."""
+    labels = {
+        "cancel": ngettext("Cancel %(count)s job", "Cancel %(count)s jobs", jobs),
+        "redrive": ngettext("Redrive %(count)s job", "Redrive %(count)s jobs", jobs),
+        "reschedule": ngettext("Reschedule %(count)s job", "Reschedule %(count)s jobs", jobs),
+        "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),
+    }
+    return labels[action] % {"count": format_count(jobs)}
+
+
+def explain_cancel(seen: Preview) -> str:
+    """Describe the effects of cancelling the matching jobs."""
+    waiting, running = seen.count - seen.exceptions, seen.exceptions
+    immediate = ngettext(
+        "%(count)s job is not running and will be cancelled immediately.",
+        "%(count)s jobs are not running and will be cancelled immediately.",
+        waiting,
+    )
+    requested = ngettext(
+        "%(count)s job is running. It will be asked to stop, but may still finish.",
+        "%(count)s jobs are running. They will be asked to stop, but may still finish.",
+        running,
+    )
+    return _join((waiting, immediate), (running, requested), _tenants(seen))
+
+
+def explain_redrive(seen: Preview) -> str:
+    """Describe the effects of redriving the matching jobs."""
+    skipped = ngettext(
+        "%(count)s job will be skipped because an unfinished job has its idempotency key.",
+        "%(count)s jobs will be skipped because unfinished jobs have their idempotency keys.",
+        seen.exceptions,
+    )
+    effect = _("Each job will run again with a full set of attempts.")
+    return _join((seen.count, effect), _tenants(seen), (seen.exceptions, skipped))
+
+
+def explain_reschedule(seen: Preview) -> str:
+    """Describe the effects of rescheduling the matching jobs."""
+    skipped = ngettext(
+        "%(count)s job is running and will be skipped.",
+        "%(count)s jobs are running and will be skipped.",
+        seen.exceptions,
+    )
+    effect = _("The jobs will be due at the time below, which replaces any retry backoff.")
+    return _join((seen.count, effect), _tenants(seen), (seen.exceptions, skipped))
+
+
+def explain_purge(seen: Preview) -> str:
+    """Describe the effects of deleting the matching jobs."""
+    return _join((seen.count, _("The jobs and their attempts will be deleted.")), _tenants(seen))
+
+
+def warn_of_purge(samples: Sequence[object]) -> tuple[str, str]:
+    """Return the warning about deleting jobs, and its detail."""
+    return _("This cannot be undone."), _("The job ids stay in the audit log.")
+
+
+def warn_of_redrive(samples: Sequence[CompletedJob]) -> tuple[str, str] | None:
+    """Return a warning and its detail if the sample jobs are likely to fail again."""
+    dead = [job for job in samples if job.status == JobStatus.DEAD]
+    detail = _("They may fail again with the same error.")
+    if release := _failing_release_in_use(dead):
+        text = (
+            _("Nothing has been deployed since they failed: the release is still %(release)s.")
+            if release == get_settings().current_release
+            else _("A worker is still running the release on which they failed: %(release)s.")
+        )
+        return text % {"release": Truncator(release).chars(13)}, detail
+    if dead and (age := timezone.now() - max(job.completed_at for job in dead)) < _RECENT:
+        return _("One of them failed only %(time)s ago.") % {"time": duration(age)}, detail
+    return None
+
+
+def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
+    """Return a release on which one of the jobs died and that this process or a worker runs."""
+    is_last = Q(*(Q(job_id=job.pk, claim=job.claims) for job in dead), _connector=Q.OR)
+    of_workers = claiming_workers().values("release")
+    is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
+    attempts = attempts_of(dead).filter(is_last, is_in_use).exclude(release="")
+    release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
+    return release
+
+
+def _tenants(seen: Preview) -> tuple[int, str]:
+    return seen.tenants, ngettext(
+        "This affects %(count)s tenant.", "This affects %(count)s tenants.", seen.tenants
+    )
+
+
+def _join(*sentences: tuple[int, str]) -> str:
+    """Join the sentences whose count is not zero."""
+    return " ".join(text % {"count": format_count(count)} for count, text in sentences if count)
