@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Self
 
 from django.db import models
@@ -15,7 +15,7 @@ from ..fields import ComputedField, InstantField, JobStatusField
 from ..states import WAITING, JobStatus, Outcome
 from .manager import AliasManager
 
-#: The expression of ``claim_order``, as the migration has it.
+#: The expression behind ``claim_order``, exactly as in the migration.
 CLAIM_ORDER = (
     "(date_part('epoch', scheduled_at - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint "
     "- priority * priority_worth"
@@ -23,18 +23,18 @@ CLAIM_ORDER = (
 
 
 class JobQuerySet(models.QuerySet[Any]):
-    """Filters for jobs, to be chained: ``pending().of_queue("email")``."""
+    """Chainable filters for jobs, for example ``pending().of_queue("email")``."""
 
     def waiting(self) -> Self:
-        """Return the jobs whose time has not come."""
+        """Return the jobs that are not due yet."""
         return self.filter(status__in=sorted(WAITING))
 
     def pending(self) -> Self:
-        """Return the jobs that may be claimed now."""
+        """Return the jobs that are ready to be claimed."""
         return self.filter(status=JobStatus.PENDING)
 
     def running(self) -> Self:
-        """Return the jobs that a worker runs."""
+        """Return the jobs that are running."""
         return self.filter(status=JobStatus.RUNNING)
 
     def of_queue(self, queue_name: str) -> Self:
@@ -42,7 +42,7 @@ class JobQuerySet(models.QuerySet[Any]):
         return self.filter(queue_name=queue_name)
 
     def of_job(self, job_name: str) -> Self:
-        """Return the jobs of one definition."""
+        """Return the jobs with the given name."""
         return self.filter(job_name=job_name)
 
     def of_tenant(self, tenant_id: int) -> Self:
@@ -50,17 +50,17 @@ class JobQuerySet(models.QuerySet[Any]):
         return self.filter(tenant_id=tenant_id)
 
     def history_of(self, job_id: int) -> JobHistory | None:
-        """Return a job, unfinished or finished, with every attempt; None if nothing is left of it.
+        """Return a job and all its attempts, or None if neither the job nor an attempt exists.
 
-        The attempts are read last, so that none is missing that the job's row counts.
+        The attempts are read last, so they include every attempt that the job's row counts.
         """
         job = find_job(job_id)
         attempts = list(JobAttempt.objects.filter(job_id=job_id).order_by("claim"))
         if job is None and not attempts:
             return None
         if job is not None and job.status in _ATTEMPTS_WITHOUT_ROW:
-            ended = {attempt.claim for attempt in attempts}
-            attempts += [] if job.claims in ended else [_last_attempt(job)]
+            recorded = {attempt.claim for attempt in attempts}
+            attempts += [] if job.claims in recorded else [_last_attempt(job)]
         return JobHistory(job, attempts)
 
 
@@ -71,7 +71,7 @@ class BaseJob(models.Model):
     """The columns that unfinished and finished jobs have in common."""
 
     id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
-    tenant_id = models.BigIntegerField(_("tenant"), default=0, help_text=_("0 for none."))
+    tenant_id = models.BigIntegerField(_("tenant"), default=0, help_text=_("0 means no tenant."))
     job_name = models.TextField(_("job"))
     queue_name = models.TextField(_("queue"), default="default")
     priority = models.SmallIntegerField(_("priority"), default=0)
@@ -87,10 +87,10 @@ class BaseJob(models.Model):
     attempt = models.IntegerField(_("attempt"), default=0)
     max_attempts = models.IntegerField(_("max attempts"), default=3)
     claims = models.IntegerField(
-        _("claims"), default=0, help_text=_("Every claim ever made of this job.")
+        _("claims"), default=0, help_text=_("How many times a worker has claimed this job.")
     )
     generation = models.IntegerField(
-        _("generation"), default=0, help_text=_("Grows with each redrive.")
+        _("generation"), default=0, help_text=_("Increases with each redrive.")
     )
     locked_by = models.TextField(_("worker"), null=True)
     locked_at = InstantField(_("locked at"), null=True, help_text=_("Start of the last attempt."))
@@ -111,9 +111,9 @@ class ActiveJob(BaseJob):
     """A job that is not finished."""
 
     priority_worth = models.BigIntegerField(
-        _("priority worth"),
+        _("priority step"),
         default=2**46,
-        help_text=_("What a step of priority is worth, in milliseconds of waiting."),
+        help_text=_("The wait time, in milliseconds, that equals one priority level."),
     )
     claim_order = ComputedField(
         verbose_name=_("claim order"),
@@ -124,16 +124,16 @@ class ActiveJob(BaseJob):
     epoch = models.BigIntegerField(_("epoch"))
     lease_expires = InstantField(_("lease expires"), null=True)
     losses = models.SmallIntegerField(
-        _("losses"),
+        _("lost attempts"),
         default=0,
-        help_text=_("Processes lost with it, since an attempt last ended in order."),
+        help_text=_("Processes that died while running this job since its last recorded outcome."),
     )
     cancel_requested = models.BooleanField(_("cancel requested"), default=False)
     cancel_reason = models.TextField(_("cancel reason"), null=True)
     progress = models.JSONField(_("progress"), null=True)
     is_probe = models.BooleanField(_("is a probe"), default=False)
-    held_by = models.TextField(_("held by"), null=True, db_collation="C")
-    held_cost = models.IntegerField(_("held cost"), null=True)
+    held_by = models.TextField(_("blocked by"), null=True, db_collation="C")
+    held_cost = models.IntegerField(_("permits needed"), null=True)
 
     objects = JobManager()
 
@@ -145,10 +145,10 @@ class ActiveJob(BaseJob):
             ("cancel_job", _("Can cancel jobs")),
             ("redrive_job", _("Can redrive dead and cancelled jobs")),
             ("reschedule_job", _("Can reschedule jobs and change their priority")),
-            ("clone_job", _("Can enqueue clones of jobs")),
-            ("purge_job", _("Can delete jobs for good")),
-            ("erase_job", _("Can erase personal data of jobs")),
-            ("view_payload", _("Can see payloads and results")),
+            ("clone_job", _("Can clone jobs")),
+            ("purge_job", _("Can permanently delete jobs")),
+            ("erase_job", _("Can erase personal data from jobs")),
+            ("view_payload", _("Can view payloads and results")),
         )
 
 
@@ -173,7 +173,7 @@ class CompletedJob(BaseJob):
 class JobAttempt(models.Model):
     """An attempt that did not succeed. Partitioned by day.
 
-    The declared key is a stand-in: the table's own is (job_id, claim, finished_at).
+    The model's primary key is a stand-in. The table's real key is (job_id, claim, finished_at).
     """
 
     fence_token = models.BigIntegerField(_("fence token"), primary_key=True)
@@ -201,14 +201,14 @@ class JobAttempt(models.Model):
         db_table = "job_attempts"
         verbose_name = _("attempt")
         verbose_name_plural = _("attempts")
-        permissions = (("mute_error", _("Can mute kinds of errors")),)
+        permissions = (("mute_error", _("Can mute error groups")),)
 
     def __str__(self) -> str:
         return f"claim {self.claim} of {self.job_name} {self.job_id}"
 
     @property
     def duration(self) -> timedelta | None:
-        """How long it took, from its claim to the record of its end; None while it runs."""
+        """The time from the claim until the outcome was recorded; None while it is running."""
         finished_at: datetime | None = self.finished_at
         return None if finished_at is None else finished_at - self.started_at
 
@@ -218,54 +218,53 @@ class JobHistory:
     """A job with all its attempts.
 
     Attributes:
-        job: an ActiveJob or a CompletedJob; None when its retention is over.
-        attempts: every attempt, oldest first. A running or successful one has no row of its own:
-            it is made from the job's row.
+        job: an ActiveJob or a CompletedJob; None if the job is past its retention period.
+        attempts: every attempt, oldest first. A running or successful attempt has no row of its
+            own, so it is built from the job's row.
     """
 
-    job: Any
+    job: ActiveJob | CompletedJob | None
     attempts: list[JobAttempt]
 
 
-#: Statuses whose last attempt is the job's own row.
+#: In these statuses, the last attempt is recorded only in the job's own row.
 _ATTEMPTS_WITHOUT_ROW = frozenset({JobStatus.RUNNING, JobStatus.COMPLETED})
 
 
-def find_job(job_id: int, *, without: Iterable[str] = ()) -> Any:
-    """Return a job, unfinished or finished; None if there is none.
-
-    Args:
-        job_id: of the job.
-        without: fields to leave unread.
-    """
+def find_job(job_id: int, *, without: Iterable[str] = ()) -> ActiveJob | CompletedJob | None:
+    """Return an unfinished or finished job, or None. The fields in ``without`` are deferred."""
     tables = {model: model.objects.defer(*without) for model in (ActiveJob, CompletedJob)}
     return find_among(tables, job_id)
 
 
-def find_among(tables: Mapping[Any, models.QuerySet[Any]], job_id: int) -> Any:
+def find_among(
+    tables: Mapping[Any, models.QuerySet[Any]], job_id: int
+) -> ActiveJob | CompletedJob | None:
     """Look up a job by id in querysets of the two tables, keyed by model; None if absent."""
-    # ActiveJob twice: a job may move from one table to the other between two queries.
-    for model in (ActiveJob, CompletedJob, ActiveJob):
-        job = with_id(tables[model], job_id).first() if model in tables else None
-        if job is not None:
-            return job
-    return None
+    today = datetime.now(UTC).replace(hour=0, minute=0, second=0, microsecond=0)
+    lookups: list[tuple[type[BaseJob], dict[str, datetime]]] = [
+        (ActiveJob, {}),
+        # An id does not identify a partition, and planning for all of them is slow. Most lookups
+        # are for jobs that just finished, so try today's first. A wrong clock only costs time.
+        (CompletedJob, {"completed_at__gte": today, "completed_at__lt": today + timedelta(1)}),
+        (CompletedJob, {}),
+        # The job may have been redriven between the queries.
+        (ActiveJob, {}),
+    ]
+    found = (
+        tables[model].filter(pk=job_id, **bounds).first()
+        for model, bounds in lookups
+        if model in tables
+    )
+    return next(filter(None, found), None)
 
 
-def with_id(jobs: models.QuerySet[Any], job_id: int) -> models.QuerySet[Any]:
-    """Filter by id, with partition pruning where the jobs are finished ones."""
-    jobs = jobs.filter(pk=job_id)
-    if not issubclass(jobs.model, CompletedJob):
-        return jobs
-    return jobs.filter(completed_at=RawSQL("end_of_job(CAST(%s AS bigint))", [job_id]))
-
-
-def find_error(job: Any) -> str | None:
-    """Return the message of the last error of a job that has not succeeded, since its redrive."""
+def find_error(job: ActiveJob | CompletedJob) -> str | None:
+    """Return the latest error message of a job that has not succeeded, since its last redrive."""
     if isinstance(job, CompletedJob):
         return job.error_message or job.error_class
     if job.claims == int(job.status == JobStatus.RUNNING):
-        return None  # No attempt has ended.
+        return None  # No attempt has finished yet.
     failures = JobAttempt.objects.filter(
         job_id=job.id, generation=job.generation, error_class__isnull=False
     )
@@ -274,6 +273,7 @@ def find_error(job: Any) -> str | None:
 
 
 def _last_attempt(job: Any) -> JobAttempt:
+    # Any: these columns are nullable on a job, but are set once it has been claimed.
     finished_at: Any = job.completed_at if job.status == JobStatus.COMPLETED else None
     return JobAttempt(
         fence_token=job.fence_token,

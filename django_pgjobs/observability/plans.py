@@ -1,14 +1,13 @@
 """Query plan check: find statements that read or sort a whole table.
 
-The tests check the same. On a site it may still happen: with planner settings of its own, or when
-an index was dropped.
+The test suite checks the same, but custom planner settings or a dropped index can still cause it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 import psycopg
@@ -18,14 +17,14 @@ from ..store.monitoring.server import read_table_sizes
 
 Plan = dict[str, Any]
 
-#: Up to this many pages a sequential scan of a table is the best plan. Not counted in rows: a plan
-#: has the number of rows that a scan returns, which may be few of very many.
+#: Up to this many pages, a sequential scan is the best plan. The row estimate is no use here: it
+#: counts the rows that a scan returns, not those that it reads.
 SMALL_PAGES: Final = 100
 
-#: Up to this many rows, by the planner's estimate, a sort is cheap.
+#: A sort is cheap up to this many estimated rows.
 SMALL_SORT: Final = 1_000
 
-#: Likely values of the statements' parameters: batches of a hundred.
+#: Typical values for the statements' parameters, with batches of 100.
 SAMPLE: Final[dict[str, Any]] = {
     "ids": list(range(1, 101)),
     "fence_tokens": list(range(1, 101)),
@@ -74,24 +73,19 @@ SAMPLE: Final[dict[str, Any]] = {
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """The result of the check for one statement.
-
-    Attributes:
-        name: of the statement.
-        problems: sentences; empty for a good plan.
-    """
+    """The problems in one statement's plan; the list is empty if the plan is good."""
 
     name: str
     problems: list[str]
 
 
 def judge_statements(connection: psycopg.Connection[Any], *, queue: str) -> list[Verdict]:
-    """Return a verdict on each statement, as of now: statistics and settings count."""
-    values = SAMPLE | {"queue": queue}
+    """Check the plan of each statement, with the current statistics and planner settings."""
+    values = SAMPLE | {"queue": queue, "since": datetime.now(UTC) - SAMPLE["within"]}
     large = {
         table.name: table.pages
         for table in read_table_sizes(connection)
-        # DEFAULT partitions are normally empty, and only searched for rows in them.
+        # Default partitions are normally empty, and are scanned only to look for stray rows.
         if table.pages > SMALL_PAGES and not table.name.endswith("_default")
     }
     return [
@@ -101,22 +95,22 @@ def judge_statements(connection: psycopg.Connection[Any], *, queue: str) -> list
 
 
 def _problems_of(plan: Plan, large: Mapping[str, int]) -> Iterator[str]:
-    """Yield the problems of a plan, given the pages of large tables."""
+    """Yield the problems in a plan. ``large`` maps each large table to its size in pages."""
     for node in nodes(plan):
         table = node.get("Relation Name", "")
         if node["Node Type"] == "Seq Scan" and table in large:
-            yield f"It reads the whole table {table}, {large[table]:,} pages."
+            yield f"Sequential scan of the whole table {table} ({large[table]:,} pages)."
         if node["Node Type"] in {"Sort", "Incremental Sort"} and node["Plan Rows"] > SMALL_SORT:
             for source in sources(node):
                 name = source.get("Relation Name", "")
                 if name in large and not _is_by_id(source):
-                    yield f"It sorts about {node['Plan Rows']:,} rows of {name}."
+                    yield f"Sort of about {node['Plan Rows']:,} rows from {name}."
 
 
 def _is_by_id(scan: Plan) -> bool:
-    """Return whether a scan finds rows by their primary key, so that there are few.
+    """Return whether a scan looks up rows by primary key, and so returns few of them.
 
-    Without statistics the planner expects many rows for each id.
+    Without statistics, the planner wrongly expects many rows for each id.
     """
     indexes = (node.get("Index Name", "") for node in (scan, *scan.get("Plans", ())))
     return any(index.endswith("_pkey") for index in indexes)
@@ -132,7 +126,7 @@ def nodes(plan: Plan) -> Iterator[Plan]:
 def sources(plan: Plan) -> Iterator[Plan]:
     """Yield the nodes whose rows reach ``plan`` without a LIMIT in between."""
     for child in plan.get("Plans", ()):
-        is_aside = child["Parent Relationship"] in {"InitPlan", "SubPlan"}
-        if not is_aside and child["Node Type"] != "Limit":
+        is_subplan = child["Parent Relationship"] in {"InitPlan", "SubPlan"}
+        if not is_subplan and child["Node Type"] != "Limit":
             yield child
             yield from sources(child)

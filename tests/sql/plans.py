@@ -53,7 +53,7 @@ FILL = """
 
 
 def fill(connection: psycopg.Connection, **counts: int) -> None:
-    """Fill the tables, which have never been analyzed and will not be by themselves."""
+    """Fill the tables, and keep autovacuum from analyzing them."""
     today = datetime.now(UTC).date()
     for table in ("jobs_completed", "job_attempts"):
         for days in range(10):
@@ -101,7 +101,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "batch_id": 100,
         "worker_id": "worker-1",
         "queue": "default",
-        # Who is asked for a hundred probes at once reads and sorts what a breaker holds.
+        # For a hundred probes at once, the planner would read and sort all of a breaker's jobs.
         "limit": 5 if file.path.stem == "release_probes" else 100,
         "walked": 50,
         "waiting": 100,
@@ -153,7 +153,7 @@ def generic_plan(connection: psycopg.Connection, file: StatementFile) -> dict:
     connection.execute(f"PREPARE planned AS {text}")
     places = ", ".join(["%s"] * len(names))
     call = f"planned({places})" if names else "planned"
-    # They choose partitions, but not the plan.
+    # The values select partitions, but do not affect the plan.
     values = arguments(connection, file)
     cursor = psycopg.ClientCursor(connection)
     try:
@@ -187,7 +187,7 @@ def table_scans(plan: dict, table: str) -> list[dict]:
 
 
 def sorts_of_tables(plan: dict, table: str) -> list[dict]:
-    """Return the sorts of what an unlimited scan of a table found."""
+    """Return the sorts whose input is a scan of a table without a LIMIT."""
     return [
         node
         for node in nodes(plan)
@@ -197,7 +197,7 @@ def sorts_of_tables(plan: dict, table: str) -> list[dict]:
 
 
 def used_indexes(connection: psycopg.Connection, plan: dict) -> set[str]:
-    """Return the indexes of a plan; those of partitions as the index of the parent."""
+    """Return the indexes that a plan uses, naming a partition's index by its parent index."""
     parents = dict(
         connection.execute(
             "SELECT inhrelid::regclass::text, inhparent::regclass::text FROM pg_inherits"

@@ -1,8 +1,8 @@
-"""No statement of the protocol reads or sorts a whole table, whatever the planner knows.
+"""No statement of the job protocol scans or sorts a whole table, whatever the planner knows.
 
-Both states of statistics count: a table that was filled a minute ago has none. Both kinds of
-plan count: psycopg prepares what it has executed five times, and the server may then keep
-one plan for all values.
+This is tested with and without statistics, because a table that was just filled has none. It is
+also tested for custom and generic plans, because psycopg prepares a statement after five
+executions, and the server may then keep one plan for all values.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ pytestmark = pytest.mark.slow
 
 PLANS = {"custom": custom_plan, "generic": generic_plan}
 
-# What is only observed may cost more. A bounded count stands in the way of an enqueue.
+# Monitoring queries may cost more, except count_pending, which can delay an enqueue.
 PROTOCOL = [
     file
     for file in FILES
@@ -47,7 +47,7 @@ PROTOCOL = [
 #: Functions of the schema that several statements share.
 PARTS = {"tenants_with_jobs", "room_of_limit"}
 
-BY_PLACE = [file for file in PROTOCOL if ".ctid = ANY" in file.body]
+BY_CTID = [file for file in PROTOCOL if ".ctid = ANY" in file.body]
 
 
 @pytest.fixture(scope="module")
@@ -77,16 +77,16 @@ def test_a_statement_reads_what_it_needs_by_its_index(db, planning, file, kind):
     plan = PLANS[kind](planning, file)
 
     for table in ("jobs_active", *partitions(planning)):
-        # DEFAULT is empty in health, and a scan of nothing is the best plan.
+        # A healthy default partition is empty, so a sequential scan is the best plan for it.
         if not table.endswith("_default"):
             assert table_scans(plan, table) == []
             assert sorts_of_tables(plan, table) == []
     assert set(file.indexes) <= used_indexes(planning, plan)
-    # Such a function is planned with the statement. Else each call would cost a plan.
+    # These functions must be inlined, or each call would be planned separately.
     assert {node.get("Function Name") for node in nodes(plan)}.isdisjoint(PARTS)
 
 
-def test_the_dead_of_one_error_are_found_without_reading_the_others(db, planning):
+def test_dead_jobs_with_one_error_are_found_without_reading_the_others(db, planning):
     plan = custom_plan(planning, BY_NAME["administer/find_unsuccessful_jobs"], fingerprint="ab12")
 
     of_history = {name for name in used_indexes(planning, plan) if "jobs_completed" in name}
@@ -104,13 +104,13 @@ def test_a_plan_made_while_the_queue_was_empty_is_good_when_it_fills(tables, fil
     assert sorts_of_tables(plan, "jobs_active") == []
 
 
-def test_the_check_for_a_site_finds_nothing_to_complain_of(db, planning):
+def test_the_plan_check_finds_no_problems(db, planning):
     verdicts = judge_statements(planning, queue="default")
 
     assert [verdict for verdict in verdicts if verdict.problems] == []
 
 
-# What a table was when it was analyzed last, which may be far from what it is.
+# The contents of the table at its last ANALYZE, which may be far from its contents now.
 ONCE = {
     "nothing": {"pending": 0, "scheduled": 0, "running": 0},
     "waiting": {"pending": 0, "scheduled": 40_000, "running": 0},
@@ -121,7 +121,7 @@ ONCE = {
 
 @pytest.fixture(scope="module", params=ONCE)
 def misled(request, conninfo):
-    """Return a worker's settings on tables whose statistics are of other days."""
+    """Return a connection with a worker's settings, on tables with stale statistics."""
     with (
         database(conninfo, f"misled_{request.param}") as address,
         psycopg.connect(address, autocommit=True) as connection,
@@ -135,18 +135,18 @@ def misled(request, conninfo):
 
 
 @pytest.mark.parametrize("kind", PLANS)
-@pytest.mark.parametrize("file", BY_PLACE, ids=lambda file: file.name)
-def test_what_is_written_by_place_is_found_by_place(db, misled, file, kind):
+@pytest.mark.parametrize("file", BY_CTID, ids=lambda file: file.name)
+def test_rows_that_are_written_by_ctid_are_found_by_a_tid_scan(db, misled, file, kind):
     plan = PLANS[kind](misled, file)
 
-    # A condition that proves an index's own lets the planner read all of that index instead.
+    # If a condition implies a partial index's predicate, the planner may scan that whole index.
     assert [node for node in nodes(plan) if "ctid" in node.get("Filter", "")] == []
     assert [node for node in nodes(plan) if node["Node Type"] == "Tid Scan"] != []
 
 
 @pytest.mark.parametrize("file", PROTOCOL, ids=lambda file: file.name)
-def test_no_plan_is_thought_costly_enough_to_be_compiled(db, planning, file):
-    """Where jit is on and cannot be turned off, behind a pooler, compiling takes 0.1 s or more."""
+def test_no_plan_costs_enough_to_trigger_jit(db, planning, file):
+    """Behind a pooler, JIT cannot be turned off, and compiling takes 0.1 s or more."""
     (threshold,) = planning.execute("SELECT current_setting('jit_above_cost')").fetchone()
 
     assert custom_plan(planning, file)["Total Cost"] < float(threshold)

@@ -1,9 +1,9 @@
--- count_ahead: count the jobs of the same tenant that come before a job.
+-- count_ahead: count the jobs of the same tenant that are ahead of a job.
 --
 -- job_id  bigint
--- limit   int     counted no further
+-- limit   int     count up to this number
 --
--- Of a pending job those of its queue, of a blocked one those that wait for the same.
+-- For a pending job, these are jobs in its queue. For a blocked job, they are jobs blocked by the same gate.
 --
 -- Returns `jobs`.
 -- Index   jobs_active_claim, jobs_active_lines
@@ -30,7 +30,7 @@ FROM (
             SELECT kept_epochs.epoch
             FROM kept_epochs
         ) AS epochs
-        -- A limit keeps the planner from joining with the whole table: one look into the index for each epoch.
+        -- The LIMIT keeps the planner from joining the whole table, so there is one index lookup per epoch.
         CROSS JOIN LATERAL (
             SELECT
             FROM jobs_active AS other

@@ -1,9 +1,8 @@
--- count_held: how many jobs each breaker holds.
+-- count_held: count the jobs that each breaker blocks.
 --
--- limit  int  jobs of each breaker are counted no further
+-- limit  int  count each breaker's jobs up to this number
 --
--- Returns for each breaker `name`, `jobs` (at most `limit`) and `tenants` (whose jobs these are; 0 where
--- tenants are not used).
+-- Returns `name`, `jobs` and `tenants` (0 if tenants are not used) for each breaker.
 -- Index   jobs_active_held_by
 SELECT breakers.name,
     counted.jobs,

@@ -1,8 +1,8 @@
--- count_pending: count the pending jobs in the epochs that claims walk, up to `limit`.
+-- count_pending: count the pending jobs in the epochs that claims scan, up to `limit`.
 --
 -- limit  int  at least 1
 --
--- A bounded count: its cost does not grow with the queue. Kept epochs are left out.
+-- The count is bounded, so its cost does not grow with the queue. Kept epochs are not counted.
 --
 -- Returns `pending`, at most `limit`.
 -- Index   jobs_active_claim

@@ -1,9 +1,9 @@
 -- count_unfinished: count the jobs that are neither pending nor running, by queue and status.
 --
--- waiting  int  of waiting jobs those that are due next are counted, up to so many
--- blocked  int  blocked jobs are counted no further
+-- waiting  int  count up to this many waiting jobs, those due soonest
+-- blocked  int  count up to this many blocked jobs
 --
--- Returns for each queue and status with any `queue_name`, `status` and `jobs`.
+-- Returns `queue_name`, `status` and `jobs` for each combination that has jobs.
 -- Index   jobs_active_waiting, jobs_active_held_by
 SELECT counted.queue_name,
     counted.status::text AS status,

@@ -1,8 +1,8 @@
--- count_waiting: how many jobs wait for each limit.
+-- count_waiting: count the jobs that each limit blocks.
 --
--- limit  int  jobs of each limit are counted no further
+-- limit  int  count each limit's jobs up to this number
 --
--- Counted are those of all its keys. In the collation of held_by, what begins with 'limit x/' lies
+-- This covers all keys of a limit: in the collation of held_by, everything that starts with 'limit x/' sorts
 -- before 'limit x0'.
 --
 -- Returns for each limit `name` and `jobs` (at most `limit`).

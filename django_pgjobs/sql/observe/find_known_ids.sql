@@ -1,8 +1,8 @@
--- find_known_ids: which of some jobs and batches are in this database.
+-- find_known_ids: find which of the given job and batch ids exist in this database.
 --
 -- ids  bigint[]
 --
--- Returns `id` of each that is.
+-- Returns each `id` that exists.
 -- Index   jobs_active_pkey, jobs_completed_pkey in every partition
 SELECT given.id
 FROM unnest(%(ids)s::bigint[]) AS given (id)

@@ -2,8 +2,8 @@
 --
 -- job_id  bigint
 --
--- Takes no lock itself: the row names the transaction that has locked it. Not found is who shares
--- the lock with others.
+-- It takes no lock, because the row itself records the locking transaction. A lock that several transactions
+-- share is not found.
 --
 -- Returns at most one row: `pid` (for pg_terminate_backend), `application` and `open_for` (how
 -- long its transaction has been open).

@@ -1,12 +1,12 @@
 -- find_open_batches: find the batches that have unfinished jobs, the newest first.
 --
--- walked  int  ids to look at; a job that others wait for has one, too
+-- walked  int  maximum number of ids to visit; a job with dependents also has one
 -- limit   int  at least 1
 --
 -- Returns `id` and `created_at` of each.
 -- Index   jobs_active_batch
 
--- Loose index scan: from one batch to the one before it.
+-- Loose index scan: skip from each batch to the previous one.
 WITH RECURSIVE members AS (
     SELECT 9223372036854775807 AS batch_id, 0 AS step
     UNION ALL

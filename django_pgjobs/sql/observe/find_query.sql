@@ -1,11 +1,10 @@
 -- find_query: find the query that the handler of a running job is waiting for, or ran last.
 --
--- comment  text  that workers put before each query of the job
+-- comment  text  the comment that workers prepend to each query of the job
 --
 -- Only superusers and members of pg_read_all_stats see the queries of other roles.
 --
--- Returns at most one row: `pid` of the server process, `query`, `is_active` (it runs at this moment), `age`
--- (since it began, or has ended) and `waits_for`, such as 'Lock: transactionid' (null while it works).
+-- Returns at most one row; see RunningQuery for the columns.
 SELECT session.pid,
     session.query,
     session.state = 'active' AS is_active,

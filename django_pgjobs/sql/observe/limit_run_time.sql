@@ -1,11 +1,11 @@
 -- limit_run_time: set how long the statements of this transaction may run.
 --
--- timeout    text     as for statement_timeout; 0 for no limit
--- may_scan   boolean  they are meant to read all rows that match
+-- timeout    text     a statement_timeout value; 0 for no limit
+-- may_scan   boolean  true if the statements are meant to read all matching rows
 --
--- It also turns off what would use up that time: compiling a plan over all partitions, and starting parallel
--- workers. Unless `may_scan`, also bitmap scans, which read every matching entry of an index however low the
--- LIMIT, and sequential scans, which the planner chooses in the hope of meeting enough rows early.
+-- It also turns off JIT compilation and parallel workers, whose startup over all partitions would use up that
+-- time. Unless `may_scan`, it also turns off bitmap scans, which read every matching index entry however low the
+-- LIMIT is, and sequential scans, which the planner picks when it expects to find enough rows early.
 --
 -- Returns one row: `timeout`, `jit`, `workers`, `bitmaps` and `scans`, the new settings.
 SELECT set_config('statement_timeout', %(timeout)s::text, true) AS timeout,

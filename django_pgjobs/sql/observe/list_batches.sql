@@ -1,12 +1,10 @@
--- list_batches: read how far batches have come, and what runs when they have ended.
+-- list_batches: read the progress of batches, and the jobs that depend on them.
 --
 -- ids      bigint[]
--- counted  int          members of each batch are counted no further, unfinished and finished ones
--- since    timestamptz  before the first member can have ended
+-- counted  int          count each batch's unfinished and finished members up to this number
+-- since    timestamptz  a time before any member can have finished
 --
--- Returns `id`, `name`, `created_at`, `unfinished`, `completed`, `dead`, `cancelled`, `job_names` (of the first
--- members), `last_at` (when the last member ended; null while there is none), `paused` (a queue that holds it up, or null) and
--- `then_ids`, `then_statuses`, `then_names` and `then_wants` (the jobs that wait for the batch, and how it has to end for each) of each.
+-- Returns one row per batch; see BatchRow for the columns.
 -- Index   jobs_active_batch, jobs_completed_batch, job_dependencies_parent
 SELECT batch.id,
     batch.name,

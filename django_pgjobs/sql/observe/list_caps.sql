@@ -1,8 +1,8 @@
--- list_caps: read the caps of some tenants, and how many jobs they run.
+-- list_caps: read the concurrency caps of the given tenants, and count their running jobs.
 --
 -- tenant_ids  bigint[]
 --
--- Returns `tenant_id`, `cap`, `running` and `is_held` (for a move between shards) of each that has a cap.
+-- Returns `tenant_id`, `cap`, `running` and `is_held` (for a move between shards) for each tenant with a cap.
 -- Index   jobs_active_running
 SELECT tenant_config.tenant_id,
     tenant_config.max_concurrent_jobs AS cap,

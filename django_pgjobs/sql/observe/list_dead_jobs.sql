@@ -1,13 +1,12 @@
--- list_dead_jobs: group the jobs that have died lately by their error, the largest group first.
+-- list_dead_jobs: group recently dead jobs by error, the largest group first.
 --
--- within   interval  that have ended in this time until now
--- tenants  bigint[]  only of these; null for all
--- most     int       dead jobs to look at, the newest
--- limit    int       groups at most
+-- since    timestamptz  only jobs that died after this time
+-- tenants  bigint[]     only these tenants; null for all
+-- most     int          read only this many of the latest dead jobs
+-- limit    int          maximum number of groups
 --
--- Returns for each group `fingerprint` (null where an error has none), `job_name`, `error_class`,
--- `jobs`, `tenants` (0 where tenants are not used), `first_age` and `last_age` (since the first and the
--- last of them ended).
+-- Returns for each group `fingerprint` (may be null), `job_name`, `error_class`, `jobs`, `tenants` (0 if tenants
+-- are not used), and `first_age` and `last_age` (the time since the first and the last of the jobs died).
 -- Index   jobs_completed_unsuccessful, in every partition
 SELECT dead.fingerprint,
     dead.job_name,
@@ -24,7 +23,7 @@ FROM (
         jobs_completed.completed_at
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
-        AND jobs_completed.completed_at > time_ago(%(within)s::interval)
+        AND jobs_completed.completed_at > %(since)s::timestamptz
         AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY jobs_completed.id DESC
     LIMIT %(most)s::integer

@@ -1,4 +1,4 @@
--- list_held_tenants: the tenants whose jobs do not run because they are being moved between shards.
+-- list_held_tenants: list the tenants that are on hold for a move between shards.
 --
 -- Returns `tenant_id` and `age` of each hold.
 SELECT hold.tenant_id,

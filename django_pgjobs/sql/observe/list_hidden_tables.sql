@@ -1,8 +1,8 @@
--- list_hidden_tables: tables of which row level security may hide rows from this role.
+-- list_hidden_tables: list the tables in which row-level security may hide rows from this role.
 --
 -- tables  text[]  their names
 --
--- Returns `name` of each that has no policy for all of its rows, or one that restricts it.
+-- Returns the `name` of each table that has no policy covering all rows, or has a restrictive one.
 -- Locks   nothing.
 SELECT class.relname::text AS name
 FROM pg_class AS class

@@ -1,11 +1,11 @@
--- list_late_schedules: list the schedules that have not fired in time, or cannot be fired.
+-- list_late_schedules: list the schedules that are overdue or cannot fire.
 --
--- late_after  interval     since the slot
+-- late_after  interval     measured from the scheduled time
 -- limit       int          at least 1
 -- now         timestamptz  null for the server's clock; only tests pass a value
 --
 -- Returns `id`, `name`, `tenant_id`, `due_at` (when it should have been handled), `late_by` and
--- `problem` of each, the latest first.
+-- `problem` of each, the most overdue first.
 SELECT cron_schedules.id,
     cron_schedules.name,
     cron_schedules.tenant_id,

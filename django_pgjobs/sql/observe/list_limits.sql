@@ -1,14 +1,13 @@
--- list_limits: list the limits by their keys, those first for which most jobs wait.
+-- list_limits: list the limits by key, those with the most blocked jobs first.
 --
--- walked   int  keys to look at, of each kind: waited for, occupied, used
--- counted  int  waiting jobs of each key are counted no further
+-- walked   int  maximum number of keys to visit of each kind: with blocked jobs, with permits held, recently used
+-- counted  int  count each key's blocked jobs up to this number
 -- limit    int  at least 1
 --
--- Returns `name`, `key` (empty for a limit without one), `inside` and `at_a_time`, `used` and `per_period`, `period`, `opens_in`
--- (until a use is over that still counts) and `waiting` of each; null for no bound. A limit that nobody uses has one row.
+-- Returns one row per key, and one for an unused limit; see LimitRow for the columns.
 -- Index   jobs_active_lines, job_seats_pkey, limit_uses_pkey
 
--- Loose index scans over the distinct names; in their collation, '!' comes next after the space.
+-- Loose index scans over the distinct names. In their collation, '!' directly follows the space.
 WITH RECURSIVE waited AS (
     SELECT 'limit ' COLLATE "C" AS gate, 0 AS step
     UNION ALL

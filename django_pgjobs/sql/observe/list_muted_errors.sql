@@ -1,8 +1,8 @@
--- list_muted_errors: list the kinds of errors that somebody has muted in this release.
+-- list_muted_errors: list the error groups that were muted in this release.
 --
--- release  text  of the code as of now, or empty
+-- release  text  the current release, or empty
 --
--- Returns `fingerprint`, and `jobs`, how many it had killed in a day by then.
+-- Returns `fingerprint` and `jobs`, the number that had died with it in the day before it was muted.
 SELECT muted_errors.fingerprint,
     muted_errors.jobs
 FROM muted_errors

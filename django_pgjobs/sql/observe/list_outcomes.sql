@@ -1,8 +1,8 @@
--- list_outcomes: list how calls behind breakers have ended in each minute of the last hour.
+-- list_outcomes: list the successes and failures of breakers in each minute of the last hour.
 --
--- names  text[]  of the breakers
+-- names  text[]  the breakers
 --
--- Returns `name`, `successes` and `failures` of each that had any: 60 numbers, the last of this minute.
+-- Returns `name`, `successes` and `failures` for each breaker that had any: 60 numbers, the current minute last.
 -- Index   outcome_counts_pkey
 SELECT counted.name,
     array_agg(counted.successes ORDER BY counted.minute) AS successes,

@@ -1,6 +1,6 @@
--- list_publications: find the publications that replicate each partition of the history by itself.
+-- list_publications: find the publications that replicate each history partition separately.
 --
--- Logical replication does not create tables, so a new partition would stop their subscribers. With
+-- Logical replication does not create tables, so a new partition would break their subscribers. With
 -- publish_via_partition_root, pg_publication_tables has the parent instead.
 --
 -- Returns `name` of each, quoted.

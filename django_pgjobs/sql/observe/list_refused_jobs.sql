@@ -1,12 +1,12 @@
--- list_refused_jobs: count unfinished jobs that workers have given back for newer code, by name.
+-- list_refused_jobs: count, by name, the unfinished jobs that workers requeued because they need newer code.
 --
--- fingerprint  text      that such attempts have in common
--- within       interval  attempts that ended in this time until now
--- most         int       attempts to look at
--- limit        int       names at most
+-- fingerprint  text         the fingerprint that such attempts share
+-- since        timestamptz  only attempts that finished after this time
+-- most         int          maximum number of attempts to read
+-- limit        int          maximum number of names
 --
--- Returns for each name `job_name`, `reason` and `error_class` (of the newest), `jobs`, `tenants` (0 where
--- tenants are not used) and `age` (since the first of them was claimed for the first time).
+-- Returns for each name `job_name`, `reason` and `error_class` (of the latest attempt), `jobs`, `tenants` (0 if
+-- tenants are not used) and `age` (the time since the earliest first claim).
 -- Index   job_attempts_fingerprint, jobs_active_pkey
 SELECT job.job_name,
     coalesce((array_agg(refused.error_message ORDER BY refused.finished_at DESC))[1], '') AS reason,
@@ -21,7 +21,7 @@ FROM (
         job_attempts.finished_at
     FROM job_attempts
     WHERE job_attempts.fingerprint = %(fingerprint)s::text
-        AND job_attempts.finished_at > time_ago(%(within)s::interval)
+        AND job_attempts.finished_at > %(since)s::timestamptz
     ORDER BY job_attempts.finished_at DESC
     LIMIT %(most)s::integer
 ) AS refused

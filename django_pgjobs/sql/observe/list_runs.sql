@@ -1,11 +1,10 @@
--- list_runs: list the last runs of schedules, with the outcomes of their jobs.
+-- list_runs: list the latest runs of schedules, with the outcomes of their jobs.
 --
 -- schedule_ids  bigint[]
--- limit         int       of each schedule; at least 1
+-- limit         int       per schedule; at least 1
 --
--- Returns `schedule_id`, `slot_at`, `kind`, `job_id` (null where the slot was skipped), the job's `status` (null when
--- it is gone), `took` (its last attempt; null while it is unfinished) and `error_class` of each, the latest first.
--- LIMIT ends the search of the history with the first partition that has the job.
+-- Returns one row per run, the latest first; see RunRow for the columns.
+-- The LIMIT stops the search of the history at the first partition that has the job.
 -- Index   cron_runs_pkey, jobs_active_pkey, jobs_completed_pkey
 SELECT run.schedule_id,
     run.slot_at,

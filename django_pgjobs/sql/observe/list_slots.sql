@@ -1,4 +1,4 @@
--- list_slots: list the last slots of a schedule, with their jobs.
+-- list_slots: list the latest scheduled times of a schedule, with their jobs.
 --
 -- schedule_id  bigint
 -- limit        int     at least 1

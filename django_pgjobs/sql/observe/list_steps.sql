@@ -1,11 +1,10 @@
--- list_steps: read how far the steps of a batch have come: its jobs by name.
+-- list_steps: read the progress of a batch's steps, which are its jobs grouped by name.
 --
 -- batch_id  bigint
--- counted   int          members are read no further, unfinished and finished ones
--- since     timestamptz  before the first member can have ended
+-- counted   int          read unfinished and finished members up to this number
+-- since     timestamptz  a time before any member can have finished
 --
--- Returns `job_name`, `waiting`, `running`, `completed`, `dead`, `cancelled`, `began_at`, `ended_at` (of the last finished one), `tenant_id` and `waits_for` (names
--- of what its first job waits for) of each, in the order in which they were enqueued.
+-- Returns one row per step, in enqueue order; see StepRow for the columns. `waits_for` is that of its first job.
 -- Index   jobs_active_batch, jobs_completed_batch, job_dependencies_pkey
 WITH members AS MATERIALIZED (
     (

@@ -1,24 +1,21 @@
 -- list_tenants: list the tenants that have jobs, the longest waiting first.
 --
--- walked          int       how many pairs of a queue and a tenant to look at, the oldest epoch first
--- counted         int       pending jobs of each tenant are counted no further
--- within          interval  jobs that have ended in this time until now
--- most            int       dead jobs to look at, the newest; and as many blocked ones
--- sampled         int       finished jobs of each tenant to look at, the newest
--- default_weight  int       of a tenant without settings
--- target          interval  of queues that have none
--- limit           int       at least 1
--- tenants         bigint[]  only these; null for all
+-- walked          int          maximum (queue, tenant) pairs to visit, the oldest epoch first
+-- counted         int          count each tenant's pending jobs up to this number
+-- since           timestamptz  only consider jobs that finished after this time
+-- within          interval     the time from `since` until now
+-- most            int          read this many of the latest dead jobs, and as many blocked jobs
+-- sampled         int          read this many of each tenant's latest finished jobs
+-- default_weight  int          the weight of a tenant without settings
+-- target          interval     the target of a queue that sets none
+-- limit           int          at least 1
+-- tenants         bigint[]     only these tenants; null for all
 --
--- Returns `tenant_id`, `oldest_at` (since when the first of its pending jobs is due; null where none is), its
--- `queue_name`, `is_paused` and `target` (of that queue), `pending`, `running`, `blocked` and whether it `has_more_blocked`
--- perhaps, `dead`, `max_concurrent_jobs` (null for no cap),
--- `quota_weight`, `has_settings`, `share` (of all running jobs) and `due_share` (by weight, of those with work)
--- of each; `tenants`, how many there are; and of its last jobs `per_minute` and the medians `usual_wait` and
--- `usual_run` (null for tenant 0, which no index has).
+-- Returns one row per tenant; see TenantRow for the columns. `per_minute`, `usual_wait` and `usual_run` are null
+-- for tenant 0, which is not in the index.
 -- Index   jobs_active_claim, jobs_active_running, jobs_active_lines, jobs_completed_unsuccessful, jobs_completed_tenant
 
--- Loose index scan: from the first job of one tenant to that of the next, whatever the queue.
+-- Loose index scan: skip from one tenant's first job to the next tenant's, across all queues.
 WITH RECURSIVE live AS (
     SELECT last_value AS epoch,
         '' AS queue_name,
@@ -53,7 +50,7 @@ WITH RECURSIVE live AS (
     ) AS next
     WHERE live.step < %(walked)s::integer
 ),
--- In an epoch that is kept, each tenant has a floor: before it are only dead entries.
+-- In a kept epoch each tenant has a floor, below which the index has only dead entries.
 kept AS (
     SELECT floor.epoch,
         floor.queue_name,
@@ -78,7 +75,7 @@ kept AS (
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
     LIMIT %(walked)s::integer
 ),
--- In arrays, so that no tenant has to look through the places of all others.
+-- Positions are collected in arrays, so that a tenant does not have to scan those of all the others.
 placed AS MATERIALIZED (
     SELECT place.tenant_id,
         min(place.scheduled_at) AS first_at,
@@ -124,7 +121,7 @@ deaths AS (
         SELECT jobs_completed.tenant_id
         FROM jobs_completed
         WHERE jobs_completed.status = 'dead'
-            AND jobs_completed.completed_at > time_ago(%(within)s::interval)
+            AND jobs_completed.completed_at > %(since)s::timestamptz
         ORDER BY jobs_completed.id DESC
         LIMIT %(most)s::integer
     ) AS dead
@@ -196,7 +193,7 @@ SELECT chosen.tenant_id,
     pace.usual_run
 FROM chosen
 LEFT JOIN placed ON placed.tenant_id = chosen.tenant_id
--- A full sample covers less than all of the time.
+-- A full sample covers less than the whole period, so its rate is measured from its oldest job.
 LEFT JOIN LATERAL (
     SELECT 60 * count(*) / greatest(0.001, date_part('epoch', CASE
             WHEN count(*) < %(sampled)s::integer THEN %(within)s::interval
@@ -211,19 +208,19 @@ LEFT JOIN LATERAL (
         FROM jobs_completed
         WHERE jobs_completed.tenant_id = chosen.tenant_id
             AND jobs_completed.tenant_id <> 0
-            -- Whole partitions: an exact time would search all of a day for the jobs of a quiet hour.
-            AND jobs_completed.completed_at >= date_trunc('day', time_ago(%(within)s::interval), 'UTC')
+            -- Bound by whole partitions: with an exact time, a quiet hour would cause a scan of the whole day.
+            AND jobs_completed.completed_at >= date_trunc('day', %(since)s::timestamptz, 'UTC')
         ORDER BY jobs_completed.id DESC
         LIMIT %(sampled)s::integer
     ) AS last
-    WHERE last.completed_at > time_ago(%(within)s::interval)
+    WHERE last.completed_at > %(since)s::timestamptz
 ) AS pace ON chosen.tenant_id <> 0
 LEFT JOIN LATERAL (
     SELECT min(front.oldest_at) AS oldest_at,
         (array_agg(places.queue_name ORDER BY front.oldest_at))[1] AS queue_name
     FROM unnest(placed.epochs, placed.queues, placed.orders, placed.times)
         AS places (epoch, queue_name, claim_order, scheduled_at)
-    -- The first job of each priority, as in read_waits: the others are counted in the index alone.
+    -- Visit the first job of each priority, as read_waits does. The others are counted from the index alone.
     CROSS JOIN LATERAL (
         WITH RECURSIVE walk AS (
             SELECT places.claim_order, places.scheduled_at

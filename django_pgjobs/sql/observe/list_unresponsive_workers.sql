@@ -1,10 +1,9 @@
--- list_unresponsive_workers: list the workers that have jobs in hand and missed several heartbeats.
+-- list_unresponsive_workers: list the workers that have jobs in flight and have missed several heartbeats.
 --
--- silent_after  interval  without a heartbeat
+-- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
 -- limit         int       at least 1
 --
--- Returns `worker_id`, `hostname`, `pid`, `running` (jobs), `tenants` (whose they are; 0 where tenants are not
--- used), `silence`, and `lease_left` (until the last of its leases ends; null where none is left).
+-- Returns one row per worker; see UnresponsiveWorker for the columns.
 -- Index   jobs_active_running
 SELECT job_workers.worker_id,
     job_workers.hostname,

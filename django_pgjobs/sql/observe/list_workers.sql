@@ -1,12 +1,10 @@
--- list_workers: list the workers with the jobs that each has, the silent ones first.
+-- list_workers: list the workers and their running jobs, unresponsive workers first.
 --
--- silent_after  interval  without a heartbeat
+-- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
 -- limit         int       at least 1
 --
--- Returns `worker_id`, `hostname`, `pid`, `queues`, `concurrency`, `release`, `memory_bytes`,
--- `is_draining`, `started_at`, `heartbeat_at` and `is_silent` of each; of its jobs `running`,
--- `job_names` and `job_counts` (how many of each), and `longest_id`, `longest_name`,
--- `longest_since` and `leases_end` (the last of them), which are null where it has none.
+-- Returns one row per worker; see WorkerRow for the columns. Those about its longest job and its leases are null
+-- if it has no jobs.
 -- Index   jobs_active_running
 WITH held AS MATERIALIZED (
     SELECT jobs_active.locked_by,

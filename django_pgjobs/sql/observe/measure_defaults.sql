@@ -1,6 +1,6 @@
 -- measure_defaults: read the size of the DEFAULT partition of each history table.
 --
--- Returns `table_name` and `bytes` (0 where it is empty; null where there is no such partition).
+-- Returns `table_name` and `bytes` (0 if the partition is empty, null if it is missing).
 SELECT pg_class.relname::text AS table_name,
     pg_relation_size(nullif(pg_partitioned_table.partdefid, 0)) AS bytes
 FROM pg_partitioned_table

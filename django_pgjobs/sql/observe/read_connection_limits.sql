@@ -1,7 +1,7 @@
 -- read_connection_limits: read the connection limits that apply to the caller, and their use.
 --
--- The caller's own connection is not counted. Superusers may have more. PostgreSQL 15 reserves
--- connections for superusers only.
+-- The caller's own connection is not counted, and superusers may exceed these limits. PostgreSQL 15 reserves
+-- connections only for superusers.
 --
 -- Returns for each limit that is set: `holder` (server, database or role), `allowed` and `in_use`.
 SELECT limits.holder,
@@ -9,7 +9,7 @@ SELECT limits.holder,
     (
         SELECT count(*)::integer
         FROM pg_stat_activity
-        -- The type of other roles' sessions may be hidden. Clients have a role and a database.
+        -- backend_type may be hidden for other roles' sessions, so recognize clients by their role and database.
         WHERE coalesce(
             pg_stat_activity.backend_type = 'client backend',
             pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL

@@ -1,21 +1,18 @@
 -- read_error_groups: group recent failed attempts by fingerprint, those with dead jobs first.
 --
--- within        interval  attempts that ended in this time until now
--- dead_for      interval  only jobs that have died in this time until now; null for all
--- first_within  interval  how far back to look for the first attempt, at least `within`; null for all of the history
--- job_name      text      only of jobs of this name; null for all
--- tenants       bigint[]  only of these tenants; null for all
--- most          int       of each group, only so many of the newest attempts are counted
--- bars          int       parts of the time that `trend` has
--- limit         int       groups at most, the most frequent ones
+-- since        timestamptz  only attempts that finished after this time
+-- within       interval     the time from `since` until now
+-- dead_since   timestamptz  only count jobs that died after this time; null for all
+-- first_since  timestamptz  search for the first attempt from here, no later than `since`; null for all history
+-- job_name     text         only jobs with this name; null for all
+-- tenants      bigint[]     only these tenants; null for all
+-- most         int          count only this many of each group's latest attempts
+-- bars         int          the number of time buckets in `trend`
+-- limit        int          return only this many of the most frequent groups
 --
--- However many attempts have failed, it reads `most` of each group and a few rows besides.
+-- However many attempts have failed, it reads only `most` rows per group, plus a few.
 --
--- Returns for each group `fingerprint`, `error_class`, `count` (of attempts), `tenants`
--- (how many different ones), `dead` (jobs dead of it that have not been redriven, counted up to
--- 10,000), `first_seen` and `first_release`, `last_seen`, of the newest
--- attempt `job_id`, `job_name`, `error_message` and `traceback` (its end), and `trend`, the number of
--- attempts in each part of the time, the oldest first.
+-- Returns one row per group; see ErrorGroup for the columns.
 -- Index   job_attempts_fingerprint, jobs_completed_fingerprint, in every partition
 
 -- Loose index scan: from each fingerprint to the next.
@@ -28,16 +25,16 @@ WITH RECURSIVE kinds AS (
         SELECT job_attempts.fingerprint
         FROM job_attempts
         WHERE job_attempts.fingerprint > kinds.fingerprint
-            AND job_attempts.finished_at > time_ago(%(within)s::interval)
+            AND job_attempts.finished_at > %(since)s::timestamptz
         ORDER BY job_attempts.fingerprint
         LIMIT 1
     ) AS next
 ),
 bars AS MATERIALIZED (
-    SELECT array_agg(time_ago(%(within)s::interval) + %(within)s::interval / %(bars)s::integer * number) AS starts
+    SELECT array_agg(%(since)s::timestamptz + %(within)s::interval / %(bars)s::integer * number) AS starts
     FROM generate_series(0, %(bars)s::integer - 1) AS number
 ),
--- One pass over the attempts of a kind counts them by bar, and finds their tenants.
+-- One pass over a group's attempts counts them by time bucket and finds their tenants.
 counted AS MATERIALIZED (
     SELECT kinds.fingerprint,
         sum(part.count) FILTER (WHERE part.bar IS NOT NULL)::bigint AS count,
@@ -53,11 +50,11 @@ counted AS MATERIALIZED (
                 job_attempts.tenant_id
             FROM job_attempts
             WHERE job_attempts.fingerprint = kinds.fingerprint
-                AND job_attempts.finished_at > time_ago(%(within)s::interval)
+                AND job_attempts.finished_at > %(since)s::timestamptz
                 AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
                 AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
             ORDER BY job_attempts.finished_at DESC
-            -- Hidden from the planner, which would read and sort all attempts of a day for each group.
+            -- The subquery hides the value from the planner, which would sort a whole day's attempts per group.
             LIMIT (SELECT %(most)s::integer)
         ) AS latest
         GROUP BY GROUPING SETS (latest.bar, latest.tenant_id)
@@ -90,7 +87,7 @@ CROSS JOIN LATERAL (
         job_attempts.release
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
-        AND (%(first_within)s::interval IS NULL OR job_attempts.finished_at > time_ago(%(first_within)s::interval))
+        AND (%(first_since)s::timestamptz IS NULL OR job_attempts.finished_at > %(first_since)s::timestamptz)
         AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at
     LIMIT 1
@@ -104,7 +101,7 @@ CROSS JOIN LATERAL (
         right(job_attempts.traceback, 10000) AS traceback
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
-        AND job_attempts.finished_at > time_ago(%(within)s::interval)
+        AND job_attempts.finished_at > %(since)s::timestamptz
         AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
         AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
     ORDER BY job_attempts.finished_at DESC
@@ -117,7 +114,7 @@ CROSS JOIN LATERAL (
         FROM jobs_completed
         WHERE jobs_completed.fingerprint = counted.fingerprint
             AND jobs_completed.status = 'dead'
-            AND (%(dead_for)s::interval IS NULL OR jobs_completed.completed_at > time_ago(%(dead_for)s::interval))
+            AND (%(dead_since)s::timestamptz IS NULL OR jobs_completed.completed_at > %(dead_since)s::timestamptz)
             AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
         LIMIT 10000
     ) AS bounded

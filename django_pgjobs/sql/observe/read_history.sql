@@ -1,7 +1,7 @@
 -- read_history: read what each queue did in each minute of the last hour.
 --
--- Returns for each queue that did something `queue_name`, its `minutes` (0 is the oldest, 59 the present
--- one), and for each of these `completed`, `failed`, `dead`, `started` and `pending` (null where it is not known).
+-- Returns for each active queue `queue_name`, its `minutes` (0 is the oldest, 59 the current one), and for each
+-- minute `completed`, `failed`, `dead`, `started` and `pending` (null if unknown).
 SELECT counted.queue_name,
     array_agg((date_part('epoch', counted.minute - hour.began_at) / 60)::integer) AS minutes,
     array_agg(counted.completed) AS completed,

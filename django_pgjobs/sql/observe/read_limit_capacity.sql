@@ -1,10 +1,8 @@
--- read_limit_capacity: read how much room a limit has, and which jobs are inside.
+-- read_limit_capacity: read the free capacity of a limit, and which jobs hold its permits.
 --
 -- gate  text  'limit NAME' or 'limit NAME/KEY'
 --
--- Returns one row, or none where there is no such limit: `seats` and `uses` (free; null for no
--- bound), `opens_in` (until a use is over that still counts) and `inside` (ids of running jobs, at
--- most 10).
+-- Returns one row, or none if the limit does not exist; see LimitCapacity for the columns.
 -- Index   jobs_active_pkey
 SELECT room.seats,
     room.uses,

@@ -1,10 +1,9 @@
--- read_pending: count the pending jobs of a queue by job, with the tenants that have most of them.
+-- read_pending: count the pending jobs of a queue by name, with the top tenants for each.
 --
 -- queue  text
--- most   int   pending jobs to look at, those of the first tenants
+-- most   int   maximum number of pending jobs to read, in tenant order
 --
--- Returns for each job `job_name`, `jobs`, `oldest_age` (since the first was due), and `tenants` and
--- `tenant_jobs` (the three with most jobs, and how many).
+-- Returns one row per job name; see PendingJobs for the columns.
 -- Index   jobs_active_claim
 WITH epochs AS MATERIALIZED (
     SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value) AS epoch

@@ -1,15 +1,13 @@
 -- read_queues: read the state of each queue: pending and running jobs, workers, target, pause.
 --
--- limit         int       pending jobs of each queue are counted no further
--- silent_after  interval  workers without a heartbeat for so long do not count
--- target        interval  of queues that have none
--- only          text      this queue; null for all
+-- limit         int       count each queue's pending jobs up to this number
+-- silent_after  interval  ignore workers that have sent no heartbeat for this long
+-- target        interval  the target of a queue that sets none
+-- only          text      only this queue; null for all
 --
--- Returns for each queue that has pending jobs, runs some, is paused or served by a worker: `queue_name`,
--- `is_paused`, `pending` (at most `limit`), `running`, `workers` (that serve it), `draining` (that would, and
--- are not among them), `slots` (what all of these run, and could begin, in the pools of the queue),
--- `target`, `paused_by`, `pause_reason` and `paused_for` (null where it
--- is not paused). How long jobs have waited: read_waits.
+-- Returns one row for each queue that has pending or running jobs, is paused, or has a worker; see QueueState for
+-- the columns. `slots` is the jobs that its workers are running, plus those that they could start, in the
+-- queue's pools. Wait times come from read_waits.
 -- Index   jobs_active_claim, jobs_active_running
 
 -- Loose index scans over the queues, as in claim/list_queues.
@@ -43,7 +41,7 @@ kept AS (
         LIMIT 1
     ) AS next
 ),
--- Pending jobs are counted up to the limit in each epoch, and summed up.
+-- Pending jobs are counted up to the limit in each epoch, then summed.
 waiting AS (
     SELECT counted.queue_name,
         sum(counted.pending) AS pending

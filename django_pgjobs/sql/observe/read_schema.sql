@@ -1,9 +1,9 @@
--- read_schema: describe the tables of a schema, to compare them with those of another one.
+-- read_schema: describe the objects in a schema, for comparison with another schema.
 --
--- schema  text  name of the schema; no other may be in the search path
+-- schema  text  the schema's name; it must be the only one in the search path
 --
--- Partitions are as their table. PostgreSQL may add to the names of columns that are not null a
--- constraint, so these are left out.
+-- Partitions are left out, because they match their parent table. So are NOT NULL constraints, which only some
+-- PostgreSQL versions list by name.
 --
 -- Returns `kind`, `name` and `definition` of each column, index, constraint, storage parameter,
 -- trigger and function.
@@ -43,7 +43,7 @@ objects AS (
     UNION ALL
     SELECT 'constraint',
         pg_constraint.conname,
-        -- Without needless brackets, which differ after a dump was restored.
+        -- Omit redundant parentheses, which change when a dump is restored.
         pg_get_constraintdef(pg_constraint.oid, true)
     FROM tables
     INNER JOIN pg_constraint
@@ -59,7 +59,7 @@ objects AS (
             split_part(option, '=', 2) AS value
         FROM unnest(tables.options) AS option
         UNION ALL
-        -- What it is where nothing is set: to turn it off is a difference, too.
+        -- Include the default value, so that turning the parameter off also shows up as a difference.
         SELECT 'autovacuum_enabled',
             'true'
         WHERE NOT coalesce(tables.options::text LIKE '%%autovacuum_enabled%%', false)

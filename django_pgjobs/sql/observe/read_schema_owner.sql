@@ -1,7 +1,7 @@
--- read_schema_owner: where the tables of jobs are, and to whom they belong.
+-- read_schema_owner: read the schema and the owner of the job tables.
 --
--- Returns `schema`, `owner`, whether he `is_superuser`, and `bypasses_policies`: row level security is on, and
--- does not hold for this session; and the `migrations_schema`, which has Django's record of them. No row if there are no tables.
+-- Returns `schema`, `owner`, `is_superuser` (of the owner), `bypasses_policies` (row-level security is on but does
+-- not apply to this session) and `migrations_schema` (where django_migrations is), or no row if there are no tables.
 -- Locks   nothing.
 SELECT namespace.nspname::text AS schema,
     pg_get_userbyid(class.relowner)::text AS owner,

@@ -1,8 +1,8 @@
--- read_shard_number: which shard this database is, as its sequence of ids says.
+-- read_shard_number: read which shard this database is, from its id sequence.
 --
--- step  bigint  between two ids of a shard
+-- step  bigint  the increment between two ids of a shard
 --
--- Returns `number`, or no row where the database is no shard.
+-- Returns `number`, or no row if the database is not a shard.
 SELECT mod(pg_sequence.seqstart, pg_sequence.seqincrement) AS number
 FROM pg_sequence
 WHERE pg_sequence.seqrelid = 'jobs_id'::regclass

@@ -1,7 +1,7 @@
--- read_statistics: sum up what all processes have measured, since the tables were made.
+-- read_statistics: sum the statistics that all processes have recorded since the tables were created.
 --
--- Returns `kind`, `queue_name`, `job_name`, `bound`, `count` and `microseconds` of each bucket that is not
--- empty, in this order. No number is ever lower than at an earlier time.
+-- Returns `kind`, `queue_name`, `job_name`, `bound`, `count` and `microseconds` for each nonempty bucket, sorted
+-- in that order. The totals never decrease.
 SELECT job_statistics.kind,
     job_statistics.queue_name,
     job_statistics.job_name,

@@ -1,6 +1,6 @@
--- read_table_sizes: read the sizes of the tables of jobs, each partition of the history by itself.
+-- read_table_sizes: read the sizes of the job tables, with each history partition separately.
 --
--- Returns `name` and `pages` of each, as they are now: statistics may be old, or missing.
+-- Returns `name` and `pages` for each. These are actual sizes, because statistics may be stale or missing.
 SELECT pg_class.relname AS name,
     pg_relation_size(pg_class.oid) / current_setting('block_size')::bigint AS pages
 FROM (

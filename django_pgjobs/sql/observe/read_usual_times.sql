@@ -1,10 +1,10 @@
--- read_usual_times: read how long the jobs of some names usually take.
+-- read_usual_times: read how long jobs with the given names usually take.
 --
--- names   text[]
--- most    int       finished jobs of each name to look at, the newest
--- within  interval  that have ended in this time until now; null for any
+-- names  text[]
+-- most   int          read this many of the latest finished jobs per name
+-- since  timestamptz  only jobs that finished after this time; null for all
 --
--- Returns for each name that has completed jobs among them `job_name`, `median`, `longest` and `jobs`.
+-- Returns `job_name`, `median`, `longest` and `jobs` for each name that has completed jobs among them.
 -- Index   jobs_completed_job, in every partition
 SELECT asked.job_name,
     percentile_disc(0.5) WITHIN GROUP (ORDER BY recent.taken) AS median,
@@ -19,7 +19,7 @@ CROSS JOIN LATERAL (
             jobs_completed.locked_at
         FROM jobs_completed
         WHERE jobs_completed.job_name = asked.job_name
-            AND (%(within)s::interval IS NULL OR jobs_completed.completed_at > time_ago(%(within)s::interval))
+            AND (%(since)s::timestamptz IS NULL OR jobs_completed.completed_at > %(since)s::timestamptz)
         ORDER BY jobs_completed.id DESC
         LIMIT %(most)s::integer
     ) AS last

@@ -1,10 +1,9 @@
 -- read_vitals: read the vital signs of workers, maintenance and leases.
 --
--- lost_after  interval  a worker or leader without a sign of life for this long does not count
+-- lost_after  interval  ignore a worker or leader that was last seen longer ago than this
 --
--- Returns one row: `workers` (alive), `leader_id` (of maintenance, or null), `expired_leases` (not
--- reaped yet) and `overdue` (waiting jobs due for more than ten seconds and not staged, counted up
--- to 1,000).
+-- Returns one row; see Vitals for the columns. `overdue` counts up to 1,000 jobs that have been due for more than
+-- ten seconds.
 -- Index   jobs_active_running, jobs_active_waiting
 SELECT (
         SELECT count(*)::integer
@@ -25,8 +24,8 @@ SELECT (
             AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
             AND jobs_active.lease_expires < clock_timestamp()
     ) AS expired_leases,
-    -- In order: where many are expected to be due, and none is, the planner would look for the first of
-    -- them in the whole table.
+    -- Without the ORDER BY, a planner that expects many due jobs would choose a sequential scan, which reads the
+    -- whole table when there are none.
     (
         SELECT count(*)::integer
         FROM (

@@ -1,18 +1,18 @@
 -- read_waits: find the oldest pending job of each queue, wherever it is in the backlog.
 --
--- walked   int       pairs of a tenant and a priority to look at, of each queue
--- only     text      this queue; null for all
--- tenants  bigint[]  only jobs of these; null for all
+-- walked   int       maximum (tenant, priority) pairs to visit per queue
+-- only     text      only this queue; null for all
+-- tenants  bigint[]  only these tenants; null for all
 --
--- Where priorities age, the oldest is that of the jobs that are claimed next: an older one can be behind
--- them only by what its lower priority is worth.
+-- With priority aging, this is the oldest of the jobs that will be claimed next. A job behind them can be older
+-- only by the wait time that its lower priority is worth.
 --
--- Returns for each queue with pending jobs `queue_name`, `age` (since the oldest was due) and `tenants` (that
--- have some; 0 where tenants are not used).
+-- Returns `queue_name`, `age` (how long the oldest job has been due) and `tenants` (0 if tenants are not used) for
+-- each queue that has pending jobs.
 -- Index   jobs_active_claim
 
--- Loose index scan over the queues, as in claim/list_queues. In an epoch that is kept each tenant has a floor,
--- before which are only the dead entries of jobs claimed long ago.
+-- Loose index scan over the queues, as in claim/list_queues. In a kept epoch each tenant has a floor, below which
+-- the index has only the dead entries of jobs that were claimed long ago.
 WITH RECURSIVE live AS (
     SELECT last_value AS epoch, '' AS queue_name
     FROM jobs_epoch_low
@@ -48,8 +48,8 @@ starts AS (
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
         AND (%(tenants)s::bigint[] IS NULL OR floor.tenant_id = ANY (%(tenants)s::bigint[]))
 ),
--- Of each tenant's jobs, the first of each priority: a single probe each, however many jobs lie between.
--- It is the oldest of them, since a step of priority is worth 2^46 in claim_order.
+-- Visit each tenant's first job of each priority, with one index lookup however many jobs lie between them.
+-- That job is the oldest of its priority, because one priority level is worth 2^46 in claim_order.
 found AS (
     SELECT starts.queue_name, front.tenant_id, min(front.scheduled_at) AS scheduled_at
     FROM starts

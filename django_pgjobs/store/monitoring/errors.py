@@ -7,17 +7,17 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from ..execute import Executor, JobId, fetch_rows, fetch_values
+from .transactions import read_now
 
 
 @dataclass(frozen=True, slots=True)
 class DeadJobs:
-    """Jobs that have died lately of the same error; a bounded count.
+    """Recently dead jobs with the same name and error, counted up to a bound.
 
     Attributes:
-        fingerprint: of the error, or None.
-        tenants: whose jobs they are; 0 where the site has no tenants.
-        first_age: since the first of them ended.
-        last_age: since the last one did.
+        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        first_age: the time since the first of them died.
+        last_age: the time since the last of them died.
     """
 
     fingerprint: str | None
@@ -31,14 +31,13 @@ class DeadJobs:
 
 @dataclass(frozen=True, slots=True)
 class RefusedJobs:
-    """Unfinished jobs of one name that workers have given back, because their code is older.
+    """Unfinished jobs with the same name that workers requeued because they need newer code.
 
     Attributes:
-        job_name: of them.
-        reason: of the newest refusal, in a sentence.
-        jobs: how many; a bounded count.
-        tenants: whose jobs they are; 0 where the site has no tenants.
-        age: since the first of them was claimed.
+        reason: the error message of the latest attempt.
+        jobs: how many there are, up to a bound.
+        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        age: the time since the first of them was claimed.
     """
 
     job_name: str
@@ -51,23 +50,20 @@ class RefusedJobs:
 
 @dataclass(frozen=True, slots=True)
 class ErrorGroup:
-    """Attempts that failed with the same fingerprint.
+    """Failed attempts whose errors have the same fingerprint.
+
+    ``error_class``, ``job_id``, ``job_name``, ``error_message`` and ``traceback`` (its last 10,000
+    characters) come from the latest attempt.
 
     Attributes:
-        fingerprint: of the errors.
-        error_class: of the newest.
-        count: recent attempts, at most 10,000.
-        tenants: number of their tenants.
-        dead: jobs that died of it and have not been redriven, at most 10,000.
-        first_seen: in all of the history, or in the part of it that was asked for.
-        first_release: in which that was; empty where it was not known.
-        last_seen: end of the newest attempt.
-        job_id: of the newest.
-        job_name: of the newest.
-        error_message: of the newest.
-        traceback: of the newest, its end.
-        trend: attempts in each part of the time, the oldest first.
-        jobs: distinct jobs among the ``count`` attempts.
+        count: the number of recent attempts, up to 10,000.
+        tenants: how many tenants those attempts belong to.
+        dead: jobs that died with this error and have not been redriven, up to 10,000.
+        first_seen: when the error first occurred, within the period that was searched.
+        first_release: the release in which it first occurred; empty if unknown.
+        last_seen: when the latest attempt finished.
+        trend: the number of attempts in each time bucket, oldest first.
+        jobs: the number of distinct jobs among the ``count`` attempts.
     """
 
     fingerprint: str
@@ -95,9 +91,14 @@ def list_dead_jobs(
     limit: int,
     tenants: Collection[int] | None = None,
 ) -> list[DeadJobs]:
-    """Return the jobs that have died lately, by error. See sql/observe/list_dead_jobs.sql."""
+    """Return the recently dead jobs, grouped by error. See sql/observe/list_dead_jobs.sql."""
     only = None if tenants is None else list(tenants)
-    params = {"within": within, "tenants": only, "most": most, "limit": limit}
+    params = {
+        "since": read_now(connection) - within,
+        "tenants": only,
+        "most": most,
+        "limit": limit,
+    }
     return fetch_rows(connection, "observe/list_dead_jobs", params, DeadJobs)
 
 
@@ -105,7 +106,8 @@ def list_refused_jobs(
     connection: Executor, *, fingerprint: str, within: timedelta, most: int, limit: int
 ) -> list[RefusedJobs]:
     """Return jobs that no worker can run. See sql/observe/list_refused_jobs.sql."""
-    params = {"fingerprint": fingerprint, "within": within, "most": most, "limit": limit}
+    since = read_now(connection) - within
+    params = {"fingerprint": fingerprint, "since": since, "most": most, "limit": limit}
     return fetch_rows(connection, "observe/list_refused_jobs", params, RefusedJobs)
 
 
@@ -122,10 +124,12 @@ def read_error_groups(
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
     """Return the recent errors by fingerprint. See sql/observe/read_error_groups.sql."""
+    now = read_now(connection)
     params = {
+        "since": now - within,
         "within": within,
-        "dead_for": dead_for,
-        "first_within": first_within,
+        "dead_since": None if dead_for is None else now - dead_for,
+        "first_since": None if first_within is None else now - first_within,
         "job_name": job_name,
         "tenants": None if tenants is None else list(tenants),
         "most": most,
@@ -147,7 +151,7 @@ def count_failed_jobs(
     """Return the number of jobs for each fingerprint. See sql/observe/count_failed_jobs.sql."""
     params = {
         "fingerprints": fingerprints,
-        "within": within,
+        "since": read_now(connection) - within,
         "job_name": job_name,
         "tenants": None if tenants is None else list(tenants),
         "most": most,

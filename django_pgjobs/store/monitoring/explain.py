@@ -10,8 +10,8 @@ import psycopg
 from ...sql import statement, statement_names
 from ..connections.placeholders import PLACEHOLDER
 
-#: Rare or optional work: a tenant's move, the count before a bulk action, the deletion of whole
-#: days of history, the last check of --until-empty, and quotas with max_backlog.
+#: Rare or optional statements that may scan a whole table: tenant moves, the count before a bulk
+#: action, deleting whole days of history, the final check of --until-empty, and max_backlog.
 _MAY_READ_ALL = (
     "move/",
     "administer/count_unfinished_jobs",
@@ -22,23 +22,17 @@ _MAY_READ_ALL = (
 
 
 def routine_statements() -> list[str]:
-    """Return the names of all statements but those that may read all rows."""
+    """Return the names of all statements except those that may scan a whole table."""
     return [name for name in statement_names() if not name.startswith(_MAY_READ_ALL)]
 
 
 def explain(
     connection: psycopg.Connection[Any], name: str, values: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return the plan of a statement, which is not executed.
-
-    Args:
-        connection: to the tables.
-        name: of the statement.
-        values: likely values of its parameters; a missing one is null.
-    """
+    """Return the plan of a statement without executing it. Missing ``values`` are null."""
     text = statement(name)
     wanted = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
-    # Bound on the client's side: EXPLAIN takes no parameters.
+    # EXPLAIN does not accept server-side parameters.
     cursor = psycopg.ClientCursor(connection)
     cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)
     ((plans,),) = cursor.fetchall()

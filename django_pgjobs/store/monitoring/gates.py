@@ -10,12 +10,9 @@ from ..execute import Executor, JobId, fetch_rows, fetch_values
 
 @dataclass(frozen=True, slots=True)
 class HeldJobs:
-    """Jobs that a breaker holds, or that wait for a limit; a bounded count.
+    """How many jobs a breaker or limit blocks, up to a bound.
 
-    Attributes:
-        name: of the breaker or limit.
-        jobs: how many.
-        tenants: whose jobs they are; 0 where the site has no tenants. Not counted of limits.
+    ``tenants`` is counted only for breakers, and is 0 if the project has no tenants.
     """
 
     name: str
@@ -25,13 +22,13 @@ class HeldJobs:
 
 @dataclass(frozen=True, slots=True)
 class LimitCapacity:
-    """How much room a limit has.
+    """The free capacity of a limit.
 
     Attributes:
-        seats: how many more may run; None for no bound.
-        uses: how many more may begin; None for no bound.
-        opens_in: until a use is over that still counts; None where there is none.
-        inside: jobs that run, at most 10.
+        seats: free concurrency permits; None if concurrency is unlimited.
+        uses: how many more jobs may start in this period; None if the rate is unlimited.
+        opens_in: the time until an earlier start stops counting against the rate, or None.
+        inside: up to 10 running jobs that hold a permit.
     """
 
     seats: int | None
@@ -41,7 +38,7 @@ class LimitCapacity:
 
 
 def count_held(connection: Executor, *, limit: int) -> list[HeldJobs]:
-    """Return the number of jobs that each breaker holds. See sql/observe/count_held.sql."""
+    """Return how many jobs each breaker blocks. See sql/observe/count_held.sql."""
     return fetch_rows(connection, "observe/count_held", {"limit": limit}, HeldJobs)
 
 
@@ -51,12 +48,12 @@ def count_waiting(connection: Executor, *, limit: int) -> list[HeldJobs]:
 
 
 def read_limit_capacity(connection: Executor, gate: str) -> LimitCapacity | None:
-    """Return how much room a limit has. See sql/observe/read_limit_capacity.sql."""
+    """Return the free capacity of a limit. See sql/observe/read_limit_capacity.sql."""
     found = fetch_rows(connection, "observe/read_limit_capacity", {"gate": gate}, LimitCapacity)
     return found[0] if found else None
 
 
 def find_next_of_group(connection: Executor, gate: str) -> JobId | None:
-    """Return the job of a group whose turn it is. See sql/observe/find_next_of_group.sql."""
+    """Return the job that is first in a group. See sql/observe/find_next_of_group.sql."""
     found = fetch_values(connection, "observe/find_next_of_group", {"gate": gate})
     return found[0] if found else None

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 
 from ..execute import Executor, fetch_rows, fetch_values
+from .transactions import read_now
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,7 +21,7 @@ class Locker:
 
 @dataclass(frozen=True, slots=True)
 class TenantCap:
-    """How many jobs a tenant may run and does run; ``is_held`` for a move between shards."""
+    """A tenant's concurrency cap and its running jobs. ``is_held`` is set during a shard move."""
 
     tenant_id: int
     cap: int
@@ -30,7 +31,7 @@ class TenantCap:
 
 @dataclass(frozen=True, slots=True)
 class UsualTime:
-    """How long the newest completed jobs of one name took."""
+    """The run times of the most recently completed jobs with one name."""
 
     job_name: str
     median: timedelta
@@ -40,14 +41,13 @@ class UsualTime:
 
 @dataclass(frozen=True, slots=True)
 class RunningQuery:
-    """A query of a job's handler.
+    """The current or most recent query of a job's handler.
 
     Attributes:
-        pid: of the server process.
-        query: its text, which PostgreSQL cuts off at ``track_activity_query_size``.
-        is_active: it runs at this moment. Else it was the last one.
-        age: since it began, or has ended.
-        waits_for: such as ``Lock: transactionid``; None while it works.
+        query: the text, which PostgreSQL truncates at ``track_activity_query_size``.
+        is_active: whether the query is still running.
+        age: the time since it started, or since it finished if it is not active.
+        waits_for: the wait event, such as ``Lock: transactionid``; None if it is not waiting.
     """
 
     pid: int
@@ -58,7 +58,7 @@ class RunningQuery:
 
 
 def find_locker(connection: Executor, job_id: int) -> Locker | None:
-    """Return who has locked a job's row. See sql/observe/find_locker.sql."""
+    """Return the session that has locked a job's row. See sql/observe/find_locker.sql."""
     found = fetch_rows(connection, "observe/find_locker", {"job_id": job_id}, Locker)
     return found[0] if found else None
 
@@ -70,7 +70,7 @@ def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantC
 
 
 def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
-    """Return how many jobs come before one. See sql/observe/count_ahead.sql."""
+    """Return how many jobs are ahead of a job. See sql/observe/count_ahead.sql."""
     params = {"job_id": job_id, "limit": limit}
     (jobs,) = fetch_values(connection, "observe/count_ahead", params)
     return int(jobs)
@@ -82,13 +82,14 @@ def read_usual_times(
     """Return how long jobs usually take, by name. See sql/observe/read_usual_times.sql."""
     if not names:
         return {}
-    params = {"names": sorted(names), "most": most, "within": within}
+    since = None if within is None else read_now(connection) - within
+    params = {"names": sorted(names), "most": most, "since": since}
     found = fetch_rows(connection, "observe/read_usual_times", params, UsualTime)
     return {usual.job_name: usual for usual in found}
 
 
 def comment_of(job_id: int) -> str:
-    """Return the comment that workers put before each query of a job."""
+    """Return the SQL comment that workers prepend to each query of a job."""
     return f"/* pgjobs job={job_id} */"
 
 

@@ -1,4 +1,4 @@
-"""Statements of the lists in the admin: workers, tenants, runs of schedules, limits, batches."""
+"""Queries behind the admin's lists: workers, tenants, schedule runs, limits and batches."""
 
 from __future__ import annotations
 
@@ -9,23 +9,20 @@ from datetime import datetime, timedelta
 from ..execute import Executor, JobId, fetch_rows, run
 from ..maintenance.partitions import CLOCK_SKEW
 from .queues import TARGET
+from .transactions import read_now
 
 
 @dataclass(frozen=True, slots=True)
 class WorkerRow:
-    """A worker and the jobs that it has.
+    """A worker and its running jobs. The ``longest_*`` fields describe the longest-running one.
 
     Attributes:
-        memory_bytes: resident, of its own process.
-        is_draining: an operator wants it to claim nothing more.
-        is_silent: it has missed several heartbeats.
-        running: number of its jobs.
-        job_names: of its jobs, the most frequent first.
-        job_counts: how many it has of each.
-        longest_id: of the job that has run longest.
-        longest_name: of that job.
-        longest_since: when that began.
-        leases_end: of the last one; the jobs of a dead worker run again by then.
+        memory_bytes: the resident memory of the worker's main process.
+        is_draining: an operator has told it to stop claiming jobs.
+        is_silent: it is unresponsive, having missed several heartbeats.
+        job_names: the names of its running jobs, the most frequent first.
+        job_counts: how many jobs it runs of each name.
+        leases_end: when its last lease expires. A dead worker's jobs are requeued by then.
     """
 
     worker_id: str
@@ -49,41 +46,37 @@ class WorkerRow:
 
     @property
     def name(self) -> str:
-        """Host and process id, by which people know it."""
+        """The host and process id, for display."""
         return f"{self.hostname}:{self.pid}"
 
     @property
     def load(self) -> float:
-        """How much of it is busy, from 0 to 1."""
+        """The fraction of its slots that are busy, from 0 to 1."""
         return min(1.0, self.running / max(1, self.concurrency))
 
     @property
     def jobs(self) -> list[tuple[str, int]]:
-        """Names of its jobs, and how many it has of each."""
+        """The names of its running jobs, each with a count."""
         return list(zip(self.job_names, self.job_counts, strict=True))
 
 
 @dataclass(frozen=True, slots=True)
 class TenantRow:
-    """A tenant that has jobs.
+    """A tenant that has jobs. ``pending`` and ``blocked`` are counted up to a bound.
 
     Attributes:
-        oldest_at: when the oldest of its pending jobs was due; None where none is.
-        queue_name: of that job.
-        is_paused: that queue is.
-        target: how long a job of that queue may be pending.
-        pending: a bounded count.
-        blocked: a bounded count too.
-        has_more_blocked: not all blocked jobs were looked at.
-        dead: jobs that have died lately.
-        max_concurrent_jobs: its cap, or None.
-        has_settings: it has a row of its own in ``tenant_config``.
-        share: of all running jobs, from 0 to 1.
-        due_share: by its weight.
-        tenants: how many have jobs.
-        per_minute: jobs that have ended lately; None for jobs without a tenant.
-        usual_wait: median of the last ones, from when they were due; None where none has run.
-        usual_run: likewise, of their last attempts.
+        oldest_at: when its oldest pending job became due; None if it has no pending jobs.
+        queue_name: that job's queue, which ``is_paused`` and ``target`` also describe.
+        has_more_blocked: not all blocked jobs were counted.
+        dead: jobs that died recently.
+        max_concurrent_jobs: its concurrency cap, or None.
+        has_settings: it has its own row in ``tenant_config``.
+        share: its fraction of all running jobs, from 0 to 1.
+        due_share: its fair share, given its weight.
+        tenants: the total number of tenants that have jobs.
+        per_minute: its recent throughput; None for jobs without a tenant.
+        usual_wait: the median time from due to claimed of its latest jobs; None if none has run.
+        usual_run: the median run time of their last attempts.
     """
 
     tenant_id: int
@@ -112,10 +105,10 @@ class RunRow:
     """A run of a schedule.
 
     Attributes:
-        kind: ``slot``, ``manual`` or ``skipped``.
-        job_id: None where the slot was skipped.
-        status: of the job; None when it is gone.
-        took: its last attempt; None while it is unfinished.
+        kind: ``slot`` (a scheduled time), ``manual`` or ``skipped``.
+        job_id: None if the run was skipped.
+        status: the job's status; None if the job no longer exists.
+        took: the run time of the last attempt; None while the job is unfinished.
     """
 
     schedule_id: int
@@ -129,14 +122,14 @@ class RunRow:
 
 @dataclass(frozen=True, slots=True)
 class LimitRow:
-    """A limit, or one of its keys, and how much of it is used.
+    """The usage of a limit, or of one of its keys.
 
     Attributes:
-        key: empty for a limit without one.
-        inside: jobs that run; None for no bound.
-        used: how much has been used in the period; None for no bound.
-        opens_in: until a use is over that still counts; None where there is none.
-        waiting: jobs that wait for it; a bounded count.
+        key: empty if the limit has no key.
+        inside: concurrency permits in use; None if concurrency is unlimited.
+        used: starts counted in the current period; None if the rate is unlimited.
+        opens_in: the time until an earlier start stops counting against the rate, or None.
+        waiting: jobs that the limit blocks, counted up to a bound.
     """
 
     name: str
@@ -152,7 +145,7 @@ class LimitRow:
 
 @dataclass(frozen=True, slots=True)
 class BreakerHour:
-    """How calls behind a breaker have ended in each of the last 60 minutes."""
+    """A breaker's successes and failures in each of the last 60 minutes."""
 
     name: str
     successes: Sequence[int]
@@ -161,16 +154,14 @@ class BreakerHour:
 
 @dataclass(frozen=True, slots=True)
 class BatchRow:
-    """A batch and how far it has come. All counts are bounded.
+    """A batch and its progress. All counts stop at a bound.
 
     Attributes:
-        job_names: of its first members.
-        last_at: when the last of its members ended; None while there is none.
-        paused: the queue that holds it up, or None.
-        then_ids: of the jobs that wait for it.
-        then_statuses: of these.
-        then_names: of these.
-        then_wants: how it has to end for each of them: ``success``, ``failure`` or ``end``.
+        job_names: the names of its first members.
+        last_at: when a member last finished; None if none has.
+        paused: a paused queue that delays the batch, or None.
+        then_ids: the jobs that depend on it. The other ``then_*`` lists are in the same order.
+        then_wants: the outcome that each dependent needs: ``success``, ``failure`` or ``end``.
     """
 
     id: int
@@ -191,13 +182,13 @@ class BatchRow:
 
 @dataclass(frozen=True, slots=True)
 class StepRow:
-    """The jobs of one name in a batch.
+    """The jobs with the same name in a batch.
 
     Attributes:
-        waiting: unfinished jobs that do not run.
-        began_at: when the first one began.
-        ended_at: when the last one ended so far.
-        waits_for: names of the steps that come before it.
+        waiting: unfinished jobs that are not running.
+        began_at: when the first one started.
+        ended_at: when the latest one finished.
+        waits_for: the names of the steps that this one depends on.
     """
 
     job_name: str
@@ -213,7 +204,7 @@ class StepRow:
 
 
 def list_workers(connection: Executor, *, silent_after: timedelta, limit: int) -> list[WorkerRow]:
-    """Return the workers, the silent ones first. See sql/observe/list_workers.sql."""
+    """Return the workers, unresponsive ones first. See sql/observe/list_workers.sql."""
     params = {"silent_after": silent_after, "limit": limit}
     return fetch_rows(connection, "observe/list_workers", params, WorkerRow)
 
@@ -236,6 +227,7 @@ def list_tenants(
         "target": TARGET,
         "walked": walked,
         "counted": counted,
+        "since": read_now(connection) - within,
         "within": within,
         "most": most,
         "sampled": sampled,
@@ -246,7 +238,7 @@ def list_tenants(
 
 
 def list_runs(connection: Executor, schedule_ids: Sequence[int], *, limit: int) -> list[RunRow]:
-    """Return the last runs of schedules. See sql/observe/list_runs.sql."""
+    """Return the latest runs of schedules. See sql/observe/list_runs.sql."""
     params = {"schedule_ids": list(schedule_ids), "limit": limit}
     return fetch_rows(connection, "observe/list_runs", params, RunRow)
 
@@ -258,22 +250,19 @@ def list_limits(connection: Executor, *, walked: int, counted: int, limit: int) 
 
 
 def list_outcomes(connection: Executor, names: Sequence[str]) -> list[BreakerHour]:
-    """Return the last hour of breakers. See sql/observe/list_outcomes.sql."""
+    """Return each breaker's outcomes in the last hour. See sql/observe/list_outcomes.sql."""
     return fetch_rows(connection, "observe/list_outcomes", {"names": list(names)}, BreakerHour)
 
 
 def find_open_batches(connection: Executor, *, walked: int, limit: int) -> dict[int, datetime]:
-    """Return when each unfinished batch was made. See sql/observe/find_open_batches.sql."""
+    """Return when each unfinished batch was created. See sql/observe/find_open_batches.sql."""
     return dict(run(connection, "observe/find_open_batches", {"walked": walked, "limit": limit}))
 
 
 def list_batches(
     connection: Executor, made: Mapping[int, datetime], *, counted: int
 ) -> list[BatchRow]:
-    """Return how far batches have come, given when each was made.
-
-    See sql/observe/list_batches.sql.
-    """
+    """Return the progress of batches, given creation times. See sql/observe/list_batches.sql."""
     if not made:
         return []
     params = {"ids": list(made), "counted": counted, "since": min(made.values()) - CLOCK_SKEW}

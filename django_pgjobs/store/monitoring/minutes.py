@@ -9,23 +9,22 @@ from typing import Any, Final
 
 from ..execute import Executor, execute, fetch_values, run
 
-#: Full minutes that a rate is the average of.
+#: A rate is averaged over this many complete minutes.
 _RATE_OVER: Final = 5
 
-#: The series of a QueueHistory in a minute without a row.
+#: The value of each series of a QueueHistory in a minute that has no row.
 _NOTHING: Final = (0, 0, 0, 0, None)
 
 
 @dataclass(frozen=True, slots=True)
 class MinuteCount:
-    """Counts of one queue in one minute.
+    """The counts of one queue in one minute.
 
     Attributes:
-        queue_name: of the jobs.
         completed: attempts that succeeded.
-        failed: attempts that failed, and whose jobs are tried again.
-        dead: attempts that failed for good.
-        started: jobs whose first attempt began.
+        failed: attempts that failed and will be retried.
+        dead: attempts that failed permanently.
+        started: jobs whose first attempt started.
     """
 
     queue_name: str
@@ -37,10 +36,9 @@ class MinuteCount:
 
 @dataclass(frozen=True, slots=True)
 class QueueHistory:
-    """The last hour of a queue, minute by minute, the oldest first. See ``MinuteCount``.
+    """A queue's ``MinuteCount`` values for each minute of the last hour, oldest first.
 
-    Attributes:
-        pending: jobs that were pending; None where that is not known.
+    ``pending`` is the number of pending jobs, or None for a minute in which it was not recorded.
     """
 
     queue_name: str
@@ -52,14 +50,14 @@ class QueueHistory:
 
     @property
     def completed_per_minute(self) -> float:
-        """Jobs completed in each of the last full minutes, on average."""
+        """The average number of jobs completed per minute, over the last complete minutes."""
         return sum(self.completed[-_RATE_OVER - 1 : -1]) / _RATE_OVER
 
     @property
     def arrived_per_minute(self) -> float | None:
-        """Jobs that became pending in each of the last full minutes; None if that is not known.
+        """The average number of jobs that became pending per minute; None if unknown.
 
-        They are those that began, and the growth of what is pending. No producer has to count.
+        It is the jobs that started plus the growth of the backlog, so producers need not count.
         """
         before, after = self.pending[-_RATE_OVER - 2], self.pending[-2]
         if before is None or after is None:
@@ -69,12 +67,7 @@ class QueueHistory:
 
 
 def count_minute(connection: Executor, counts: Sequence[MinuteCount]) -> None:
-    """Add counts to the present minute. See sql/finish/count_minute.sql.
-
-    Args:
-        connection: to the tables.
-        counts: in the order of their queues.
-    """
+    """Add counts, sorted by queue, to the current minute. See sql/finish/count_minute.sql."""
     params = {
         "queues": [count.queue_name for count in counts],
         "completed": [count.completed for count in counts],
@@ -86,7 +79,7 @@ def count_minute(connection: Executor, counts: Sequence[MinuteCount]) -> None:
 
 
 def note_pending(connection: Executor, pending: Mapping[str, int | None]) -> None:
-    """Write how many jobs of each queue are pending now. See sql/maintain/note_pending.sql."""
+    """Record the number of pending jobs in each queue. See sql/maintain/note_pending.sql."""
     queues = sorted(pending)
     params = {"queues": queues, "pending": [pending[queue] for queue in queues]}
     execute(connection, "maintain/note_pending", params)

@@ -1,4 +1,4 @@
-"""Statements about muted errors: kinds that are known and raise no problem."""
+"""Muted errors: known error groups that are not reported as problems."""
 
 from __future__ import annotations
 
@@ -7,12 +7,12 @@ from typing import Final
 
 from ..execute import Executor, execute, fetch_values, run
 
-#: Dead jobs of a kind are compared over so long.
+#: Muting records how many jobs died with the error in this period, for later comparison.
 PERIOD: Final = timedelta(days=1)
 
 
 def mute_error(connection: Executor, fingerprint: str, *, muted_by: str, release: str) -> None:
-    """Mute a kind of error. See sql/administer/mute_error.sql."""
+    """Mute an error group. See sql/administer/mute_error.sql."""
     params = {
         "fingerprint": fingerprint,
         "muted_by": muted_by,
@@ -23,10 +23,10 @@ def mute_error(connection: Executor, fingerprint: str, *, muted_by: str, release
 
 
 def unmute_error(connection: Executor, fingerprint: str) -> bool:
-    """End a mute; return whether there was one. See sql/administer/unmute_error.sql."""
+    """Unmute an error group; return whether it was muted. See sql/administer/unmute_error.sql."""
     return bool(fetch_values(connection, "administer/unmute_error", {"fingerprint": fingerprint}))
 
 
 def list_muted_errors(connection: Executor, *, release: str) -> dict[str, int]:
-    """Return the jobs that each muted kind had killed. See sql/observe/list_muted_errors.sql."""
+    """Return each group's dead jobs when it was muted. See sql/observe/list_muted_errors.sql."""
     return dict(run(connection, "observe/list_muted_errors", {"release": release}))

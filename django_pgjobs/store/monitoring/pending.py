@@ -10,14 +10,12 @@ from ..execute import Executor, fetch_rows
 
 @dataclass(frozen=True, slots=True)
 class PendingJobs:
-    """Pending jobs of one name.
+    """Pending jobs with the same name, counted up to a bound.
 
     Attributes:
-        job_name: of them.
-        jobs: how many; a bounded count.
-        oldest_age: since the first of them was due.
-        tenants: that have most of them, three at most; 0 stands for none.
-        tenant_jobs: how many each of these has.
+        oldest_age: how long the oldest of them has been due.
+        tenants: the top three tenants by number of these jobs; 0 means no tenant.
+        tenant_jobs: how many jobs each of those tenants has.
     """
 
     job_name: str

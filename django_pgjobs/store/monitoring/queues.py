@@ -15,24 +15,17 @@ TARGET: Final = timedelta(minutes=5)
 
 @dataclass(frozen=True, slots=True)
 class QueueState:
-    """The state of a queue.
-
-    How long jobs have waited, and of how many tenants, is read by itself: see ``QueueWait``.
+    """The state of a queue. ``oldest_pending_age`` and ``tenants`` come from ``QueueWait``.
 
     Attributes:
-        queue_name: of it.
-        is_paused: nothing is claimed from it.
-        pending: jobs that may be claimed; a bounded count.
-        running: jobs that workers have.
-        oldest_pending_age: since the oldest pending job was due; None when there is none.
-        tenants: that have pending jobs; 0 where the site has no tenants.
-        workers: that serve it.
-        draining: further ones that would, but claim nothing; their slots are all taken.
-        slots: how many jobs these can run at a time, of all queues that they serve.
-        target: how long a job may be pending.
-        paused_by: who has paused it.
-        pause_reason: as that person has put it.
-        paused_for: since then.
+        pending: jobs that are ready to be claimed, counted up to a bound.
+        oldest_pending_age: how long the oldest pending job has been due; None if there is none.
+        tenants: how many tenants have pending jobs; 0 if the project has no tenants.
+        workers: workers that serve the queue and are not draining.
+        draining: draining workers, which claim nothing and so have no free slots.
+        slots: the total slots of its workers, shared with any other queues that they serve.
+        target: how long a job may stay pending before it counts as late.
+        paused_for: the time since the queue was paused.
     """
 
     queue_name: str
@@ -52,7 +45,7 @@ class QueueState:
 
 @dataclass(frozen=True, slots=True)
 class QueueWait:
-    """How long the oldest pending job of a queue has been due, and how many tenants have some."""
+    """How long a queue's oldest pending job has been due, and how many tenants are waiting."""
 
     queue_name: str
     age: timedelta
@@ -89,13 +82,13 @@ def read_waits(
     queue: str | None = None,
     tenants: Collection[int] | None = None,
 ) -> list[QueueWait]:
-    """Return since when jobs of each queue wait. See sql/observe/read_waits.sql."""
+    """Return the wait time of each queue. See sql/observe/read_waits.sql."""
     asked = None if tenants is None else list(tenants)
     params = {"walked": walked, "only": queue, "tenants": asked}
     return fetch_rows(connection, "observe/read_waits", params, QueueWait)
 
 
 def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> list[UnfinishedJobs]:
-    """Return how many jobs wait or are blocked. See sql/observe/count_unfinished.sql."""
+    """Return how many jobs are waiting or blocked. See sql/observe/count_unfinished.sql."""
     params = {"waiting": waiting, "blocked": blocked}
     return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)

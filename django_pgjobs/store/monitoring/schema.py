@@ -1,4 +1,4 @@
-"""Schema drift: compare the tables with those that the migrations make."""
+"""Schema drift: compare the actual tables with what the migrations create."""
 
 from __future__ import annotations
 
@@ -25,21 +25,16 @@ class SchemaObject:
 
 @dataclass(frozen=True, slots=True)
 class Drift:
-    """An object that is not as the migrations make it.
-
-    Attributes:
-        wanted: as the migrations make it.
-        found: its definition; None where there is no such object.
-    """
+    """An object that differs from the migrations. ``found`` is None if it is missing."""
 
     wanted: SchemaObject
     found: str | None
 
 
 def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
-    """Return what differs from the migrations. What they do not have does not count.
+    """Return the objects that differ from the migrations. Extra objects are ignored.
 
-    They are run in a schema of their own, in a transaction that is rolled back.
+    The migrations are run in a scratch schema, in a transaction that is rolled back.
 
     Raises:
         psycopg.errors.InsufficientPrivilege: the role may not create a schema.
@@ -49,9 +44,9 @@ def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
         found = {(one.kind, one.name): one.definition for one in read_schema(connection, ours)}
         trial = f"pgjobs_{secrets.token_hex(8)}"
         connection.execute(sql.SQL("CREATE SCHEMA {}").format(sql.Identifier(trial)))
-        _look_only_into(connection, trial)
+        _set_search_path(connection, trial)
         for text in read_migrations():
-            # Several statements, which cannot be prepared; in a transaction, and on empty tables.
+            # A script cannot be prepared, and CONCURRENTLY is not allowed in a transaction.
             connection.execute(text.replace(" CONCURRENTLY", "").encode(), prepare=False)
         return [
             Drift(wanted, found.get((wanted.kind, wanted.name)))
@@ -61,13 +56,13 @@ def find_drift(connection: psycopg.Connection[Any]) -> list[Drift]:
 
 
 def read_schema(connection: psycopg.Connection[Any], schema: str) -> list[SchemaObject]:
-    """Return what is in a schema. See sql/observe/read_schema.sql."""
-    _look_only_into(connection, schema)
+    """Return the objects in a schema. See sql/observe/read_schema.sql."""
+    _set_search_path(connection, schema)
     return fetch_rows(connection, "observe/read_schema", {"schema": schema}, SchemaObject)
 
 
-def _look_only_into(connection: psycopg.Connection[Any], schema: str) -> None:
-    """Until the end of the transaction. Names from elsewhere are qualified in definitions."""
+def _set_search_path(connection: psycopg.Connection[Any], schema: str) -> None:
+    """Set it for this transaction. Definitions then qualify only names from other schemas."""
     connection.execute(
         "SELECT set_config('search_path', %s, true)",
         [sql.Identifier(schema).as_string(connection)],

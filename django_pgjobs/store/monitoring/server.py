@@ -10,7 +10,7 @@ from ..execute import Executor, fetch_rows, fetch_values
 
 @dataclass(frozen=True, slots=True)
 class TableSize:
-    """The size of a table, or of a partition of the history."""
+    """The size of a table or of a history partition."""
 
     name: str
     pages: int
@@ -18,7 +18,7 @@ class TableSize:
 
 @dataclass(frozen=True, slots=True)
 class ConnectionLimit:
-    """The connection limit of the server, the database or the role, and its use."""
+    """The connection limit of the server, the database or the role, and how much is in use."""
 
     holder: str
     allowed: int
@@ -37,13 +37,13 @@ class SchemaOwner:
 
 
 def read_schema_owner(connection: Executor) -> SchemaOwner | None:
-    """Return where the tables are, and whose. See sql/observe/read_schema_owner.sql."""
+    """Return the schema and owner of the tables. See sql/observe/read_schema_owner.sql."""
     found = fetch_rows(connection, "observe/read_schema_owner", {}, SchemaOwner)
     return found[0] if found else None
 
 
 def read_table_sizes(connection: Executor) -> list[TableSize]:
-    """Return the sizes of the tables of jobs. See sql/observe/read_table_sizes.sql."""
+    """Return the sizes of the job tables. See sql/observe/read_table_sizes.sql."""
     return fetch_rows(connection, "observe/read_table_sizes", {}, TableSize)
 
 

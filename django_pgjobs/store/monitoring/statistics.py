@@ -1,4 +1,4 @@
-"""Histograms and counts of what jobs did, summed up over all workers and for all time."""
+"""Cumulative histograms and counters of jobs, summed over all workers."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ BOUNDS: Final = (
     *(60.0, 300.0, 900.0, 3600.0, inf),
 )
 
-#: Kinds of statistics besides the outcomes of attempts. The last two are counts without a time.
+#: Kinds of statistics other than attempt outcomes. The last two are plain counters.
 WAIT: Final = "wait"
 CLAIM: Final = "claim"
 DEAD: Final = "dead"
@@ -27,12 +27,10 @@ class Statistic:
     """One bucket of a histogram, or a count.
 
     Attributes:
-        kind: ``wait``, ``claim``, ``dead``, ``lost``, or an outcome of attempts.
-        queue_name: of the jobs.
-        job_name: of the jobs; empty for claims.
-        bound: upper bound of the bucket in seconds; 0 for a count.
-        count: how many.
-        microseconds: that these took together.
+        kind: ``wait``, ``claim``, ``dead``, ``lost``, or an attempt outcome.
+        job_name: empty for claims.
+        bound: the bucket's upper bound in seconds; 0 for a counter.
+        microseconds: the total time of the ``count`` observations.
     """
 
     kind: str
@@ -57,12 +55,12 @@ def add_statistics(connection: Executor, statistics: Sequence[Statistic]) -> Non
 
 
 def read_statistics(connection: Executor) -> list[Statistic]:
-    """Return the sums of all processes. See sql/observe/read_statistics.sql."""
+    """Return the totals over all processes. See sql/observe/read_statistics.sql."""
     return fetch_rows(connection, "observe/read_statistics", {}, Statistic)
 
 
 def merge_statistics(connection: Executor, *, limit: int) -> int:
-    """Merge rows of the same bucket; return how many are left of these.
+    """Merge rows that belong to the same bucket; return the number of merged rows.
 
     See sql/maintain/merge_statistics.sql.
     """

@@ -1,9 +1,10 @@
-"""Read-only transactions and statement timeouts for monitoring queries."""
+"""Read-only transactions, statement timeouts and time bounds for monitoring queries."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from datetime import UTC, datetime
 from typing import Any, TypeVar, cast
 
 import psycopg
@@ -13,6 +14,7 @@ from psycopg.errors import QueryCanceled
 from psycopg.pq import TransactionStatus
 
 from ..execute import Executor, open_transaction, run
+from ..maintenance.upkeep import read_clock
 
 T = TypeVar("T")
 
@@ -31,6 +33,15 @@ def read_only(connection: Executor) -> Iterator[None]:
             # A transaction that only reads never gets a serialization failure at this level.
             cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
         yield
+
+
+def read_now(connection: Executor) -> datetime:
+    """Return the server's time in UTC, to compute a time bound for a query on the history.
+
+    The planner prunes partitions by a parameter, but not by ``now()``, and planning for months of
+    partitions takes ten times as long as the query.
+    """
+    return read_clock(connection).now.astimezone(UTC)
 
 
 def limit_run_time(connection: Executor, *, timeout: str, may_scan: bool = False) -> None:

@@ -10,13 +10,13 @@ from ..execute import Executor, fetch_rows
 
 @dataclass(frozen=True, slots=True)
 class UnresponsiveWorker:
-    """A worker that has jobs in hand and has missed several heartbeats.
+    """A worker that has jobs in flight and has missed several heartbeats.
 
     Attributes:
-        running: jobs, by its last heartbeat.
-        tenants: whose jobs they are; 0 where the site has no tenants.
-        silence: since that heartbeat.
-        lease_left: until the last of its leases ends; None where it has none any more.
+        running: the number of jobs that it reported in its last heartbeat.
+        tenants: how many tenants they belong to; 0 if the project has no tenants.
+        silence: the time since it was last seen.
+        lease_left: the time until its last lease expires; None if it has no leases left.
     """
 
     worker_id: str
@@ -30,13 +30,13 @@ class UnresponsiveWorker:
 
 @dataclass(frozen=True, slots=True)
 class Vitals:
-    """Vital signs of a site: workers, maintenance, leases, partitions.
+    """The vital signs of a deployment.
 
     Attributes:
-        workers: with a recent heartbeat.
-        leader_id: of maintenance, or None when no process leads.
-        expired_leases: that have not been reaped.
-        overdue: waiting jobs that should have been staged; a bounded count.
+        workers: the number of workers with a recent heartbeat.
+        leader_id: the maintenance leader; None if there is none.
+        expired_leases: expired leases that have not been reaped yet.
+        overdue: waiting jobs that should already be pending, counted up to a bound.
     """
 
     workers: int
@@ -54,6 +54,6 @@ def list_unresponsive_workers(
 
 
 def read_vitals(connection: Executor, *, lost_after: timedelta) -> Vitals:
-    """Return the vital signs of the site. See sql/observe/read_vitals.sql."""
+    """Return the vital signs of the deployment. See sql/observe/read_vitals.sql."""
     (vitals,) = fetch_rows(connection, "observe/read_vitals", {"lost_after": lost_after}, Vitals)
     return vitals
