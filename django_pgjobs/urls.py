@@ -1,4 +1,4 @@
-"""Addresses for pages of users, to be included by the project: the progress bars."""
+"""The URLs of the progress bars. Include them in the project's URLconf."""
 
 from __future__ import annotations
 

@@ -1,13 +1,13 @@
-"""Progress bar of a job or a batch, for users: signed addresses, and the view behind them.
+"""Progress bars for end users: signed URLs, and the view behind them.
 
-Whoever has an address may see that one bar until it expires. It cannot be guessed, as an id can.
+Anyone with the URL can see that one bar until it expires. Unlike an id, it cannot be guessed.
 """
 
 from __future__ import annotations
 
 from dataclasses import asdict, dataclass
 from datetime import timedelta
-from typing import Any, Final, Literal
+from typing import Final, Literal
 
 from django.core import signing
 from django.core.exceptions import ImproperlyConfigured
@@ -25,20 +25,20 @@ from .states import JobStatus
 
 _SALT: Final = "django_pgjobs.progress"
 
-#: Seconds after which a browser without scripts loads a page again.
+#: Without JavaScript, the browser reloads the page after this many seconds.
 REFRESH_EVERY: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
 class ShownProgress:
-    """Public progress of a job or a batch. Never its arguments, result or error.
+    """The public progress of a job or batch. It never includes arguments, results or errors.
 
     Attributes:
-        state: of the work; with ``done`` and ``failed`` it has ended.
-        percent: the part that is done, or None if that is not known.
-        current: amount of work done; of a batch, its jobs that have ended.
-        total: amount of work in all.
-        message: a few words of the handler.
+        state: ``waiting``, ``running``, or one of the final states ``done`` and ``failed``.
+        percent: the percentage done, or None if unknown.
+        current: the amount of work done; for a batch, the number of finished jobs.
+        total: the total amount of work.
+        message: a short status message from the handler.
     """
 
     state: Literal["waiting", "running", "done", "failed"]
@@ -49,21 +49,21 @@ class ShownProgress:
 
     @property
     def has_ended(self) -> bool:
-        """True when nothing more will happen."""
+        """Whether the job or batch has finished."""
         return self.state in {"done", "failed"}
 
 
 def progress_url(
     job: EnqueuedJob | Batch | int | str, *, expires: timedelta = timedelta(days=1)
 ) -> str:
-    """Return the address of a progress bar, for a page or for a script that reads JSON.
+    """Return the signed URL of a progress bar, which serves HTML or JSON.
 
     Args:
-        job: what ``enqueue`` or ``enqueue_batch`` has returned, or the id of a job.
-        expires: how long it can be used.
+        job: the return value of ``enqueue`` or ``enqueue_batch``, or a job id.
+        expires: how long the URL stays valid.
 
     Raises:
-        ImproperlyConfigured: the project has no addresses of ``django_pgjobs.urls``.
+        ImproperlyConfigured: the project's URLconf does not include ``django_pgjobs.urls``.
     """
     subject = [isinstance(job, Batch), int(job if isinstance(job, int | str) else job.id)]
     token = signing.dumps([*subject, int(expires.total_seconds())], salt=_SALT)
@@ -71,13 +71,13 @@ def progress_url(
         return reverse("pgjobs:progress", args=[token])
     except NoReverseMatch as error:
         raise ImproperlyConfigured(
-            "Progress bars need an address: add path('jobs/', include('django_pgjobs.urls')) to "
-            "the urlpatterns of the project."
+            "Progress bars need a URL. Add path('jobs/', include('django_pgjobs.urls')) to your "
+            "project's urlpatterns."
         ) from error
 
 
 def progress_shown(job: EnqueuedJob | Batch) -> ShownProgress:
-    """Return what a user sees of a job or a batch.
+    """Return the public progress of a job or batch.
 
     Raises:
         JobNotFound: there is no such job, or its history was dropped.
@@ -88,11 +88,11 @@ def progress_shown(job: EnqueuedJob | Batch) -> ShownProgress:
 @never_cache
 @require_safe
 def progress(request: HttpRequest, token: str) -> HttpResponse:
-    """Show a progress bar: an HTML fragment, or JSON for those who prefer that."""
+    """Return a progress bar as an HTML fragment, or as JSON if the client prefers it."""
     try:
         shown = progress_shown(_find(token))
     except signing.SignatureExpired:
-        return HttpResponse("This address has expired.", status=410, content_type="text/plain")
+        return HttpResponse("This link has expired.", status=410, content_type="text/plain")
     except (signing.BadSignature, JobNotFound) as error:
         raise Http404("There is no such job.") from error
     response: HttpResponse
@@ -103,10 +103,10 @@ def progress(request: HttpRequest, token: str) -> HttpResponse:
             request, "pgjobs/progress.html", {"progress": shown, "url": request.path}
         )
         if shown.has_ended:
-            # Of htmx, and understood by progress.js: the page has something else to show now.
+            # Both htmx and progress.js reload the page on this header, to show the result.
             response["HX-Refresh"] = "true"
         else:
-            # For a browser that has opened the address itself; scripts ignore it.
+            # For a browser that opened the URL directly. Scripts ignore this header.
             response["Refresh"] = str(REFRESH_EVERY)
     patch_vary_headers(response, ["Accept"])
     return response
@@ -134,9 +134,9 @@ def _of_job(job: EnqueuedJob) -> ShownProgress:
 
 def _of_batch(batch: Batch) -> ShownProgress:
     counts = batch.progress()
-    ended: Any = counts.total - counts.unfinished
+    finished = counts.total - counts.unfinished
     if counts.unfinished:
-        percent = percent_of(ended, counts.total)
-        return ShownProgress("running", percent, ended, counts.total)
-    state: Any = "done" if counts.completed == counts.total else "failed"
-    return ShownProgress(state, 100, ended, counts.total)
+        percent = percent_of(finished, counts.total)
+        return ShownProgress("running", percent, finished, counts.total)
+    succeeded = counts.completed == counts.total
+    return ShownProgress("done" if succeeded else "failed", 100, finished, counts.total)

@@ -20,7 +20,7 @@ def outcomes(history):
     return [(attempt.claim, attempt.outcome) for attempt in history.attempts]
 
 
-def test_of_a_pending_job_there_is_only_the_job():
+def test_a_pending_job_has_no_attempts():
     job = factories.pending_job()
 
     history = ActiveJob.objects.history_of(job.id)
@@ -52,7 +52,7 @@ def test_a_success_is_the_last():
     assert last.duration == history.job.completed_at - job.locked_at
 
 
-def test_a_dead_job_has_no_attempt_beside_those_that_failed():
+def test_a_dead_job_has_only_its_failed_attempts():
     job = factories.dead_job()
 
     history = CompletedJob.objects.history_of(job.id)
@@ -60,7 +60,7 @@ def test_a_dead_job_has_no_attempt_beside_those_that_failed():
     assert outcomes(history) == [(1, "failed"), (2, "failed"), (3, "failed")]
 
 
-def test_it_goes_on_over_a_redrive():
+def test_the_history_continues_after_a_redrive():
     job = factories.dead_job(attempt=1)
     redrive_jobs(connection, [job.id])
     (claimed,) = claim_jobs(connection).jobs
@@ -92,12 +92,12 @@ def test_an_attempt_knows_how_long_it_took():
     assert first.duration == timedelta(milliseconds=500)
 
 
-def test_of_an_unknown_job_there_is_none():
+def test_an_unknown_job_has_no_history():
     assert ActiveJob.objects.history_of(2**62) is None
 
 
-def test_a_job_that_moves_between_two_looks_is_found():
-    """Redriven after the first look at the unfinished jobs."""
+def test_a_job_that_moves_between_two_queries_is_found():
+    """The job is redriven after the first query of the unfinished jobs."""
     job = factories.dead_job(attempt=1)
 
     def redrive_first(execute, sql, *args):

@@ -47,7 +47,7 @@ def test_a_script_reads_json(client, running):
     assert "no-store" in response["Cache-Control"]
 
 
-def test_a_browser_gets_a_bar_that_asks_for_the_next(client, running):
+def test_a_browser_gets_a_bar_that_refreshes_itself(client, running):
     url = progress_url(running)
 
     response = client.get(url)
@@ -60,7 +60,7 @@ def test_a_browser_gets_a_bar_that_asks_for_the_next(client, running):
     assert "HX-Refresh" not in response
 
 
-def test_the_last_bar_has_the_page_loaded_again(client):
+def test_the_final_bar_reloads_the_page(client):
     job = jobs.add.enqueue(1)
     url = progress_url(job)
     assert client.get(url, headers=JSON).json()["state"] == "waiting"
@@ -83,7 +83,7 @@ def test_a_failure_shows_no_reason(client):
     assert "money" not in page
 
 
-def test_a_batch_shows_how_many_of_its_jobs_have_ended(client):
+def test_a_batch_shows_how_many_of_its_jobs_have_finished(client):
     batch = enqueue_batch([jobs.noop.prepare(), jobs.cancel.prepare()])
     factories.completed_job(batch_id=batch.id)
     shown = client.get(progress_url(batch), headers=JSON).json()
@@ -99,7 +99,7 @@ def test_a_batch_shows_how_many_of_its_jobs_have_ended(client):
     assert client.get(progress_url(Batch(batch.id)), headers=JSON).json()["state"] == "failed"
 
 
-def test_an_address_cannot_be_guessed_or_changed(client, running):
+def test_a_url_cannot_be_guessed_or_changed(client, running):
     url = progress_url(running)
     forged = quote(signing.dumps([False, running.id, 3600], salt="another"), safe=":")
 
@@ -108,13 +108,13 @@ def test_an_address_cannot_be_guessed_or_changed(client, running):
     assert client.get(f"/jobs/progress/{forged}/").status_code == 404
 
 
-def test_an_address_expires(client, running):
+def test_a_url_expires(client, running):
     url = progress_url(running, expires=timedelta(seconds=-1))
 
     assert client.get(url).status_code == 410
 
 
-def test_of_a_job_that_is_gone_nothing_is_shown(client, running):
+def test_a_deleted_job_shows_nothing(client, running):
     url = progress_url(2**62)
 
     assert client.get(url).status_code == 404
@@ -130,7 +130,7 @@ def test_the_tag_shows_a_bar_that_moves_with_and_without_scripts(running):
     assert 'nonce="abc"' in rendered(running.id, csp_nonce="abc")
 
 
-def test_the_tag_stops_when_the_work_has_ended():
+def test_the_tag_stops_when_the_work_has_finished():
     job = jobs.noop.enqueue()
     run_jobs()
 
@@ -141,7 +141,7 @@ def test_the_tag_stops_when_the_work_has_ended():
     assert "script" not in page
 
 
-def test_a_project_without_the_addresses_learns_what_to_do(settings, running):
+def test_a_missing_urlconf_entry_is_explained(settings, running):
     settings.ROOT_URLCONF = "django.contrib.auth.urls"
 
     with pytest.raises(ImproperlyConfigured, match=r"include\('django_pgjobs.urls'\)"):
@@ -153,7 +153,7 @@ def test_a_batch_that_cannot_exist_is_empty(batch_id):
     assert Batch(batch_id).progress().total == 0
 
 
-def test_an_id_may_be_text_as_that_of_a_task_is(client, running):
+def test_an_id_may_be_a_string_like_a_task_id(client, running):
     text = str(running.id)
 
     assert get_job(text) == running
@@ -166,7 +166,7 @@ def test_there_is_no_bar_without_a_job(missing):
     assert not rendered(missing).strip()
 
 
-def test_the_bar_of_a_task_ends():
+def test_the_bar_of_a_task_finishes():
     result = tasks.echo.enqueue()
     run_jobs()
 

@@ -7,19 +7,14 @@ from collections.abc import Iterable
 from ..store.monitoring.server import ConnectionLimit
 
 _LIMITS = {
-    "server": "max_connections, less what is reserved for superusers",
+    "server": "max_connections (minus the connections reserved for superusers)",
     "database": "the CONNECTION LIMIT of the database",
     "role": "the CONNECTION LIMIT of the role",
 }
 
 
 def explain_shortage(needed: int, limits: Iterable[ConnectionLimit]) -> list[str]:
-    """Return a sentence for each limit that is too low for a worker.
-
-    Args:
-        needed: most connections of the worker.
-        limits: that apply to it.
-    """
+    """Return a message for each limit that leaves fewer than ``needed`` connections free."""
     return [
         f"The worker needs up to {needed} connections, but {_LIMITS[limit.holder]} allows "
         f"{limit.allowed}, and {limit.in_use} are in use. Lower its concurrency, raise the limit, "

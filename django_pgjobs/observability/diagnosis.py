@@ -1,4 +1,4 @@
-"""Diagnosis of a job: why it does not run, in sentences that say what to do."""
+"""Diagnose why a job is not running, and say what to do about it."""
 
 from __future__ import annotations
 
@@ -6,12 +6,12 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..models import CompletedJob, JobBatch
+from ..models import ActiveJob, CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
@@ -19,9 +19,9 @@ from ..store.gates.names import BREAKER
 from .durations import local_time
 from .holds import find_hold, span
 from .obstacles import (
-    Site,
+    Snapshot,
     describe_workers,
-    explain_room,
+    explain_free_slots,
     find_ahead,
     find_breakers,
     find_cap,
@@ -30,28 +30,30 @@ from .obstacles import (
     find_lock,
     find_pause,
     find_unknown,
-    look_around,
+    take_snapshot,
 )
 
-#: A job waits for another, that one for a third: so many are looked at.
+#: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
 
 _LARGE: Final = ("payload", "meta")
 
-#: Due jobs are pending within a second, where anything runs that sees to it.
+#: A due job normally becomes pending within a second, if a worker or maintenance is running.
 _STAGED_WITHIN: Final = timedelta(seconds=10)
 
-_NO_MAINTENANCE: Final = gettext_lazy("No maintenance runs. Start manage.py pgjobs_maintain.")
+_NO_MAINTENANCE: Final = gettext_lazy(
+    "The maintenance process is not running. Start it with manage.py pgjobs_maintain."
+)
 
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """One of the things that a job needs before a worker runs it.
+    """A condition that a job must meet before a worker runs it.
 
     Attributes:
-        need: it, as in "Its queue is not paused".
-        is_met: None where that does not matter before another one is met.
-        reasons: why it is not met, each with what to do; or what is known about it.
+        need: its label, such as "Queue is active".
+        is_met: None if it does not apply until an earlier condition is met.
+        reasons: why it is not met and what to do; if it is met, any supporting facts.
     """
 
     need: str
@@ -61,15 +63,15 @@ class Condition:
 
 @dataclass(frozen=True, slots=True)
 class Diagnosis:
-    """Why a job does not run.
+    """Why a job is not running.
 
     Attributes:
-        job_id: of the job.
-        status: of the job; None if there is no such job.
-        reasons: sentences, each with what to do. Where the job waits for another one, those about
-            that one follow.
-        conditions: of the job itself, in the order in which they are asked; none of one that runs
-            or has ended.
+        job_id: the job's id.
+        status: the job's status; None if the job does not exist.
+        reasons: sentences that explain the cause and what to do. If the job is waiting for another
+            job, the reasons for that job follow.
+        conditions: the job's own conditions, in the order in which they are checked. Empty if the
+            job is running or finished.
     """
 
     job_id: int
@@ -79,97 +81,102 @@ class Diagnosis:
 
 
 def diagnose(job_id: int, *, shows_errors: bool = True) -> Diagnosis:
-    """Return why a job does not run, or how it has ended.
+    """Explain why a job is not running, or how it finished.
 
-    Reads only, waits for no lock, and may be called at any time.
+    This only reads and never waits for a lock, so it is safe to call at any time.
 
     Args:
-        job_id: of the job.
-        shows_errors: with the messages of errors, which may hold private data.
+        job_id: the job's id.
+        shows_errors: include error messages, which may contain private data.
     """
     with on_shard_of(job_id):
         job = find_job(job_id, without=_LARGE)
         if job is None:
-            return Diagnosis(job_id, None, [_absence_of(job_id)], [])
+            return Diagnosis(job_id, None, [_explain_missing(job_id)], [])
         return diagnose_row(job, shows_errors=shows_errors)
 
 
 def diagnose_row(
-    job: Any, *, shows_errors: bool, tenants: frozenset[int] | None = None
+    job: ActiveJob | CompletedJob, *, shows_errors: bool, tenants: frozenset[int] | None = None
 ) -> Diagnosis:
-    """Diagnose a job that is already loaded; with ``tenants``, hide what is not theirs."""
-    look = partial(look_around, shows_errors=shows_errors, is_limited=tenants is not None)
-    site = look(job)
-    conditions, next_id = _check(site, job)
-    reasons = [*_explain(site, job, conditions)]
+    """Diagnose a job that is already loaded. With ``tenants``, hide other tenants' data."""
+    read = partial(take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None)
+    snapshot = read(job)
+    conditions, next_id = _check(snapshot, job)
+    reasons = [*_explain(snapshot, job, conditions)]
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
         seen.add(next_id)
         other = find_job(next_id, without=_LARGE)
         if other is None:
-            reasons.append(_absence_of(next_id))
+            reasons.append(_explain_missing(next_id))
             break
         if tenants is not None and other.tenant_id not in tenants:
             break
-        site = look(other)
-        checked, next_id = _check(site, other)
-        reasons += _explain(site, other, checked)
-    # What holds up several of them is said once.
+        snapshot = read(other)
+        checked, next_id = _check(snapshot, other)
+        reasons += _explain(snapshot, other, checked)
+    # A reason that applies to several jobs in the chain is reported once.
     return Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
 
 
-def _absence_of(job_id: int) -> str:
+def _explain_missing(job_id: int) -> str:
     if JobBatch.objects.filter(pk=job_id).exists():
-        text = _("%(id)d is a batch, not a job. Its jobs are in the admin: batch:%(id)d")
+        text = _(
+            "#%(id)d is a batch, not a job. To see its jobs, search the admin for batch:%(id)d"
+        )
     else:
         text = _(
-            "There is no job %(id)d. Its transaction has not committed yet or was rolled back, or "
-            'the job ended longer ago than PGJOBS["HISTORY_RETENTION"].'
+            "Job #%(id)d does not exist. Its transaction has not committed yet or was rolled "
+            'back, or the job finished longer ago than PGJOBS["HISTORY_RETENTION"].'
         )
     return text % {"id": job_id}
 
 
-def _explain(site: Site, job: Any, conditions: list[Condition]) -> list[str]:
-    """Return the sentences about a job."""
+def _explain(
+    snapshot: Snapshot, job: ActiveJob | CompletedJob, conditions: list[Condition]
+) -> list[str]:
     if isinstance(job, CompletedJob):
-        return [_explain_end(site, job)]
+        return [_explain_finished(snapshot, job)]
     if job.status == JobStatus.RUNNING:
-        return list(_explain_running(site, job))
+        return list(_explain_running(snapshot, job))
     unmet = [reason for one in conditions if one.is_met is False for reason in one.reasons]
     return unmet or conditions[-1].reasons
 
 
-def _check(site: Site, job: Any) -> tuple[list[Condition], int | None]:
-    """Return what a job needs to be claimed, and the id of another one that has to end first."""
+def _check(
+    snapshot: Snapshot, job: ActiveJob | CompletedJob
+) -> tuple[list[Condition], int | None]:
+    """Return a job's conditions, and the id of another job that has to finish first."""
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
         return [], None
-    time = [*find_expiry(site, job)]
+    time = [*find_expiry(snapshot, job)]
     if job.status in WAITING:
-        time += _explain_waiting(site, job)
-    held, next_id = _find_what_holds(site, job)
+        time += _explain_waiting(snapshot, job)
+    held, next_id = _find_blocker(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
-    breakers = list(find_breakers(site, job)) if is_pending else None
+    breakers = list(find_breakers(snapshot, job)) if is_pending else None
     if (job.held_by or "").startswith(BREAKER):
         held, breakers = [], held
     since = _("Since %(time)s.") % {"time": _local(job.scheduled_at)}
     conditions = [
-        _condition(_("Its time has come"), time, since),
-        _condition(_("It waits for nothing else"), held),
-        _condition(_("Its queue is not paused"), find_pause(site, job), f"{job.queue_name}."),
+        _condition(_("Job is due"), time, since),
+        _condition(_("Free of limits, groups and dependencies"), held),
+        _condition(_("Queue is active"), find_pause(snapshot, job), f"{job.queue_name}."),
         _condition(
-            _("A worker serves its queue"),
-            [*find_lack_of_workers(site, job), *find_unknown(site, job)],
-            describe_workers(site, job),
+            _("Queue has a worker"),
+            [*find_lack_of_workers(snapshot, job), *find_unknown(snapshot, job)],
+            describe_workers(snapshot, job),
         ),
     ]
-    if locked := list(find_lock(site, job)):
-        conditions.insert(0, _condition(_("Nobody has locked its row"), locked))
+    if locked := list(find_lock(snapshot, job)):
+        conditions.insert(0, _condition(_("Row is unlocked"), locked))
     conditions += [
-        _condition(_("Its breaker is closed"), breakers),
-        _condition(_("Its tenant is below its cap"), find_cap(site, job) if is_pending else None),
+        _condition(_("Breaker is closed"), breakers),
+        _condition(_("Tenant is below its cap"), find_cap(snapshot, job) if is_pending else None),
     ]
     is_next = is_pending and all(one.is_met for one in conditions)
-    return [*conditions, _check_turn(site, job, is_asked=is_next)], next_id
+    return [*conditions, _check_turn(snapshot, job, applies=is_next)], next_id
 
 
 def _local(instant: datetime) -> str:
@@ -183,95 +190,97 @@ def _condition(need: str, problems: Iterable[str] | None, fact: str = "") -> Con
     return Condition(need, not reasons, reasons or [fact] * bool(fact))
 
 
-def _check_turn(site: Site, job: Any, *, is_asked: bool) -> Condition:
-    need = _("Its turn has come")
-    if not is_asked:
+def _check_turn(snapshot: Snapshot, job: ActiveJob, *, applies: bool) -> Condition:
+    need = _("Job is next in line")
+    if not applies:
         return Condition(need, None, [])
-    ahead = list(find_ahead(site, job))
-    has_room = any(one.free_for(job.queue_name) for one in site.workers_of(job.queue_name))
-    return Condition(need, has_room and not ahead, [*ahead, explain_room(site, job, has_room)])
+    ahead = list(find_ahead(snapshot, job))
+    is_free = any(one.free_for(job.queue_name) for one in snapshot.workers_of(job.queue_name))
+    return Condition(
+        need, is_free and not ahead, [*ahead, explain_free_slots(snapshot, job, is_free)]
+    )
 
 
-def _find_what_holds(site: Site, job: Any) -> tuple[list[str], int | None]:
+def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | None]:
     if not job.held_by:
         return [], None
-    hold = find_hold(site.connection, job, site.now)
-    reasons = [hold.in_words(is_short=site.is_limited), *find_ahead(site, job)]
-    reasons += [str(_NO_MAINTENANCE)] if hold.is_over and site.vitals.leader_id is None else []
+    hold = find_hold(snapshot.connection, job, snapshot.now)
+    reasons = [hold.in_words(is_short=snapshot.is_limited), *find_ahead(snapshot, job)]
+    reasons += [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
     return reasons, hold.job_id
 
 
-def _explain_end(site: Site, job: Any) -> str:
-    message = job.error_message if site.shows_errors else None
-    error = ": ".join(filter(None, (job.error_class, message))) or _("No reason is on record")
+def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
+    message = job.error_message if snapshot.shows_errors else None
+    error = ": ".join(filter(None, (job.error_class, message))) or _("No reason was recorded")
     values = {
         "job": job.pk,
         "time": _local(job.completed_at),
         "error": error.rstrip("."),
     }
     if job.status == JobStatus.COMPLETED:
-        return _("Job %(job)d has run, and was completed at %(time)s.") % values
+        return _("Job #%(job)d completed at %(time)s.") % values
     text = (
-        _("Job %(job)d failed for good at %(time)s. %(error)s.")
+        _("Job #%(job)d failed permanently at %(time)s. %(error)s.")
         if job.status == JobStatus.DEAD
-        else _("Job %(job)d was cancelled at %(time)s. %(error)s.")
+        else _("Job #%(job)d was cancelled at %(time)s. %(error)s.")
     )
     again = _("To run it again: manage.py pgjobs_redrive %(job)d")
     return f"{text % values} {again % values}"
 
 
-def _explain_running(site: Site, job: Any) -> Iterator[str]:
-    late_by = site.now - job.lease_expires
-    values = {"job": job.pk, "worker": site.name_of(job.locked_by)}
+def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    late_by = snapshot.now - (job.lease_expires or snapshot.now)
+    values = {"job": job.pk, "worker": snapshot.name_of(job.locked_by)}
     if late_by > timedelta(0):
         text = _(
-            "Job %(job)d was running in worker %(worker)s, which has died or cannot reach the "
-            "database: its lease ended %(time)s ago. Maintenance hands the job on."
+            "Job #%(job)d was running on worker %(worker)s, which has died or cannot reach the "
+            "database. Its lease expired %(time)s ago. The maintenance process will recover it."
         )
         yield text % {**values, "time": span(late_by)}
-        if site.vitals.leader_id is None:
+        if snapshot.vitals.leader_id is None:
             yield str(_NO_MAINTENANCE)
         return
-    text = _("Job %(job)d is running in worker %(worker)s, for %(time)s.")
-    yield text % {**values, "time": span(site.now - job.locked_at)}
+    text = _("Job #%(job)d has been running on worker %(worker)s for %(time)s.")
+    yield text % {**values, "time": span(snapshot.now - (job.locked_at or snapshot.now))}
     if job.cancel_requested:
         text = _(
-            "Its cancellation was requested, and the handler of job %(job)d has not ended yet. If "
+            "Cancellation of job #%(job)d was requested, but its handler has not stopped yet. If "
             "it never does, restart that worker."
         )
         yield text % values
 
 
-def _explain_waiting(site: Site, job: Any) -> Iterator[str]:
-    left = job.scheduled_at - site.now
+def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    left = job.scheduled_at - snapshot.now
     if left < -_STAGED_WITHIN:
-        text = _("Job %(job)d has been due for %(time)s, and was not made pending.")
+        text = _("Job #%(job)d has been due for %(time)s but has not become pending.")
         yield text % {"job": job.pk, "time": span(-left)}
-        if site.vitals.leader_id is None:
+        if snapshot.vitals.leader_id is None:
             yield str(_NO_MAINTENANCE)
         return
     then = _("It is due in %(time)s. To run it now: manage.py pgjobs_reschedule %(job)d")
-    yield f"{_cause_of_delay(site, job)} {then % {'job': job.pk, 'time': span(left)}}"
+    yield f"{_cause_of_delay(snapshot, job)} {then % {'job': job.pk, 'time': span(left)}}"
 
 
-def _cause_of_delay(site: Site, job: Any) -> str:
-    last = site.last_attempt
+def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
+    last = snapshot.last_attempt
     if job.status == JobStatus.SCHEDULED or last is None:
-        return _("Job %(job)d is scheduled for later.") % {"job": job.pk}
+        return _("Job #%(job)d is scheduled for later.") % {"job": job.pk}
     values = {
         "job": job.pk,
         "attempt": job.attempt,
         "most": job.max_attempts,
         "error": last.error_class or last.outcome,
-        "worker": site.name_of(last.worker_id),
-        "reason": ((last.error_message or "") if site.shows_errors else "").rstrip("."),
+        "worker": snapshot.name_of(last.worker_id),
+        "reason": ((last.error_message or "") if snapshot.shows_errors else "").rstrip("."),
     }
     if last.outcome == Outcome.SNOOZED:
-        text = _("Job %(job)d was snoozed by its handler.")
+        text = _("Job #%(job)d was snoozed by its handler.")
     elif last.outcome != Outcome.RELEASED:
-        text = _("Job %(job)d has failed, attempt %(attempt)d of %(most)d, with %(error)s.")
+        text = _("Job #%(job)d failed on attempt %(attempt)d of %(most)d with %(error)s.")
     elif values["reason"]:
-        text = _("Job %(job)d was given back by worker %(worker)s (%(reason)s).")
+        text = _("Job #%(job)d was requeued by worker %(worker)s (%(reason)s).")
     else:
-        text = _("Job %(job)d was given back by worker %(worker)s.")
+        text = _("Job #%(job)d was requeued by worker %(worker)s.")
     return text % values

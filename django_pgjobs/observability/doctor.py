@@ -1,7 +1,4 @@
-"""Doctor: examine the database for what endangers it.
-
-Whether jobs run is the question of the health check. This one asks whether the database is well.
-"""
+"""The doctor checks the database itself; the health check asks whether jobs are running."""
 
 from __future__ import annotations
 
@@ -19,35 +16,29 @@ from .server_checks import check_server
 from .setup_checks import check_setup
 from .table_checks import check_tables
 
-#: Id of the check that stands for those that could not be made.
+#: The id of the placeholder for checks that could not run.
 INCOMPLETE: Final = "incomplete"
 
 
 def check_database(state: DatabaseState) -> list[Check]:
-    """Return what was looked at when the state was written down, with the findings."""
+    """Return the checks that can be evaluated from a recorded state."""
     return [*check_server(state), *check_tables(state), *check_setup(state)]
 
 
 def examine(
     connection: psycopg.Connection[Any], state: DatabaseState, settings: PgJobsSettings
 ) -> list[Check]:
-    """Return everything that can be looked at, with the findings.
-
-    Args:
-        connection: to the tables.
-        state: as of now.
-        settings: of the project.
-    """
+    """Return all checks: those of the freshly read ``state``, and the live ones."""
     return [*check_database(state), *check_live(connection, settings)]
 
 
 def examine_server(state: ServerState, error: str) -> list[Check]:
-    """Return the checks that need no table, after an error has prevented the others."""
-    finding = Finding(_("The other checks could not be made."), error)
+    """Return the checks that need no tables, after ``error`` prevented the others."""
+    finding = Finding(_("The remaining checks could not run."), error)
     return [
         *check_server(state, names_all_locks=True),
         Check(
-            INCOMPLETE, _("Other checks"), _("not made"), _("an error prevents them"), (finding,)
+            INCOMPLETE, _("Other checks"), _("not run"), _("an error prevents them"), (finding,)
         ),
     ]
 

@@ -1,4 +1,4 @@
-"""Times for people: durations in a few words, and instants in the reader's time zone."""
+"""Format durations and times for display."""
 
 from __future__ import annotations
 
@@ -11,17 +11,17 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-#: Shorter durations have seconds beside the minutes, or minutes beside the hours.
+#: Below this many minutes or hours, a duration also shows the next smaller unit.
 _EXACT_BELOW: Final = 5
 
 
 def local_time(instant: datetime | None = None) -> datetime:
-    """Convert a time, or now, to the current time zone, also where USE_TZ is off."""
+    """Convert a time (by default, now) to the current time zone, even if USE_TZ is off."""
     return (instant or timezone.now()).astimezone(timezone.get_current_timezone())
 
 
 def age_of(instant: datetime | None) -> timedelta:
-    """Return the time since an instant, with a zone or without; none since None."""
+    """Return the time elapsed since an aware or naive datetime; zero for None."""
     return timedelta(0) if instant is None else datetime.now(UTC) - instant.astimezone(UTC)
 
 

@@ -13,7 +13,7 @@ from ..conf import get_settings
 from ..store.execute import Executor
 from ..store.monitoring.errors import ErrorGroup, count_failed_jobs, read_error_groups
 
-#: Attempts of a group are counted no further.
+#: Each group's attempts are counted up to this number.
 _COUNT_AT_MOST: Final = 10_000
 
 _BARS: Final = 48
@@ -30,20 +30,20 @@ def error_groups(
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
-    """Return the recent errors in groups: those with dead jobs first, then the most frequent.
+    """Return recent errors in groups: those with dead jobs first, then the most frequent.
 
-    A group has the errors of one class that passed through the same functions: see
-    ``definitions.errors.fingerprint_of``.
+    Errors belong to the same group if they have the same class and passed through the same
+    functions.
 
     Args:
-        connection: to the tables; Django's unless given.
-        within: attempts that ended no longer ago than this.
-        job: only of jobs of this name.
-        tenants: only of these tenants.
-        bars: parts of that time in which attempts are counted, for a chart.
-        limit: most groups.
-        dead_for: count only jobs that have died in this time until now.
-        first_within: look back no further for the first attempt, but at least ``within``.
+        connection: the database connection. Defaults to Django's.
+        within: include attempts that finished within this period.
+        job: include only jobs with this name.
+        tenants: include only these tenants.
+        bars: the number of time buckets in each group's ``trend``.
+        limit: the maximum number of groups.
+        dead_for: count only the jobs that died within this period.
+        first_within: how far back to search for a group's first attempt; at least ``within``.
     """
     connection = connection or connections[get_settings().database]
     groups = summarize_errors(
@@ -78,7 +78,7 @@ def summarize_errors(
     dead_for: timedelta | None = None,
     first_within: timedelta | None = None,
 ) -> list[ErrorGroup]:
-    """Return ``error_groups`` in one statement, for the admin: ``jobs`` is not counted."""
+    """Return ``error_groups`` for the admin, without the extra query that counts ``jobs``."""
     return read_error_groups(
         connection,
         within=within,

@@ -1,4 +1,4 @@
-"""Findings: what was looked at in the database, what endangers it, and the SQL that ends it."""
+"""The results of database checks, with the SQL that fixes what they find."""
 
 from __future__ import annotations
 
@@ -9,13 +9,7 @@ from django.utils.formats import number_format
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """Something to do about a finding.
-
-    Attributes:
-        title: what it achieves.
-        text: what else it does.
-        sql: to execute.
-    """
+    """One step to fix a finding: its goal (``title``), side effects (``text``) and SQL."""
 
     title: str
     text: str
@@ -24,25 +18,25 @@ class Step:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A problem of the database: a sentence, what is known of it, and what to do."""
+    """A database problem: a one-sentence summary, details, and the steps to fix it."""
 
     text: str
     detail: str
     steps: tuple[Step, ...] = ()
-    #: The last statement of a session, which may have values in it.
+    #: The session's last query, which may contain private data.
     query: str = ""
 
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """Something that was looked at.
+    """The result of one check.
 
     Attributes:
-        id: for programs; the same in all languages.
-        name: what.
-        now: how it stands.
-        rule: when it is a finding.
-        findings: empty if all is well.
+        id: a stable identifier that is never translated.
+        name: what was checked.
+        now: the current value.
+        rule: the condition that produces a finding.
+        findings: empty if the check passed.
     """
 
     id: str
@@ -53,5 +47,5 @@ class Check:
 
 
 def grouped(count: int) -> str:
-    """Return a number with its thousands apart."""
+    """Format a number with thousands separators."""
     return number_format(count, force_grouping=True)

@@ -9,6 +9,8 @@ from datetime import timedelta
 from functools import cached_property
 from typing import Any, Final
 
+import psycopg
+
 from ..conf import PgJobsSettings
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..schedule_policies import ON_TIME
@@ -30,17 +32,17 @@ from ..store.monitoring.workers import (
 )
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
-from .job_problems import deaths_of, own_wait_of, problems_of_queues, refusals_of
+from .job_problems import dead_jobs_problem, late_tenant_jobs, problems_of_queues, refusals_of
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem
 from .site_problems import (
-    hold_of,
-    lateness_of,
+    late_schedule_problem,
     problems_of_breakers,
     problems_of_database,
     problems_of_maintenance,
     problems_of_partitions,
-    silence_of,
+    tenant_move_problem,
+    unresponsive_worker_problem,
 )
 
 #: The most rows to report of each kind: late schedules, error groups, unresponsive workers.
@@ -94,14 +96,14 @@ class Symptoms:
         """The problems, errors first; empty if everything is healthy."""
         problems = [
             *problems_of_queues(self.queues, self.vitals),
-            *map(deaths_of, self.dead),
+            *map(dead_jobs_problem, self.dead),
             *map(refusals_of, self.refused),
             *problems_of_maintenance(self.vitals),
-            *map(silence_of, self.silent),
-            *map(lateness_of, self.late),
+            *map(unresponsive_worker_problem, self.silent),
+            *map(late_schedule_problem, self.late),
             *problems_of_breakers(self.breakers, self.held),
             *problems_of_partitions(self.strays),
-            *(hold_of(tenant, age) for tenant, age in self.moving.items()),
+            *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
         ]
         return sorted(problems, key=lambda problem: not problem.is_error)
@@ -143,7 +145,7 @@ class Health(Symptoms):
         }
 
 
-def read_health(connection: Executor, settings: PgJobsSettings) -> Health:
+def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Health:
     """Return the state of the queues, workers and maintenance process, and their problems."""
     with read_only(connection):
         return Health(
@@ -153,7 +155,7 @@ def read_health(connection: Executor, settings: PgJobsSettings) -> Health:
         )
 
 
-def read_symptoms(connection: Executor, settings: PgJobsSettings) -> Symptoms:
+def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
     """Return the data from which problems are derived, read in one transaction."""
     with read_only(connection):
         defaults = measure_defaults(connection)
@@ -199,11 +201,11 @@ def read_problems_of_tenants(
         dead = _read_dead_jobs(connection, settings, tenants)
     by_queue = {wait.queue_name: wait for wait in waits}
     late = [
-        own_wait_of(wait, queue.target)
+        late_tenant_jobs(wait, queue.target)
         for queue in queues
         if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
     ]
-    return [*late, *map(deaths_of, dead)]
+    return [*late, *map(dead_jobs_problem, dead)]
 
 
 def read_queue_states(
@@ -272,12 +274,3 @@ def _queue_as_dict(queue: QueueState) -> dict[str, Any]:
         "workers": queue.workers,
         "slots": queue.slots,
     }
-
-
-def add_queue_states(_bundle: Any, **options: Any) -> Any:
-    """Deprecated: call ``read_queue_states``."""
-    from django.db import connections  # noqa: PLC0415
-
-    from ..conf import get_settings  # noqa: PLC0415
-
-    return lambda: read_queue_states(connections[get_settings().database], **options)

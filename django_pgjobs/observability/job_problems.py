@@ -1,4 +1,4 @@
-"""Problems of jobs: queues that wait, dead jobs, and jobs that no worker can run."""
+"""Problems with jobs: late queues, dead jobs, and jobs that no worker can run."""
 
 from __future__ import annotations
 
@@ -17,33 +17,33 @@ from ..store.monitoring.workers import Vitals
 from .durations import duration
 from .problems import Problem, Subject, counted, describe
 
-#: Workers discover a new queue within seconds, and say so with their next heartbeat.
+#: Workers discover a new queue within seconds and report it in their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
 
 
 def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator[Problem]:
-    """Yield a problem for each queue whose jobs have waited for too long."""
+    """Yield a problem for each queue whose jobs have waited too long."""
     waits = [(queue, queue.oldest_pending_age) for queue in queues]
     waiting = [(queue, age) for queue, age in waits if age is not None]
     for queue, age in waiting:
         if queue.is_paused and age > queue.target:
-            yield _pause_of(queue, age)
-    open_ones = [(queue, age) for queue, age in waiting if not queue.is_paused]
-    if open_ones and not vitals.workers:
-        # Not one problem for each queue: they have the same remedy.
+            yield _paused_queue(queue, age)
+    unpaused = [(queue, age) for queue, age in waiting if not queue.is_paused]
+    if unpaused and not vitals.workers:
+        # One problem covers all queues, because the fix is the same.
         yield describe(
-            _("Jobs are pending and no worker runs."),
-            _("Start manage.py pgjobs_worker."),
+            _("Jobs are pending, but no workers are running."),
+            _("Start one with manage.py pgjobs_worker."),
             is_error=True,
-            tenants=max(queue.tenants for queue, _age in open_ones),
-            age=max(age for _queue, age in open_ones),
+            tenants=max(queue.tenants for queue, _age in unpaused),
+            age=max(age for _queue, age in unpaused),
         )
         return
-    for queue, age in open_ones:
+    for queue, age in unpaused:
         if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
-            yield _drain_of(queue, age) if queue.draining else _absence_from(queue, age)
+            yield _draining_queue(queue, age) if queue.draining else _unserved_queue(queue, age)
         elif age > queue.target:
-            yield _wait_in(queue, age)
+            yield _late_queue(queue, age)
 
 
 def _of_queue(queue: QueueState, age: timedelta, *sentences: str, subject: Subject) -> Problem:
@@ -54,7 +54,7 @@ def _of_queue(queue: QueueState, age: timedelta, *sentences: str, subject: Subje
     )
 
 
-def _pause_of(queue: QueueState, age: timedelta) -> Problem:
+def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
     text = ngettext(
         "Queue '%(queue)s' is paused, and %(jobs)s job is pending.",
         "Queue '%(queue)s' is paused, and %(jobs)s jobs are pending.",
@@ -69,47 +69,47 @@ def _pause_of(queue: QueueState, age: timedelta) -> Problem:
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         paused % {"actor": shown(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
-        _("Resume it when the reason is gone."),
+        _("Resume the queue when it is safe to run its jobs."),
         subject=Subject.PAUSED_QUEUE,
     )
 
 
-def _absence_from(queue: QueueState, age: timedelta) -> Problem:
+def _unserved_queue(queue: QueueState, age: timedelta) -> Problem:
     text = ngettext(
-        "No worker serves queue '%(queue)s', and %(jobs)s job is pending.",
-        "No worker serves queue '%(queue)s', and %(jobs)s jobs are pending.",
+        "Queue '%(queue)s' has no workers, and %(jobs)s job is pending.",
+        "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
         queue.pending,
     )
     return _of_queue(
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        _("Start one with --queues %(queue)s, or without that option.")
+        _("Start a worker with --queues %(queue)s, or without --queues to serve all queues.")
         % {"queue": queue.queue_name},
         subject=Subject.QUEUE,
     )
 
 
-def _drain_of(queue: QueueState, age: timedelta) -> Problem:
+def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
     text = ngettext(
-        "Every worker of queue '%(queue)s' is draining, and %(jobs)s job is pending.",
-        "Every worker of queue '%(queue)s' is draining, and %(jobs)s jobs are pending.",
+        "All workers for queue '%(queue)s' are draining, and %(jobs)s job is pending.",
+        "All workers for queue '%(queue)s' are draining, and %(jobs)s jobs are pending.",
         queue.pending,
     )
     return _of_queue(
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
-        _("Let one claim again, or start another."),
+        _("Stop draining one of them, or start another worker."),
         subject=Subject.DRAINS,
     )
 
 
-def own_wait_of(wait: QueueWait, target: timedelta) -> Problem:
-    """Return the problem of late jobs for an operator of some tenants; it names no workers."""
+def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
+    """Report late jobs to a user who is limited to some tenants, without naming workers."""
     return describe(
         _waiting(wait.queue_name, wait.age, target),
-        _("The page of each says what it waits for."),
+        _("Open a job to see what it is waiting for."),
         subject=Subject.PENDING_JOBS,
         name=wait.queue_name,
         is_error=True,
@@ -119,13 +119,15 @@ def own_wait_of(wait: QueueWait, target: timedelta) -> Problem:
 
 
 def _waiting(queue: str, age: timedelta, target: timedelta) -> str:
-    text = _("Jobs of queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
+    text = _("Jobs in queue '%(queue)s' have been waiting for %(time)s; the target is %(target)s.")
     return text % {"queue": queue, "time": duration(age), "target": duration(target)}
 
 
-def _wait_in(queue: QueueState, age: timedelta) -> Problem:
-    full = _("All %(slots)s slots of its workers are taken: start more workers.")
-    free = _("Its workers have free slots: see whether a tenant is at its cap, or a worker hangs.")
+def _late_queue(queue: QueueState, age: timedelta) -> Problem:
+    full = _("All worker slots are busy (%(slots)s in total). Start more workers.")
+    free = _(
+        "Workers have free slots. Check for a tenant at its concurrency cap or a hung worker."
+    )
     return _of_queue(
         queue,
         age,
@@ -135,21 +137,21 @@ def _wait_in(queue: QueueState, age: timedelta) -> Problem:
     )
 
 
-def deaths_of(jobs: DeadJobs) -> Problem:
+def dead_jobs_problem(jobs: DeadJobs) -> Problem:
     text = ngettext(
-        "%(jobs)s job of %(name)s is dead: %(error)s.",
-        "%(jobs)s jobs of %(name)s are dead: %(error)s.",
+        "%(jobs)s %(name)s job is dead: %(error)s.",
+        "%(jobs)s %(name)s jobs are dead: %(error)s.",
         jobs.jobs,
     )
-    error = (jobs.error_class or _("an unknown error")).rpartition(".")[2]
+    error = (jobs.error_class or _("unknown error")).rpartition(".")[2]
     return describe(
         text % {"jobs": counted(jobs.jobs), "name": jobs.job_name, "error": error},
-        _("The last %(time)s ago.") % {"time": duration(jobs.last_age)}
+        _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
         ngettext(
-            "Redrive it when the cause is mended.",
-            "Redrive them when the cause is mended.",
+            "Fix the cause, then redrive the job.",
+            "Fix the cause, then redrive the jobs.",
             jobs.jobs,
         ),
         subject=Subject.DEAD_JOBS,
@@ -162,16 +164,16 @@ def deaths_of(jobs: DeadJobs) -> Problem:
 
 def refusals_of(jobs: RefusedJobs) -> Problem:
     text = ngettext(
-        "%(jobs)s job of %(name)s waits for a worker that can run it.",
-        "%(jobs)s jobs of %(name)s wait for a worker that can run them.",
+        "%(jobs)s %(name)s job is waiting for a worker that can run it.",
+        "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",
         jobs.jobs,
     )
     return describe(
         text % {"jobs": counted(jobs.jobs), "name": jobs.job_name},
         jobs.reason,
-        _("Mend the storage of large arguments. The jobs then go on by themselves.")
+        _("Fix the storage for large arguments. The jobs will then continue automatically.")
         if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
-        else _("Restart workers with the code that enqueues it, or cancel what nobody needs."),
+        else _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
         subject=Subject.JOB,
         name=jobs.job_name,
         is_error=True,

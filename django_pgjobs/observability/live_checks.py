@@ -1,4 +1,4 @@
-"""Checks by trial, for the doctor: whether wake-ups arrive, clocks agree, the schema is right."""
+"""The doctor's live checks: notifications, clock skew, schema drift, sequences, publications."""
 
 from __future__ import annotations
 
@@ -19,19 +19,14 @@ from ..store.monitoring.schema import Drift, find_drift
 from .durations import duration
 from .findings import Check, Finding, Step
 
-#: A notification takes milliseconds.
+#: A notification normally arrives within milliseconds.
 LONGEST_WAIT: Final = timedelta(seconds=5)
 
 _MOST_SKEW: Final = timedelta(seconds=5)
 
 
 def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> list[Check]:
-    """Return what can only be found by a trial.
-
-    Args:
-        connection: to the tables.
-        settings: of the project.
-    """
+    """Run the checks that need a connection and cannot use a recorded state."""
     return [
         _check_wake_ups(connection, settings),
         _check_clock(connection),
@@ -42,10 +37,10 @@ def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) ->
 
 
 def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Check:
-    """Listen as workers do, and notify as producers do."""
-    name, rule = _("Wake-ups"), _("a NOTIFY does not arrive")
+    """Listen the way a worker does, and notify the way a producer does."""
+    name, rule = _("LISTEN/NOTIFY"), _("a test notification does not arrive")
     if not settings.listen:
-        return Check("listen", name, _("not used: workers poll"), rule)
+        return Check("listen", name, _("disabled; workers poll"), rule)
     alias = settings.listen_database or settings.database
     session = Session(alias, "pgjobs doctor", SessionOptions.from_settings(settings))
     channel = f"pgjobs_doctor_{secrets.token_hex(8)}"
@@ -57,15 +52,15 @@ def _check_wake_ups(connection: psycopg.Connection[Any], settings: PgJobsSetting
     finally:
         session.close()
     finding = Finding(
-        _("What wakes idle workers does not arrive."),
+        _("The notifications that wake idle workers do not arrive."),
         _(
-            "Jobs wait for the next poll, up to %(time)s. A pooler in transaction mode does that. "
-            "Let workers listen past it, by PGJOBS['LISTEN_DATABASE'], or set PGJOBS['LISTEN'] "
-            "to False."
+            "Jobs wait up to %(time)s for the next poll. The usual cause is a connection pooler "
+            "in transaction mode. Set PGJOBS['LISTEN_DATABASE'] to a direct connection, or set "
+            "PGJOBS['LISTEN'] to False."
         )
         % {"time": duration(settings.poll_interval)},
     )
-    now = _("arrive") if arrives else _("do not arrive")
+    now = _("working") if arrives else _("not working")
     return Check("listen", name, now, rule, () if arrives else (finding,))
 
 
@@ -73,33 +68,33 @@ def _check_clock(connection: psycopg.Connection[Any]) -> Check:
     before = datetime.now(UTC)
     server = read_clock(connection).now
     after = datetime.now(UTC)
-    # Between the two, the clocks agree.
+    # A server time between our two readings counts as no skew.
     skew = max(before - server, server - after, timedelta(0))
     finding = Finding(
-        _("The clock of this machine differs from that of the server by %(time)s.")
+        _("This machine's clock differs from the database server's by %(time)s.")
         % {"time": duration(skew)},
         _(
-            "Jobs follow the server's. Times that the project's code computes here are wrong: the "
-            "starts and expiries that it enqueues jobs with, and those in logs."
+            "Jobs run by the server's clock, so times computed on this machine are off: the start "
+            "and expiry times that your code passes when it enqueues, and log timestamps."
         ),
     )
     return Check(
         "clock",
-        _("Clock of this machine"),
-        _("differs by %(time)s") % {"time": duration(skew)},
-        _("differs from the server's by over 5 s"),
+        _("Clock skew"),
+        duration(skew),
+        _("over 5 s from the database server"),
         (finding,) if skew > _MOST_SKEW else (),
     )
 
 
 def _check_schema(connection: psycopg.Connection[Any]) -> Check:
-    name, rule = _("Tables"), _("an index, a column or a parameter is not as migrations make it")
+    name, rule = _("Schema"), _("an index, column or parameter differs from the migrations")
     try:
         drifts = find_drift(connection)
     except errors.InsufficientPrivilege:
-        reason = _("not compared: this role may not create schemas")
+        reason = _("not checked: this role cannot create schemas")
         return Check("schema", name, reason, rule)
-    now = _("differences: %(count)d") % {"count": len(drifts)} if drifts else _("as made")
+    now = _("differences: %(count)d") % {"count": len(drifts)} if drifts else _("no differences")
     return Check("schema", name, now, rule, tuple(map(_difference, drifts)))
 
 
@@ -108,22 +103,22 @@ def _difference(drift: Drift) -> Finding:
     text = (
         _("The %(kind)s %(name)s is missing.")
         if drift.found is None
-        else _("The %(kind)s %(name)s is not as migrations make it.")
+        else _("The %(kind)s %(name)s differs from the migrations.")
     )
-    wanted = _("It should be: %(wanted)s") % {"wanted": drift.wanted.definition}
-    found = _("It is: %(found)s") % {"found": drift.found} if drift.found else ""
+    wanted = _("Expected: %(wanted)s") % {"wanted": drift.wanted.definition}
+    found = _("Found: %(found)s") % {"found": drift.found} if drift.found else ""
     steps = tuple(_correction(drift))
     return Finding(text % values, "" if steps else f"{wanted} {found}".rstrip(), steps)
 
 
 def _correction(drift: Drift) -> list[Step]:
     wanted = drift.wanted
-    title, text = _("Make it so"), _("Nothing has to wait for it.")
+    title, text = _("Restore it"), _("This does not block reads or writes.")
     if wanted.kind == "parameter":
         table, parameter = wanted.name.split(".")
         command = f"ALTER TABLE {table} SET ({parameter} = {wanted.definition});"
         return [Step(title, text, command)]
-    # An index of a partitioned table cannot be made without a lock.
+    # An index on a partitioned table cannot be created concurrently.
     if wanted.kind == "index" and " ON ONLY " not in wanted.definition:
         create = wanted.definition.replace(" INDEX ", " INDEX CONCURRENTLY ", 1)
         drop = f"DROP INDEX CONCURRENTLY {wanted.name};\n" if drift.found else ""
@@ -135,19 +130,19 @@ def _check_sequences(connection: psycopg.Connection[Any]) -> Check:
     lagging = ", ".join(list_lagging_sequences(connection))
     step = Step(
         _("Advance them"),
-        _("migrate and maintenance do the same."),
+        _("manage.py migrate and the maintenance process also do this."),
         "SELECT pgjobs_advance_sequences();",
     )
     finding = Finding(
-        _("Sequences are behind the rows: %(names)s.") % {"names": lagging},
-        _("The rows were copied without them. New jobs can get the ids of existing ones."),
+        _("These sequences are behind the existing ids: %(names)s.") % {"names": lagging},
+        _("Rows were copied without their sequences, so new jobs could reuse existing ids."),
         (step,),
     )
     return Check(
         "sequences",
         _("Sequences"),
-        lagging or _("ahead of the rows"),
-        _("one is behind the rows"),
+        lagging or _("up to date"),
+        _("a sequence is behind the existing ids"),
         (finding,) if lagging else (),
     )
 
@@ -156,15 +151,15 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
     names = list_publications(connection)
     findings = [
         Finding(
-            _("The publication %(name)s replicates each partition by itself.") % {"name": name},
+            _("Publication %(name)s replicates each partition separately.") % {"name": name},
             _(
-                "A new partition would stop its subscribers, so maintenance creates none. Publish "
-                "the parent tables instead, or choose a value for PGJOBS['MAINTENANCE_DDL']."
+                "A new partition would break its subscribers, so the maintenance process is not "
+                "creating any. Publish the parent tables, or set PGJOBS['MAINTENANCE_DDL']."
             ),
             (
                 Step(
                     _("Publish the parent tables"),
-                    _("Only before the first subscription; it applies to all partitioned tables."),
+                    _("Only before the first subscription. It affects all partitioned tables."),
                     f"ALTER PUBLICATION {name} SET (publish_via_partition_root = true);",
                 ),
             ),
@@ -175,6 +170,6 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
         "publications",
         _("Publications with partitions"),
         ", ".join(names) or "0",
-        _("there is one, and PGJOBS['MAINTENANCE_DDL'] is not set"),
+        _("one exists and PGJOBS['MAINTENANCE_DDL'] is not set"),
         tuple(findings) if settings.maintenance_ddl is None else (),
     )

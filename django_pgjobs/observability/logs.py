@@ -6,7 +6,8 @@ One ``key=value`` line each. Payloads are never logged.
 from __future__ import annotations
 
 import logging
-from typing import Any
+from collections.abc import Mapping, Sized
+from typing import Any, Protocol
 
 from django.db.models.signals import post_save
 from django.dispatch import receiver
@@ -20,6 +21,16 @@ from ..store.schedules import LateSchedule
 logger = logging.getLogger("django_pgjobs")
 worker_logger = logging.getLogger("django_pgjobs.worker")
 maintenance_logger = logging.getLogger("django_pgjobs.maintenance")
+
+
+class _Report(Protocol):
+    """The parts of a maintenance report that are logged."""
+
+    @property
+    def touched(self) -> Sized: ...
+
+    @property
+    def notes(self) -> Mapping[str, object] | None: ...
 
 
 @receiver(signals.lease_lost, dispatch_uid="django_pgjobs.observability.logs")
@@ -42,7 +53,7 @@ def log_schedule_late(*, schedule: LateSchedule, **kwargs: Any) -> None:
 
 
 @receiver(signals.maintenance_ran, dispatch_uid="django_pgjobs.observability.logs")
-def log_maintenance(*, service: str, report: Any, **kwargs: Any) -> None:
+def log_maintenance(*, service: str, report: _Report, **kwargs: Any) -> None:
     """Log the report of a maintenance service."""
     notes = "".join(f" {name}={value}" for name, value in (report.notes or {}).items())
     settings = get_settings()
@@ -54,12 +65,12 @@ def log_maintenance(*, service: str, report: Any, **kwargs: Any) -> None:
 
 @receiver(post_save, sender=Quota, dispatch_uid="django_pgjobs.observability.logs")
 @receiver(post_save, sender=TenantConfig, dispatch_uid="django_pgjobs.observability.logs")
-def log_misplaced_setting(*, instance: Any, using: str, **kwargs: Any) -> None:
-    """Warn of a tenant's cap or quota on a shard that none of its jobs go to."""
+def log_misplaced_setting(*, instance: Quota | TenantConfig, using: str, **kwargs: Any) -> None:
+    """Warn if a tenant's cap or quota is saved on a shard that never gets its jobs."""
     shard, tenant = get_shards().get(using), instance.tenant_id
     if tenant and shard and not shard.queues and (home := shard_of_tenant(tenant)) != using:
         logger.warning(
-            "%s saved where it has no effect; use on_shard(%r): tenant=%s shard=%s",
+            "%s has no effect on this shard; save it inside on_shard(%r): tenant=%s shard=%s",
             type(instance).__name__,
             home,
             tenant,

@@ -1,7 +1,7 @@
-"""Prometheus metrics: a collector of the state of a site. Needs the extra ``prometheus``.
+"""The Prometheus collector. Requires the ``prometheus`` extra.
 
-It reads the database when it is scraped, and counts nothing itself: every process of a site
-returns the same figures, so only one needs to be scraped.
+It reads the database on each scrape and keeps no counters in memory. Every process returns the
+same figures, so scrape only one.
 """
 
 from __future__ import annotations
@@ -35,16 +35,13 @@ _FAMILIES: Final = {
 
 
 def register(registry: CollectorRegistry = REGISTRY) -> HealthCollector:
-    """Register a collector of the site's state. Does not connect to the database yet.
+    """Register the collector and return it. This does not connect to the database.
 
     Args:
-        registry: of ``prometheus_client``; its global one unless given.
-
-    Returns:
-        The collector, for ``registry.unregister``.
+        registry: a ``prometheus_client`` registry. Defaults to the global one.
 
     Raises:
-        ValueError: the registry has these metrics already.
+        ValueError: the registry already has these metrics.
     """
     collector = HealthCollector()
     registry.register(collector)
@@ -52,18 +49,18 @@ def register(registry: CollectorRegistry = REGISTRY) -> HealthCollector:
 
 
 class HealthCollector(Collector):
-    """Reads the database once for each scrape, over a connection of its own.
+    """Reads the database once per scrape, on its own connection.
 
-    If the database does not answer, ``pgjobs_up`` is 0, and the other collectors of the registry
-    still work.
+    If the database does not respond, ``pgjobs_up`` is 0 and the registry's other collectors keep
+    working.
     """
 
     def describe(self) -> Iterable[Family]:
-        """Return the metrics without samples, for the registry to know their names."""
+        """Return the metrics without samples, so that the registry knows their names."""
         return _families(())
 
     def collect(self) -> Iterable[Family]:
-        """Return the metrics as of now."""
+        """Return the current metrics."""
         return _families(read_samples())
 
 

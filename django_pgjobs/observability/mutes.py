@@ -1,4 +1,4 @@
-"""Muted errors: when a kind that somebody has muted is a problem again."""
+"""Muted errors, and when they are reported again."""
 
 from __future__ import annotations
 
@@ -9,12 +9,10 @@ _TIMES_AS_MANY: Final = 10
 
 
 def is_muted(fingerprint: str | None, dead: int, muted: Mapping[str, int]) -> bool:
-    """Return whether a kind of error raises no problem.
+    """Return whether an error group is still muted: its dead jobs have not grown tenfold.
 
-    Args:
-        fingerprint: of the errors.
-        dead: jobs that have died of it lately.
-        muted: kinds that were muted in this release, and how many had died by then.
+    ``dead`` is the group's current count of recently dead jobs. ``muted`` maps each fingerprint
+    that was muted in this release to its count at that time.
     """
     before = muted.get(fingerprint or "")
     return before is not None and dead < _TIMES_AS_MANY * max(before, 1)

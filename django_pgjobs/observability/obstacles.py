@@ -1,4 +1,4 @@
-"""Obstacles of a job: what keeps workers from claiming it, in sentences that say what to do."""
+"""Find what keeps workers from claiming a job, and say what to do about it."""
 
 from __future__ import annotations
 
@@ -15,68 +15,71 @@ from django.utils.translation import ngettext
 from ..administration.actors import shown
 from ..conf import get_settings
 from ..exceptions import UnknownJob
-from ..models import Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ..models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
+from ..store.execute import Executor
 from ..store.maintenance.partitions import CLOCK_SKEW
 from ..store.maintenance.upkeep import read_clock
 from ..store.monitoring.jobs import Locker, TenantCap, count_ahead, find_locker, list_caps
 from ..store.monitoring.transactions import read_only
 from ..store.monitoring.workers import Vitals, read_vitals
-from .holds import COUNT_AT_MOST, count_jobs, explain_breaker, span
+from .holds import count_jobs, explain_breaker, span
+from .problems import COUNT_AT_MOST
 
 
 @dataclass(frozen=True, slots=True)
-class Site:
-    """The site as one job finds it, all as of one moment.
+class Snapshot:
+    """Everything that can delay one job, read in one transaction.
 
     Attributes:
-        connection: to the tables.
-        now: by the server's clock.
-        vitals: of workers and maintenance.
-        workers: with a recent heartbeat.
-        pause: the settings of its queue, if that is paused.
-        breakers: that are not closed, without those of keys.
-        cap: of its tenant, or None.
-        locker: of its row, or None.
-        ahead: how many jobs come before it; a bounded count.
-        last_attempt: that did not succeed, or None.
-        shows_errors: with the messages of errors, which may hold private data.
-        is_limited: the reader has some tenants only: no host or operator is named.
+        now: the server's time.
+        workers: the workers that are responsive.
+        pause: the settings of the job's queue, if it is paused.
+        breakers: the breakers that are not closed, excluding per-key ones.
+        cap: the concurrency cap of the job's tenant, if it has one.
+        locker: the session that has locked the job's row, if any.
+        ahead: how many jobs are ahead of it, up to a bound.
+        last_attempt: its latest unsuccessful attempt, if any.
+        shows_errors: include error messages, which may contain private data.
+        is_limited: the user is limited to some tenants, so hosts and operators are not named.
     """
 
-    connection: Any
+    connection: Executor
     now: datetime
     vitals: Vitals
-    workers: list[Any]
-    pause: Any
-    breakers: list[Any]
+    workers: list[JobWorker]
+    pause: QueueConfig | None
+    breakers: list[Breaker]
     cap: TenantCap | None
     locker: Locker | None
     ahead: int
-    last_attempt: Any
+    last_attempt: JobAttempt | None
     shows_errors: bool
     is_limited: bool
 
-    def name_of(self, worker_id: str) -> str:
-        """Mask a worker id, which names its host, for an operator of some tenants."""
+    def name_of(self, worker_id: str | None) -> str | None:
+        """Hide a worker id, which contains its host name, from a user limited to some tenants."""
         return "…" if self.is_limited else worker_id
 
-    def workers_of(self, queue: str) -> list[Any]:
-        """Return the workers that serve a queue, without those that are draining."""
+    def workers_of(self, queue: str) -> list[JobWorker]:
+        """Return the workers that serve a queue and are not draining."""
         return [one for one in self.workers if queue in one.queues and not one.is_draining]
 
 
-def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
-    """Read all that can keep a job from being claimed."""
+def take_snapshot(
+    job: ActiveJob | CompletedJob, *, shows_errors: bool, is_limited: bool
+) -> Snapshot:
+    """Read everything that can keep a job from being claimed."""
     settings = get_settings()
     connection = connections[settings.database]
     attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
     declared = Breaker.objects.filter(keyed_by=None)
     with read_only(connection):
         now = read_clock(connection).now
-        return Site(
+        return Snapshot(
             connection=connection,
             now=now,
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
+            # The same cutoff as in sql/observe/list_workers.sql and the admin's host list.
             workers=list(JobWorker.objects.filter(heartbeat_at__gte=now - settings.silent_after)),
             pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
             breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
@@ -89,9 +92,9 @@ def look_around(job: Any, *, shows_errors: bool, is_limited: bool) -> Site:
         )
 
 
-def describe_workers(site: Site, job: Any) -> str:
+def describe_workers(snapshot: Snapshot, job: ActiveJob) -> str:
     """Return how many workers serve the queue of a job, and their free slots."""
-    workers = site.workers_of(job.queue_name)
+    workers = snapshot.workers_of(job.queue_name)
     free = sum(worker.free_for(job.queue_name) for worker in workers)
     text = ngettext(
         "%(workers)s with %(free)d free slot.", "%(workers)s with %(free)d free slots.", free
@@ -100,28 +103,29 @@ def describe_workers(site: Site, job: Any) -> str:
     return text % {"workers": count % {"count": len(workers)}, "free": free}
 
 
-def attempts_of(jobs: Sequence[Any]) -> QuerySet[Any]:
-    """Return the attempts of jobs, from the partitions that can have any."""
+def attempts_of(jobs: Sequence[ActiveJob | CompletedJob]) -> QuerySet[Any]:
+    """Return the attempts of jobs, with time bounds that let the planner skip partitions."""
     attempts = JobAttempt.objects.filter(job_id__in=[job.pk for job in jobs])
     if not jobs:
         return attempts
-    if all(isinstance(job, CompletedJob) for job in jobs):
-        until = max(job.completed_at for job in jobs) + CLOCK_SKEW
+    finished = [job.completed_at for job in jobs if isinstance(job, CompletedJob)]
+    if len(finished) == len(jobs):
+        until = max(finished) + CLOCK_SKEW
         attempts = attempts.filter(finished_at__lt=until)
     return attempts.filter(finished_at__gt=min(job.created_at for job in jobs) - CLOCK_SKEW)
 
 
-def find_lock(site: Site, job: Any) -> Iterator[str]:
+def find_lock(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if another session has locked the row of a job."""
-    locker = site.locker
-    if locker is not None and site.is_limited:
-        text = _("The row of job %(job)d is locked, so that workers pass it over.")
+    locker = snapshot.locker
+    if locker is not None and snapshot.is_limited:
+        text = _("Workers are skipping job #%(job)d because its row is locked.")
         yield text % {"job": job.pk}
     elif locker is not None:
         text = _(
-            "The row of job %(job)d is locked, so that workers pass it over: by server process "
-            "%(pid)d, application '%(application)s', whose transaction has been open for "
-            "%(time)s. End that: SELECT pg_terminate_backend(%(pid)d)"
+            "Workers are skipping job #%(job)d because its row is locked by PostgreSQL process "
+            "%(pid)d (application '%(application)s'), whose transaction has been open for "
+            "%(time)s. To terminate that session: SELECT pg_terminate_backend(%(pid)d)"
         )
         yield text % {
             "job": job.pk,
@@ -131,133 +135,114 @@ def find_lock(site: Site, job: Any) -> Iterator[str]:
         }
 
 
-def find_expiry(site: Site, job: Any) -> Iterator[str]:
+def find_expiry(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if a job has expired."""
-    if job.expires_at is not None and job.expires_at <= site.now and job.started_at is None:
+    if job.expires_at is not None and job.expires_at <= snapshot.now and job.started_at is None:
         text = _(
-            "Job %(job)d expired %(time)s ago, and will be cancelled. If it still has to run, "
+            "Job #%(job)d expired %(time)s ago and will be cancelled. If it still needs to run, "
             "enqueue it again."
         )
-        yield text % {"job": job.pk, "time": span(site.now - job.expires_at)}
+        yield text % {"job": job.pk, "time": span(snapshot.now - job.expires_at)}
 
 
-def find_pause(site: Site, job: Any) -> Iterator[str]:
+def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if the queue of a job is paused."""
-    queue = site.pause
+    queue = snapshot.pause
     if queue is not None:
         text = (
-            _("The queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
-            if queue.paused_by and not site.is_limited
-            else _("The queue '%(queue)s' was paused %(time)s ago.")
+            _("Queue '%(queue)s' was paused by %(actor)s %(time)s ago.")
+            if queue.paused_by and not snapshot.is_limited
+            else _("Queue '%(queue)s' was paused %(time)s ago.")
         )
         values = {
             "queue": queue.pk,
             "actor": shown(queue.paused_by),
-            "time": span(site.now - queue.paused_at),
+            "time": span(snapshot.now - (queue.paused_at or snapshot.now)),
         }
-        advice = _("Resume it on the overview of the admin.")
+        advice = _("You can resume it on the admin's overview page.")
         yield f"{text % values} {advice}"
 
 
-def find_lack_of_workers(site: Site, job: Any) -> Iterator[str]:
+def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     """Yield a sentence if no worker serves the queue of a job."""
-    if not site.vitals.workers:
-        yield _("No worker runs. Start manage.py pgjobs_worker.")
-    elif site.workers_of(job.queue_name):
+    if not snapshot.vitals.workers:
+        yield _("No workers are running. Start one with manage.py pgjobs_worker.")
+    elif snapshot.workers_of(job.queue_name):
         return
-    elif any(job.queue_name in worker.queues for worker in site.workers):
-        text = _("Every worker of the queue '%(queue)s' is draining.") % {"queue": job.queue_name}
-        then = _("Let one claim again, or start another.")
+    elif any(job.queue_name in worker.queues for worker in snapshot.workers):
+        text = _("All workers for queue '%(queue)s' are draining.") % {"queue": job.queue_name}
+        then = _("Stop draining one of them, or start another worker.")
         yield f"{text} {then}"
     else:
         text = _(
-            "No worker serves the queue '%(queue)s'. Start one: manage.py pgjobs_worker --queues "
+            "Queue '%(queue)s' has no workers. Start one: manage.py pgjobs_worker --queues "
             "%(queue)s"
         )
         yield text % {"queue": job.queue_name}
 
 
-def find_unknown(site: Site, job: Any) -> Iterator[str]:
-    """Yield a sentence if the last worker did not know a job by its name."""
-    last = site.last_attempt
+def find_unknown(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if the last worker to try a job did not recognize its name."""
+    last = snapshot.last_attempt
     if last is not None and (last.error_class or "").endswith(f".{UnknownJob.__name__}"):
-        text = _("Worker %(worker)s could not run job %(job)d.")
-        then = _("Deploy the code that declares it, and restart the workers.")
-        values = {"worker": site.name_of(last.worker_id), "job": job.pk}
+        text = _("Worker %(worker)s could not run job #%(job)d.")
+        then = _("Deploy the code that defines the job, and restart the workers.")
+        values = {"worker": snapshot.name_of(last.worker_id), "job": job.pk}
         yield f"{text % values} {last.error_message} {then}"
 
 
-def find_breakers(site: Site, job: Any) -> Iterator[str]:
-    """Yield a sentence for each breaker that would hold a job back."""
-    for breaker in site.breakers:
+def find_breakers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence for each breaker that would block a job."""
+    for breaker in snapshot.breakers:
         if job.job_name in breaker.job_names:
-            yield explain_breaker(job, breaker, site.now).in_words(is_short=site.is_limited)
+            yield explain_breaker(job, breaker, snapshot.now).in_words(
+                is_short=snapshot.is_limited
+            )
 
 
-def find_cap(site: Site, job: Any) -> Iterator[str]:
-    """Yield a sentence if the tenant of a job runs as many as it may, or is being moved."""
-    cap = site.cap
+def find_cap(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if a job's tenant is at its concurrency cap or is being moved."""
+    cap = snapshot.cap
     if cap is None:
         return
     if cap.is_held:
-        # With a higher cap its jobs would run while its data is being moved.
-        text = _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": job.tenant_id}
-        then = _("End it with manage.py pgjobs_move_tenant.")
-        yield f"{text} {then}"
+        # Do not suggest raising the cap: the jobs would run while their data is being moved.
+        text = _("Tenant %(tenant)s is on hold for a move between shards.")
+        then = _("Finish the move with manage.py pgjobs_move_tenant.")
+        yield f"{text % {'tenant': job.tenant_id}} {then}"
     elif cap.running >= cap.cap:
         text = _(
-            "Tenant %(tenant)d may run %(jobs)s at a time, and runs %(running)d. Raise its cap in "
-            "the admin, under Tenants."
+            "Tenant %(tenant)d is at its concurrency cap of %(jobs)s, with %(running)d running. "
+            "You can raise the cap in the admin, under Tenants."
         )
         yield text % {"tenant": job.tenant_id, "jobs": count_jobs(cap.cap), "running": cap.running}
 
 
-def find_ahead(site: Site, job: Any) -> Iterator[str]:
-    """Yield a sentence if other jobs are claimed before one."""
-    ahead = site.ahead
-    if ahead:
-        yield _words_of_line(job, ahead) % {
-            "jobs": count_jobs(ahead),
-            "tenant": job.tenant_id,
-            "queue": job.queue_name,
-            "job": job.pk,
-        }
-
-
-def _words_of_line(job: Any, ahead: int) -> str:
-    """Return the sentence about the jobs that come before one."""
+def find_ahead(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
+    """Yield a sentence if other jobs will be claimed or unblocked first."""
+    if not snapshot.ahead:
+        return
     if job.held_by and job.tenant_id:
-        return ngettext(
-            "%(jobs)s of tenant %(tenant)d in the same line comes before job %(job)d.",
-            "%(jobs)s of tenant %(tenant)d in the same line come before job %(job)d.",
-            ahead,
-        )
-    if job.held_by:
-        return ngettext(
-            "%(jobs)s in the same line comes before job %(job)d.",
-            "%(jobs)s in the same line come before job %(job)d.",
-            ahead,
-        )
-    if job.tenant_id:
-        return ngettext(
-            "%(jobs)s of tenant %(tenant)d in the queue '%(queue)s' comes before job %(job)d.",
-            "%(jobs)s of tenant %(tenant)d in the queue '%(queue)s' come before job %(job)d.",
-            ahead,
-        )
-    return ngettext(
-        "%(jobs)s in the queue '%(queue)s' comes before job %(job)d.",
-        "%(jobs)s in the queue '%(queue)s' come before job %(job)d.",
-        ahead,
-    )
+        text = _("Job #%(job)d is in line behind %(jobs)s of tenant %(tenant)d.")
+    elif job.held_by:
+        text = _("Job #%(job)d is in line behind %(jobs)s.")
+    elif job.tenant_id:
+        text = _("Job #%(job)d is behind %(jobs)s of tenant %(tenant)d in queue '%(queue)s'.")
+    else:
+        text = _("Job #%(job)d is behind %(jobs)s in queue '%(queue)s'.")
+    jobs = count_jobs(snapshot.ahead)
+    yield text % {"job": job.pk, "jobs": jobs, "tenant": job.tenant_id, "queue": job.queue_name}
 
 
-def explain_room(site: Site, job: Any, has_room: bool) -> str:
-    """Return whether the workers of a job's queue have room for it."""
-    if has_room:
-        text = _("Nothing holds up job %(job)d: the workers of its queue have room.")
+def explain_free_slots(snapshot: Snapshot, job: ActiveJob, has_free_slot: bool) -> str:
+    """Say whether the workers of a job's queue have a free slot."""
+    if has_free_slot:
+        text = _(
+            "Nothing is blocking job #%(job)d, and the workers for its queue have free slots."
+        )
         return text % {"job": job.pk}
     text = _(
-        "Every worker of the queue '%(queue)s' is busy: %(workers)d of %(workers)d. Start more, "
-        "or see what they are running."
+        "All workers for queue '%(queue)s' are busy (%(workers)d of %(workers)d). Start more, or "
+        "check what they are running."
     )
-    return text % {"queue": job.queue_name, "workers": len(site.workers_of(job.queue_name))}
+    return text % {"queue": job.queue_name, "workers": len(snapshot.workers_of(job.queue_name))}

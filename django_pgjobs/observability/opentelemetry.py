@@ -1,6 +1,6 @@
-"""OpenTelemetry metrics: the same as for Prometheus. Needs the extra ``opentelemetry``.
+"""The same metrics as for Prometheus, for OpenTelemetry. Requires the ``opentelemetry`` extra.
 
-They are read from the database when the SDK exports, so one process of a site is enough.
+They are read from the database when the SDK exports, so register them in only one process.
 """
 
 from __future__ import annotations
@@ -20,20 +20,20 @@ except ModuleNotFoundError as error:
         name=error.name,
     ) from error
 
-#: Seconds for which the figures of one reading serve: the SDK asks for each metric by itself.
+#: The SDK asks for each metric separately, so one reading is cached for this many seconds.
 _KEPT_FOR: Final = 2.0
 
 Callback = Callable[[CallbackOptions], Iterable[Observation]]
 
 
 def register(provider: MeterProvider | None = None) -> None:
-    """Create an instrument for each metric. Does not connect to the database yet.
+    """Create an instrument for each metric. This does not connect to the database.
 
-    A histogram becomes three series, ``…_bucket``, ``…_sum`` and ``…_count``, as for Prometheus:
-    OpenTelemetry has none that is observed and not recorded.
+    OpenTelemetry has no observable histogram, so each histogram becomes three series, as in
+    Prometheus: ``…_bucket``, ``…_sum`` and ``…_count``.
 
     Args:
-        provider: of the meters; the global one unless given.
+        provider: the meter provider. Defaults to the global one.
     """
     meter = get_meter("django_pgjobs", meter_provider=provider)
     reading = _Reading()
@@ -43,7 +43,7 @@ def register(provider: MeterProvider | None = None) -> None:
         elif metric.kind is Kind.GAUGE:
             meter.create_observable_gauge(name, [reading.of(name)], description=metric.text)
         else:
-            # Gauges: an exporter would add "_total" to the name of a counter.
+            # Use gauges, because an exporter would append "_total" to a counter's name.
             for part in ("bucket", "sum", "count"):
                 full_name = f"{name}_{part}"
                 meter.create_observable_gauge(
@@ -52,7 +52,7 @@ def register(provider: MeterProvider | None = None) -> None:
 
 
 class _Reading:
-    """The samples of the last reading of the database, for all instruments."""
+    """The latest samples from the database, shared by all instruments."""
 
     def __init__(self) -> None:
         self._observations: dict[str, list[Observation]] = {}

@@ -1,6 +1,6 @@
-"""Problems of a site: what is wrong, for whom, since when, and the remedy, in sentences.
+"""Problems: what is wrong, who is affected, since when, and how to fix it.
 
-The command, the metrics and the overview of the admin show the same ones.
+The health command, the metrics and the admin overview all report the same problems.
 """
 
 from __future__ import annotations
@@ -18,15 +18,15 @@ from django.utils.translation import ngettext
 from .durations import duration, local_time
 from .findings import grouped
 
-#: Jobs of a queue, an error or a breaker are counted no further.
+#: Job counts stop at this number.
 COUNT_AT_MOST: Final = 10_000
 
-#: For a time further back its date is shown, too.
+#: Times older than this are shown with their date.
 _TODAY: Final = timedelta(hours=12)
 
 
 class Subject(StrEnum):
-    """Subject of a problem, and so where to mend it."""
+    """What a problem is about, which determines where to fix it."""
 
     PAUSED_QUEUE = "paused queue"
     QUEUE = "queue"
@@ -45,16 +45,15 @@ class Subject(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A problem.
+    """Something that needs an operator's attention.
 
     Attributes:
         text: what is wrong, in one sentence.
-        detail: for whom, since when, why, and what to do; further sentences.
-        subject: what it is about.
-        name: of the queue, breaker and so on; the fingerprint of dead jobs.
-        is_error: jobs are dead or late. Else it is a warning.
-        tenants: whose jobs it concerns; 0 where the site has no tenants, or all are concerned.
-        age: how long it has been so, if that is known.
+        detail: who is affected, since when, why, and what to do.
+        name: the name of the queue, breaker and so on; for dead jobs, the error's fingerprint.
+        is_error: True if jobs are dead or late; otherwise the problem is a warning.
+        tenants: how many tenants are affected; 0 if all are, or if the project has none.
+        age: how long the problem has lasted, if known.
     """
 
     text: str
@@ -78,7 +77,7 @@ def describe(
     tenants: int = 0,
     age: timedelta | None = None,
 ) -> Problem:
-    """Return a problem whose detail begins with for whom, and since when."""
+    """Return a problem whose detail starts with who is affected and since when."""
     detail = " ".join(filter(None, [_extent(tenants, age), *sentences]))
     return Problem(text, detail, subject, name, is_error, tenants, age)
 
@@ -89,7 +88,7 @@ def counted(jobs: int) -> str:
 
 
 def _extent(tenants: int, age: timedelta | None) -> str:
-    """Return for how many tenants a problem is one, and since when."""
+    """Return a sentence about how many tenants a problem affects, and since when."""
     if age is None:
         return ""
     since = local_time(timezone.now() - age)
@@ -101,8 +100,8 @@ def _extent(tenants: int, age: timedelta | None) -> str:
     if not tenants:
         return _("Since %(time)s (%(age)s).") % values
     text = ngettext(
-        "For %(tenants)s tenant, since %(time)s (%(age)s).",
-        "For %(tenants)s tenants, since %(time)s (%(age)s).",
+        "Affects %(tenants)s tenant since %(time)s (%(age)s).",
+        "Affects %(tenants)s tenants since %(time)s (%(age)s).",
         tenants,
     )
     return text % values

@@ -1,7 +1,7 @@
-"""Metrics of a site, whoever exports them: their names, and their values as of now.
+"""The names and current values of the metrics, shared by all exporters.
 
-Gauges are read from the tables of jobs. Counters and histograms are the sums of what all workers
-have measured since the tables were made, so they survive workers and never run backwards.
+Gauges are read from the job tables. Counters and histograms are the totals that all workers have
+recorded since the tables were created, so they survive worker restarts and never decrease.
 """
 
 from __future__ import annotations
@@ -42,7 +42,7 @@ from .tenants import read_tenants
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")
 
-#: A statement may take no longer: Prometheus gives up a scrape after ten seconds.
+#: Prometheus abandons a scrape after ten seconds.
 _STATEMENT_TIMEOUT: Final = timedelta(seconds=5)
 
 _STATES: Final = ("closed", "open", "half_open")
@@ -53,7 +53,7 @@ UP: Final = "pgjobs_up"
 
 
 class Kind(Enum):
-    """How a metric's values are to be read."""
+    """The type of a metric."""
 
     GAUGE = "gauge"
     COUNTER = "counter"
@@ -71,111 +71,98 @@ class Metric:
 
 @dataclass(frozen=True, slots=True)
 class Histogram:
-    """The value of a histogram.
-
-    Attributes:
-        buckets: how many times were up to each bound; the last has all. Bounds are labels.
-        seconds: the sum of all times.
-    """
+    """A histogram: cumulative counts by upper bound (as a label), and the sum of all times."""
 
     buckets: Sequence[tuple[str, int]]
     seconds: float
 
 
-#: Name and labels of a series, and its value.
+#: The metric's name, its label values, and its value.
 Sample = tuple[str, tuple[str, ...], float | Histogram]
 
-#: Not "job": Prometheus has a label of its own by that name.
+#: The label is not called "job", because Prometheus sets that one itself.
 _JOB: Final = ("queue", "job_name")
 
 METRICS: Final[dict[str, Metric]] = {
-    UP: Metric("Whether the database answered. If not, there is no other metric."),
-    "pgjobs_problems": Metric("What pgjobs_health finds wrong.", ("severity",)),
-    "pgjobs_queue_pending_jobs": Metric(
-        "Jobs that may be claimed, counted to 10,000.", ("queue",)
-    ),
-    "pgjobs_queue_running_jobs": Metric("Jobs that a worker holds.", ("queue",)),
+    UP: Metric("Whether the database responded. If it did not, all other metrics are absent."),
+    "pgjobs_problems": Metric("Problems that pgjobs_health reports.", ("severity",)),
+    "pgjobs_queue_pending_jobs": Metric("Jobs ready to be claimed, up to 10,000.", ("queue",)),
+    "pgjobs_queue_running_jobs": Metric("Running jobs.", ("queue",)),
     "pgjobs_queue_waiting_jobs": Metric(
-        "Jobs that are not pending yet, by status; the first 10,000 of all queues are counted.",
+        "Jobs that are not pending yet, by status, up to 10,000 across all queues.",
         ("queue", "status"),
     ),
     "pgjobs_queue_oldest_pending_seconds": Metric(
-        "Time since the oldest pending job was due; 0 if none is pending.", ("queue",)
+        "How long the oldest pending job has been due; 0 if none is pending.", ("queue",)
     ),
-    "pgjobs_queue_target_seconds": Metric("How long a job may be pending.", ("queue",)),
+    "pgjobs_queue_target_seconds": Metric("How long a job may stay pending.", ("queue",)),
     "pgjobs_queue_tenants": Metric("Tenants that have pending jobs.", ("queue",)),
     "pgjobs_queue_workers": Metric(
         "Workers that serve the queue and are not draining.", ("queue",)
     ),
     "pgjobs_queue_slots": Metric(
-        "How many jobs those workers can run at a time, of all their queues.", ("queue",)
+        "Total slots of the queue's workers, shared with their other queues.", ("queue",)
     ),
     "pgjobs_queue_wanted_slots": Metric(
-        "How many of its jobs should run at a time, for an autoscaler.", ("queue",)
+        "Worker slots that the queue needs, for an autoscaler.", ("queue",)
     ),
-    "pgjobs_queue_paused": Metric("Whether nothing is claimed from the queue.", ("queue",)),
-    "pgjobs_tenant_pending_jobs": Metric(
-        "Jobs that may be claimed, counted to 2,000 in each queue.", ("tenant",)
-    ),
-    "pgjobs_tenant_running_jobs": Metric("Jobs that a worker holds.", ("tenant",)),
+    "pgjobs_queue_paused": Metric("Whether the queue is paused.", ("queue",)),
+    "pgjobs_tenant_pending_jobs": Metric("Jobs ready to be claimed, up to 2,000.", ("tenant",)),
+    "pgjobs_tenant_running_jobs": Metric("Running jobs.", ("tenant",)),
     "pgjobs_tenant_oldest_pending_seconds": Metric(
-        "Time since its oldest pending job was due.", ("tenant",)
+        "How long the tenant's oldest pending job has been due.", ("tenant",)
     ),
     "pgjobs_tenant_jobs_per_second": Metric(
-        "The rate at which its last 100 jobs have ended.", ("tenant",)
+        "Throughput over the tenant's last 100 finished jobs.", ("tenant",)
     ),
     "pgjobs_tenant_median_wait_seconds": Metric(
-        "How long its last 100 jobs were pending.", ("tenant",)
+        "Median wait time of the tenant's last 100 jobs.", ("tenant",)
     ),
-    "pgjobs_tenant_median_run_seconds": Metric("How long its last 100 jobs ran.", ("tenant",)),
+    "pgjobs_tenant_median_run_seconds": Metric(
+        "Median run time of the tenant's last 100 jobs.", ("tenant",)
+    ),
     "pgjobs_job_wait_seconds": Metric(
         "Time from when a job was due until a worker claimed it.", _JOB, Kind.HISTOGRAM
     ),
     "pgjobs_job_run_seconds": Metric(
-        "Time that attempts took, by their outcome.", (*_JOB, "outcome"), Kind.HISTOGRAM
+        "Run time of attempts, by outcome.", (*_JOB, "outcome"), Kind.HISTOGRAM
     ),
     "pgjobs_claim_seconds": Metric(
-        "Time that claims took that found jobs.", ("queue",), Kind.HISTOGRAM
+        "Duration of claim queries that returned jobs.", ("queue",), Kind.HISTOGRAM
     ),
-    "pgjobs_dead_jobs_total": Metric("Jobs that failed for good.", _JOB, Kind.COUNTER),
+    "pgjobs_dead_jobs_total": Metric("Jobs that failed permanently.", _JOB, Kind.COUNTER),
     "pgjobs_lost_attempts_total": Metric(
-        "Attempts whose worker or process died, or lost its lease.", _JOB, Kind.COUNTER
+        "Attempts whose worker or process died or lost its lease.", _JOB, Kind.COUNTER
     ),
-    "pgjobs_workers": Metric("Workers with a heartbeat within the last lease."),
-    "pgjobs_maintenance_alive": Metric("Whether a maintenance process leads."),
-    "pgjobs_expired_leases": Metric("Running jobs whose lease is over and not yet reaped."),
-    "pgjobs_overdue_jobs": Metric("Waiting jobs that are due and not staged, counted to 1,000."),
-    "pgjobs_late_schedules": Metric("Schedules that did not or cannot fire, counted to 10."),
+    "pgjobs_workers": Metric("Workers that sent a heartbeat within the last lease duration."),
+    "pgjobs_maintenance_alive": Metric("Whether a maintenance process is the leader."),
+    "pgjobs_expired_leases": Metric("Running jobs whose lease has expired but is not yet reaped."),
+    "pgjobs_overdue_jobs": Metric("Jobs that are due but have not become pending, up to 1,000."),
+    "pgjobs_late_schedules": Metric("Schedules that are overdue or cannot fire, up to 10."),
     "pgjobs_default_partition_rows": Metric(
-        "Rows of history without a partition of their day, counted to 1,000 a table."
+        "History rows in a DEFAULT partition instead of a daily one, up to 1,000 per table."
     ),
     "pgjobs_vacuum_held_back_transactions": Metric(
-        "Transactions begun since the oldest one that vacuum has to wait for."
+        "Transactions started since the oldest one that holds back vacuum."
     ),
-    "pgjobs_breaker_state": Metric(
-        "1 for the state that the breaker is in.", ("breaker", "state")
-    ),
-    "pgjobs_breaker_info": Metric("Why the breaker is in its state.", ("breaker", "reason")),
-    "pgjobs_breaker_held_jobs": Metric(
-        "Jobs that the breaker holds, counted to 10,000.", ("breaker",)
-    ),
-    "pgjobs_limit_waiting_jobs": Metric(
-        "Jobs that wait for the limit, counted to 10,000.", ("limit",)
-    ),
+    "pgjobs_breaker_state": Metric("1 for the breaker's current state.", ("breaker", "state")),
+    "pgjobs_breaker_info": Metric("The reason for the breaker's state.", ("breaker", "reason")),
+    "pgjobs_breaker_held_jobs": Metric("Jobs blocked by the breaker, up to 10,000.", ("breaker",)),
+    "pgjobs_limit_waiting_jobs": Metric("Jobs blocked by the limit, up to 10,000.", ("limit",)),
 }
 
 
 def labels_of(name: str) -> tuple[str, ...]:
-    """Return the names of a metric's labels. Where there are shards, each has ``shard`` too."""
+    """Return a metric's label names, including ``shard`` if the project is sharded."""
     return (*METRICS[name].labels, *(["shard"] if get_settings().shards else []))
 
 
 def read_samples() -> list[Sample]:
-    """Return the metrics of all databases as of now; of one that does not answer, only that."""
+    """Return the current metrics of all databases. An unreachable one reports only ``UP``."""
     shards = [shard.settings for shard in get_shards().values()]
     if not get_settings().shards:
         return _read_samples_of(shards[0])
-    # Side by side: one that hangs must not use up the time of a scrape.
+    # Read in parallel, so that one hung shard does not use up the scrape timeout.
     with ThreadPoolExecutor(len(shards), "pgjobs-metrics") as executor:
         return [
             (name, (*labels, settings.database), value)
@@ -191,19 +178,19 @@ def _read_samples_of(settings: PgJobsSettings) -> list[Sample]:
         with connect(settings.database, "pgjobs metrics", _options(settings)) as connection:
             return read_samples_from(connection, settings)
     except psycopg.Error as error:
-        logger.warning("metrics not read: database=%s error=%s", settings.database, error)
+        logger.warning("could not read metrics: database=%s error=%s", settings.database, error)
         return [(UP, (), 0)]
 
 
 def read_samples_from(
     connection: psycopg.Connection[tuple[object, ...]], settings: PgJobsSettings
 ) -> list[Sample]:
-    """Return the metrics of one database, over a connection that is there."""
+    """Return the metrics of one database, using an existing connection."""
     health, statistics = read_health(connection, settings), read_statistics(connection)
     wanted = wanted_slots(health.queues, read_history(connection), statistics)
     return [
         (UP, (), 1),
-        *_samples_of_site(health),
+        *_samples_of_health(health),
         *(("pgjobs_queue_wanted_slots", (queue,), slots) for queue, slots in wanted.items()),
         *_samples_of_waiting(
             count_unfinished(connection, waiting=COUNT_AT_MOST, blocked=COUNT_AT_MOST)
@@ -213,7 +200,7 @@ def read_samples_from(
     ]
 
 
-def _samples_of_site(health: Health) -> Iterator[Sample]:
+def _samples_of_health(health: Health) -> Iterator[Sample]:
     vitals, epochs = health.vitals, health.epochs
     errors = sum(problem.is_error for problem in health.problems)
     yield "pgjobs_problems", ("error",), errors
@@ -265,7 +252,7 @@ def _samples_of_queue(queue: QueueState) -> Iterator[Sample]:
 def _samples_of_breaker(breaker: BreakerState, held: int) -> Iterator[Sample]:
     for state in _STATES:
         yield "pgjobs_breaker_state", (breaker.name, state), breaker.state == state
-    # Apart from the state: a new reason would be a new series of it.
+    # A separate metric, because each new reason would start a new series of the state.
     yield "pgjobs_breaker_info", (breaker.name, breaker.reason), 1
     yield "pgjobs_breaker_held_jobs", (breaker.name,), held
 
@@ -295,7 +282,7 @@ def samples_of_statistics(statistics: Iterable[Statistic]) -> Iterator[Sample]:
 
 
 def _histogram_of(buckets: Sequence[Statistic]) -> Histogram:
-    # By their bounds: another release may have had others.
+    # Match buckets by bound, because another release may have used different bounds.
     counts = [0] * len(BOUNDS)
     for bucket in buckets:
         counts[bisect_left(BOUNDS, bucket.bound)] += bucket.count

@@ -1,8 +1,8 @@
-"""Autoscaling: how many jobs of each queue should run at a time.
+"""Autoscaling: how many worker slots each queue needs.
 
-Little's law gives the steady part: jobs that come in a second, times the seconds that each takes.
-What has piled up comes on top, so that its oldest job begins well within the queue's target. While
-that is worked off, jobs left and time left shrink together, and the answer stays the same.
+Little's law gives the steady load: the arrival rate times the mean run time. Slots for the backlog
+are added on top, so that its oldest job starts well within the queue's target. As the backlog
+drains, the jobs left and the time left shrink together, so the answer stays stable.
 """
 
 from __future__ import annotations
@@ -23,28 +23,28 @@ from ..store.monitoring.statistics import Statistic, read_statistics
 from .health import read_queue_states
 from .problems import COUNT_AT_MOST
 
-#: Jobs do not come evenly: more slots than they fill on average.
+#: Jobs arrive unevenly, so ask for more slots than the average load needs.
 _HEADROOM: Final = 1.25
 
-#: The part of the target in which a backlog should be gone. New workers take time to start.
+#: Plan to clear a backlog within this fraction of the target, because workers take time to start.
 _PLANNED: Final = 0.5
 
-#: The least part of the target to plan with, however late jobs are.
+#: However late the jobs are, allow at least this fraction of the target to clear them.
 _LEAST: Final = 0.1
 
-#: Seconds that a job takes in a queue that has not completed any.
+#: The assumed run time, in seconds, in a queue that has no finished attempts yet.
 _UNKNOWN: Final = 1.0
 
 
 @on_all_shards
 def read_wanted_slots(*queues: str) -> int:
-    """Return how many jobs of some queues should run at a time, for an autoscaler.
+    """Return how many worker slots the given queues need, for an autoscaler.
 
     Args:
-        queues: that the workers to be scaled serve; all unless given.
+        queues: the queues that the scaled workers serve. Defaults to all queues.
 
     Raises:
-        DatabaseError: the database does not answer.
+        DatabaseError: the database does not respond.
     """
     settings = get_settings()
     connection = connections[settings.database]
@@ -61,7 +61,7 @@ def wanted_slots(
     histories: Iterable[QueueHistory],
     statistics: Iterable[Statistic],
 ) -> dict[str, int]:
-    """Return how many jobs of each queue should run at a time, by its name."""
+    """Return how many worker slots each queue needs, by queue name."""
     arrivals = {one.queue_name: one.arrived_per_minute or 0.0 for one in histories}
     seconds = _mean_run_times(statistics)
     return {
@@ -79,17 +79,17 @@ def _slots_of(queue: QueueState, *, per_second: float, seconds: float) -> int:
         return queue.running
     target = queue.target.total_seconds()
     age = queue.oldest_pending_age.total_seconds() if queue.oldest_pending_age else 0.0
-    # There may be any number behind those that are counted.
+    # If the count hit its bound, the real backlog could be any size.
     is_counted = queue.pending < COUNT_AT_MOST
     time_left = max(is_counted * (_PLANNED * target - age), _LEAST * target)
     steady = per_second * seconds * _HEADROOM
     backlog = queue.pending * seconds / time_left
-    # What runs must not be interrupted for want of a worker.
+    # Never scale below the running jobs, which would be interrupted.
     return max(ceil(steady + backlog), queue.running)
 
 
 def _mean_run_times(statistics: Iterable[Statistic]) -> dict[str, float]:
-    """Return the seconds that an attempt takes in each queue."""
+    """Return the mean run time of an attempt in each queue, in seconds."""
     counts: Counter[str] = Counter()
     microseconds: Counter[str] = Counter()
     for one in statistics:

@@ -1,4 +1,4 @@
-"""Pending migrations and hidden rows: whether the tables are those that this code expects."""
+"""Startup checks for unapplied migrations, shadowed names, shard numbers and hidden rows."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ _APP = "django_pgjobs"
 
 
 def explain_unusable(alias: str) -> str | None:
-    """Return why a process that serves every tenant cannot use the tables; None if it can.
+    """Return why a process that serves all tenants cannot use the tables, or None if it can.
 
     Raises:
         django.db.OperationalError: the server cannot be reached.
@@ -30,33 +30,33 @@ def explain_unusable(alias: str) -> str | None:
             return problem
         if hiding := find_hiding(connection, created_names()):
             return (
-                f"The search_path finds {', '.join(hiding)} instead of what django_pgjobs has "
-                f"under the same name. {REMEDY}"
+                f"The search_path resolves {', '.join(hiding)} instead of the django_pgjobs "
+                f"objects with the same names. {REMEDY}"
             )
         hidden = hidden_tables(connection)
     finally:
         connection.close()
     if hidden:
         return (
-            f"Row level security may hide rows of {', '.join(hidden)} from this process: jobs "
-            "that it does not see would never run, and nobody would be told. Give its role a "
-            "policy for all rows, as manage.py pgjobs_roles prints it."
+            f"Row-level security may hide rows of {', '.join(hidden)} from this process. Jobs "
+            "that it cannot see would silently never run. Give its role a policy that covers all "
+            "rows; manage.py pgjobs_roles prints one."
         )
     return None
 
 
 def explain_misnumbered(alias: str) -> str | None:
-    """Return why the ids of a shard could be those of another; None if they cannot."""
+    """Return why a shard's job ids could collide with another's, or None if they cannot."""
     if not get_settings().shards:
         return None
     found, wanted = read_shard_number(connections[alias]), get_shards()[alias].number
     if found is None:
-        return f"The shard {alias!r} has no number yet. Run manage.py migrate --database {alias}."
+        return f"Shard {alias!r} has no number yet. Run manage.py migrate --database {alias}."
     if found != wanted:
         return (
-            f"The database of {alias!r} is shard number {found}, but the settings say {wanted}. A "
-            "number never changes, and a copy of one shard cannot be another: check DATABASES and "
-            "PGJOBS['SHARDS']."
+            f"Database {alias!r} is shard number {found}, but the settings say {wanted}. A "
+            "shard's number never changes, and a copy of one shard cannot serve as another. "
+            "Check DATABASES and PGJOBS['SHARDS']."
         )
     return None
 
@@ -65,7 +65,7 @@ def explain_missing(alias: str, missing: list[str]) -> str:
     """Return an error message with the first missing migration."""
     option = "" if alias == "default" else f" --database {alias}"
     return (
-        f"The tables of django_pgjobs are not up to date: the migration {missing[0]} has not been "
+        f"The django_pgjobs tables are not up to date: migration {missing[0]} has not been "
         f"applied. Run manage.py migrate{option}."
     )
 
@@ -84,7 +84,7 @@ def missing_migrations(alias: str) -> list[str]:
 
 
 def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
-    """As ``missing_migrations``, but leave the connection open."""
+    """Like ``missing_migrations``, but leave the connection open."""
     executor = MigrationExecutor(connection)
     ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
     plan = executor.migration_plan(ours)

@@ -1,6 +1,6 @@
 """Checks of the server: transactions, locks, slots, connections, timeouts, transaction ids.
 
-Pure functions of what maintenance or the doctor has written down.
+These are pure functions of the state that the maintenance process or the doctor recorded.
 """
 
 from __future__ import annotations
@@ -18,11 +18,11 @@ from ..store.shards.moves import MOVE
 from .durations import age_of, duration
 from .findings import Check, Finding, Step, grouped
 
-#: Transactions begun since the oldest one that vacuum has to wait for.
+#: Vacuum counts as held back when the xmin horizon is this many transactions old.
 OLD_HORIZON: Final = 1_000_000
 
-#: Statements of jobs wait for a quarter of a second and are tried again. Some of a deployment wait
-#: for longer, and are well.
+#: Our own statements wait 250 ms for a lock and then retry. A project's statements may wait
+#: longer than that without anything being wrong.
 LONGEST_BLOCK: Final = timedelta(seconds=10)
 
 LONGEST_IDLE: Final = timedelta(minutes=10)
@@ -32,20 +32,15 @@ _IDS: Final = 2**31
 _FEWEST_IDS: Final = 1_000_000_000
 _MOST_NOTIFICATIONS: Final = 0.5
 
-#: ALTER SYSTEM has no effect without it.
+#: ALTER SYSTEM has no effect until the configuration is reloaded.
 _RELOAD: Final = "SELECT pg_reload_conf();"
 
-#: Maintenance looks once a minute.
-OLDEST_LOOK: Final = timedelta(minutes=3)
+#: The maintenance process checks the database once a minute.
+STALE_AFTER: Final = timedelta(minutes=3)
 
 
 def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[Check]:
-    """Return what concerns the whole server, or the sessions on it.
-
-    Args:
-        state: of the server.
-        names_all_locks: also those that are young, or whose age is hidden.
-    """
+    """Check the server and its sessions. For ``names_all_locks``, see ``check_locks``."""
     return [
         _check_vacuum(state),
         check_locks(state, names_all=names_all_locks),
@@ -59,31 +54,31 @@ def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[C
 
 def _check_vacuum(state: ServerState) -> Check:
     oldest = max((found.transactions for found in state.open), default=0)
-    held = ngettext("for %(count)s transaction", "for %(count)s transactions", oldest)
+    held = ngettext("%(count)s transaction behind", "%(count)s transactions behind", oldest)
     return Check(
         "vacuum",
         _("Vacuum held back"),
         held % {"count": grouped(oldest)} if oldest else _("no"),
-        _("for over 1,000,000 transactions, or by one that is idle for 10 min"),
+        _("over 1,000,000 transactions behind, or a transaction is idle for 10 min"),
         tuple(_holder(found) for found in state.open if _is_too_old(found)),
     )
 
 
 def _is_too_old(found: OpenTransaction) -> bool:
-    is_forgotten = found.is_idle and age_of(found.since) > LONGEST_IDLE
-    return found.transactions > OLD_HORIZON or is_forgotten
+    is_abandoned = found.is_idle and age_of(found.since) > LONGEST_IDLE
+    return found.transactions > OLD_HORIZON or is_abandoned
 
 
 def _holder(found: OpenTransaction) -> Finding:
     values = {
         "name": found.name,
         "time": duration(age_of(found.since)),
-        "application": found.application or _("A session"),
+        "application": found.application or _("Unnamed session"),
         "owner": found.owner,
-        "client": found.client or _("the server itself"),
+        "client": found.client or _("the database host"),
     }
-    text, detail = _words_of(found)
-    held = _("Rows that %(count)s transactions have deleted since cannot be removed.")
+    text, detail = _holder_messages(found)
+    held = _("Vacuum cannot remove rows that the last %(count)s transactions deleted.")
     return Finding(
         text % values,
         f"{detail % values} {held % {'count': grouped(found.transactions)}}".strip(),
@@ -92,58 +87,70 @@ def _holder(found: OpenTransaction) -> Finding:
     )
 
 
-def _words_of(found: OpenTransaction) -> tuple[str, str]:
-    session = _("%(application)s of %(owner)s on %(client)s, process %(name)s.")
+def _holder_messages(found: OpenTransaction) -> tuple[str, str]:
+    session = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
     match found.kind:
         case "prepared":
             return _("A prepared transaction has held back vacuum for %(time)s."), "%(name)s."
         case "slot":
-            return _("The replication slot %(name)s holds back vacuum."), ""
+            return _("Replication slot %(name)s is holding back vacuum."), ""
         case "standby":
-            return _("A query on a standby holds back vacuum."), session
+            return _("A query on a standby is holding back vacuum."), session
         case _ if found.is_idle:
             return _("An idle transaction has held back vacuum for %(time)s."), session
     return _("A query has held back vacuum for %(time)s."), session
 
 
 def _steps_against(found: OpenTransaction) -> Iterator[Step]:
-    end, prevent = _("End it"), _("Let it not happen again")
-    undone = _("What it has written is undone.")
+    prevent = _("Prevent this in the future")
+    undone = _("Its uncommitted changes are rolled back.")
     match found.kind:
         case "prepared" if found.name.startswith(f"'{MOVE} "):
-            # Not by hand: a rollback may double the tenant's jobs, and a commit lose them.
-            yield Step(end, _("End it with manage.py pgjobs_move_tenant."), "")
+            # Not by hand: a rollback could duplicate the tenant's jobs, and a commit lose them.
+            yield Step(_("Finish the tenant move"), _("Run manage.py pgjobs_move_tenant."), "")
         case "prepared":
-            yield Step(end, undone, f"ROLLBACK PREPARED {found.name};")
+            yield Step(_("Roll it back"), undone, f"ROLLBACK PREPARED {found.name};")
         case "slot" if found.is_idle:
-            text = _("Whoever reads it has to begin anew.")
-            yield Step(end, text, f"SELECT pg_drop_replication_slot({found.name});")
+            yield _drop_slot(found.name)
         # A slot cannot be dropped while its standby is connected.
         case "standby" | "slot":
-            text = _("On the standby: from now on its long queries may be cancelled.")
+            text = _("Run this on the standby. Long queries there may then be cancelled.")
             yield Step(prevent, text, f"ALTER SYSTEM SET hot_standby_feedback = off;\n{_RELOAD}")
         case _ if found.is_idle:
-            yield Step(end, undone, f"SELECT pg_terminate_backend({found.name});")
-            text = _("From now on PostgreSQL ends such transactions of this role by itself.")
+            yield _terminate(found.name)
+            text = _("PostgreSQL will then terminate this role's idle transactions automatically.")
             setting = "idle_in_transaction_session_timeout = '10min'"
             yield Step(prevent, text, f"ALTER ROLE {found.owner} SET {setting};")
         case _:
-            yield Step(end, undone, f"SELECT pg_cancel_backend({found.name});")
+            yield Step(_("Cancel the query"), undone, f"SELECT pg_cancel_backend({found.name});")
+
+
+def _terminate(pid: int | str) -> Step:
+    undone = _("Its uncommitted changes are rolled back.")
+    return Step(_("Terminate the session"), undone, f"SELECT pg_terminate_backend({pid});")
+
+
+def _drop_slot(name: str) -> Step:
+    text = _("The standby or subscriber that uses it will have to be set up again.")
+    return Step(_("Drop the slot"), text, f"SELECT pg_drop_replication_slot({name});")
 
 
 def check_locks(state: ServerState, *, names_all: bool) -> Check:
-    """Check for sessions that block the tables of jobs; with ``names_all``, young locks too."""
+    """Find sessions that block the job tables.
+
+    With ``names_all``, also report locks that are recent or whose age is hidden from our role.
+    """
     waiting = sum(found.waiting for found in state.blockers)
-    sessions = ngettext("%(count)s session waits", "%(count)s sessions wait", waiting)
-    # As of the look: a lock that was young then has probably gone, not grown old.
+    sessions = ngettext("%(count)s session waiting", "%(count)s sessions waiting", waiting)
+    # Use the age at the time of the check: a lock that was new then has probably been released.
     ages = [
         (found, max(age_of(found.since) - state.age, timedelta(0))) for found in state.blockers
     ]
     return Check(
         "locks",
-        _("Locks on the tables of jobs"),
-        sessions % {"count": grouped(waiting)} if waiting else _("nobody waits"),
-        _("others have waited for 10 s, or a whole table has been locked for so long"),
+        _("Locks on the job tables"),
+        sessions % {"count": grouped(waiting)} if waiting else _("no sessions waiting"),
+        _("a session has waited for 10 s, or a whole table has been locked for 10 s"),
         tuple(_blocker(found, age) for found, age in ages if names_all or age >= LONGEST_BLOCK),
     )
 
@@ -153,55 +160,46 @@ def _blocker(found: Blocker, age: timedelta) -> Finding:
         "name": found.pid,
         "time": duration(age),
         "table": found.table_name,
-        "application": found.application or _("A session"),
+        "application": found.application or _("Unnamed session"),
         "owner": found.owner,
-        "client": found.client or _("the server itself"),
+        "client": found.client or _("the database host"),
         "waiting": grouped(found.waiting),
     }
     text = (
-        _("The table %(table)s has been locked for %(time)s.")
+        _("Table %(table)s has been locked for %(time)s.")
         if found.table_name
-        else _("Sessions have waited for %(time)s for a lock that another one has or awaits.")
+        else _("A session has been blocking other sessions for %(time)s.")
     )
     if found.table_name and age < LONGEST_BLOCK:
-        text = _("The table %(table)s is locked.")
-    detail = _("%(application)s of %(owner)s on %(client)s, process %(name)s.")
-    steps = (
-        Step(
-            _("End it"),
-            _("What it has written is undone."),
-            f"SELECT pg_terminate_backend({found.pid});",
-        ),
+        text = _("Table %(table)s is locked.")
+    detail = _("%(application)s (role %(owner)s, from %(client)s, pid %(name)s).")
+    others = ngettext(
+        "It is blocking %(waiting)s session.",
+        "It is blocking %(waiting)s sessions.",
+        found.waiting,
     )
-    others = ngettext("%(waiting)s waits for it.", "%(waiting)s wait for it.", found.waiting)
     waiting = others % values if found.waiting else ""
+    steps = (_terminate(found.pid),)
     return Finding(text % values, f"{detail % values} {waiting}".rstrip(), steps, found.query)
 
 
 def _check_slots(state: ServerState) -> Check:
     keep = Step(
-        _("Let it not happen again"),
-        _("A slot that is further behind is given up."),
+        _("Prevent this in the future"),
+        _("PostgreSQL will invalidate a slot that falls further behind than this."),
         f"ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';\n{_RELOAD}",
     )
     return Check(
         "slots",
         _("Unused replication slots"),
         grouped(len(state.unused_slots)),
-        _("one keeps over 1 GiB of WAL"),
+        _("a slot retains over 1 GiB of WAL"),
         tuple(
             Finding(
-                _("The replication slot %(name)s is not used.") % {"name": slot.name},
-                _("%(size)s of WAL are kept for it, and the disk may become full.")
+                _("Replication slot %(name)s is unused.") % {"name": slot.name},
+                _("It retains %(size)s of WAL, which may fill the disk.")
                 % {"size": filesizeformat(slot.bytes)},
-                (
-                    Step(
-                        _("Remove it"),
-                        _("Whoever reads it has to begin anew."),
-                        f"SELECT pg_drop_replication_slot({slot.name});",
-                    ),
-                    keep,
-                ),
+                (_drop_slot(slot.name), keep),
             )
             for slot in state.unused_slots
             if slot.bytes > MOST_WAL
@@ -214,10 +212,10 @@ def _check_connections(state: ServerState) -> Check:
     values = {"used": used, "allowed": allowed, "workers": state.connections.workers}
     finding = Finding(
         _("%(used)d of %(allowed)d connections are in use.") % values,
-        _("When there are none left, neither pages nor workers can begin."),
+        _("When they run out, neither web requests nor workers can connect."),
         (
             Step(
-                _("See who has them"),
+                _("See what is using them"),
                 "",
                 "SELECT usename, application_name, state, count(*) FROM pg_stat_activity\n"
                 "GROUP BY 1, 2, 3 ORDER BY 4 DESC;",
@@ -227,7 +225,7 @@ def _check_connections(state: ServerState) -> Check:
     return Check(
         "connections",
         _("Connections"),
-        _("%(used)d of %(allowed)d, %(workers)d of them of workers") % values,
+        _("%(used)d of %(allowed)d in use, %(workers)d by workers") % values,
         _("over 80 %"),
         (finding,) if used > allowed * _MOST_CONNECTIONS else (),
     )
@@ -236,20 +234,24 @@ def _check_connections(state: ServerState) -> Check:
 def _check_ids(state: ServerState) -> Check:
     left = {"left": grouped(_IDS - state.oldest_id)}
     finding = Finding(
-        _("Only %(left)s transaction ids are left.") % left,
-        _("Without any, PostgreSQL refuses to write."),
+        _("Only %(left)s transaction IDs are left before wraparound.") % left,
+        _("When they run out, PostgreSQL rejects all writes."),
         (
             Step(
-                _("See which database is oldest"),
+                _("Find the database with the oldest transaction ID"),
                 "",
                 "SELECT datname, age(datfrozenxid) FROM pg_database ORDER BY 2 DESC;",
             ),
-            Step(_("Free them there"), _("Nothing has to wait for it."), "VACUUM (FREEZE);"),
+            Step(
+                _("Vacuum that database"),
+                _("This does not block reads or writes."),
+                "VACUUM (FREEZE);",
+            ),
         ),
     )
     return Check(
         "ids",
-        _("Transaction ids left"),
+        _("Transaction IDs left"),
         left["left"],
         _("under 1,000,000,000"),
         (finding,) if _IDS - state.oldest_id < _FEWEST_IDS else (),
@@ -259,14 +261,14 @@ def _check_ids(state: ServerState) -> Check:
 def _check_notifications(state: ServerState) -> Check:
     share = {"share": round(100 * state.notifications)}
     finding = Finding(
-        _("The queue of notifications is full to %(share)d %%.") % share,
+        _("The NOTIFY queue is %(share)d%% full.") % share,
         _(
-            "When it is full, no transaction can commit that wakes a worker. Some session that "
-            "listens has been in a transaction for long."
+            "When it is full, transactions that wake a worker cannot commit. The cause is a "
+            "listening session with a long-running transaction."
         ),
         (
             Step(
-                _("Find it"),
+                _("Find the session"),
                 "",
                 "SELECT pid, application_name, xact_start FROM pg_stat_activity\n"
                 "WHERE state LIKE 'idle in transaction%' ORDER BY xact_start;",
@@ -275,7 +277,7 @@ def _check_notifications(state: ServerState) -> Check:
     )
     return Check(
         "notifications",
-        _("Queue of notifications"),
+        _("NOTIFY queue"),
         _("%(share)d %%") % share,
         _("over 50 %"),
         (finding,) if state.notifications > _MOST_NOTIFICATIONS else (),
@@ -285,13 +287,13 @@ def _check_notifications(state: ServerState) -> Check:
 def _check_maintenance(state: ServerState) -> Check:
     ago = {"time": duration(state.age)}
     finding = Finding(
-        _("Maintenance has not looked at the database for %(time)s.") % ago,
-        _("What stands here is as old."),
+        _("The maintenance process has not checked the database for %(time)s.") % ago,
+        _("These results are from that last check and may be out of date."),
     )
     return Check(
         "maintenance",
-        _("Last look"),
+        _("Last check"),
         _("%(time)s ago") % ago,
         _("over 3 min ago"),
-        (finding,) if state.age > OLDEST_LOOK else (),
+        (finding,) if state.age > STALE_AFTER else (),
     )

@@ -1,6 +1,6 @@
-"""Checks of the set-up: what does no harm today, and will one day.
+"""Checks for configuration that is harmless today but will cause trouble eventually.
 
-Not for the health check, which is for alarms.
+They are not urgent, so the health check, which drives alerts, leaves them out.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ _MOST_PAYLOAD: Final = 2_000
 
 
 def check_setup(state: DatabaseState) -> list[Check]:
-    """Return how the database is set up."""
+    """Check how the database is configured."""
     return [
         _check_sessions(state),
         _check_timeouts(state),
@@ -33,51 +33,50 @@ def check_setup(state: DatabaseState) -> list[Check]:
 def _check_sessions(state: DatabaseState) -> Check:
     role = state.restricted_role
     step = Step(
-        _("Let it see them"),
-        _("It can then read the statements of all sessions of the server."),
+        _("Grant access"),
+        _("The role can then read the queries of every session on the server."),
         f"GRANT pg_read_all_stats TO {role};",
     )
     finding = Finding(
-        _("%(role)s cannot see what sessions of other roles do.") % {"role": role},
-        _("Their forgotten transactions and old locks are found late, or not at all."),
+        _("Role %(role)s cannot see the activity of other roles.") % {"role": role},
+        _("Their idle transactions and long-held locks are detected late or not at all."),
         (step,),
     )
     return Check(
         "sessions",
         _("Sessions of other roles"),
-        _("hidden") if role else _("none hidden"),
+        _("hidden") if role else _("visible"),
         _("hidden"),
         (finding,) if role else (),
     )
 
 
 def _check_timeouts(state: DatabaseState) -> Check:
-    """Check the connections of Django. Those of workers and maintenance have their own."""
+    """Check Django's connections. Workers and the maintenance process set their own timeouts."""
     harm = {
         "statement_timeout": (
-            _("A query that never ends keeps its locks, and vacuum waits for it."),
+            _("A runaway query keeps its locks and holds back vacuum."),
             "5min",
         ),
         "idle_in_transaction_session_timeout": (
-            _("A transaction that a program has forgotten keeps its locks, and vacuum waits."),
+            _("A transaction that is left open keeps its locks and holds back vacuum."),
             "10min",
         ),
     }
     missing = [name for name in harm if not state.timeouts[name]]
     return Check(
         "timeouts",
-        _("Timeouts of the project's connections"),
+        _("Timeouts on Django's connections"),
         _("%(names)s not set") % {"names": ", ".join(missing)} if missing else _("set"),
         _("statement_timeout or idle_in_transaction_session_timeout is not set"),
         tuple(
             Finding(
-                _("Connections of %(role)s have no %(name)s.")
-                % {"role": state.role, "name": name},
+                _("Role %(role)s has no %(name)s.") % {"role": state.role, "name": name},
                 harm[name][0],
                 (
                     Step(
                         _("Set it"),
-                        _("For connections that this role makes from now on."),
+                        _("This applies to the role's new connections."),
                         f"ALTER ROLE {state.role} SET {name} = '{harm[name][1]}';",
                     ),
                 ),
@@ -90,7 +89,7 @@ def _check_timeouts(state: DatabaseState) -> Check:
 def _check_autovacuum(state: DatabaseState) -> Check:
     finding = Finding(
         _("Autovacuum is off."),
-        _("Nothing removes dead rows, and the tables of jobs grow without end."),
+        _("Dead rows are never removed, so the job tables keep growing."),
         (
             Step(
                 _("Turn it on"),
@@ -114,14 +113,14 @@ def _check_defaults(state: DatabaseState) -> Check:
     return Check(
         "defaults",
         _("DEFAULT partitions"),
-        _("none of %(tables)s") % {"tables": missing} if missing else _("there"),
-        _("a table of the history has none"),
+        _("missing for %(tables)s") % {"tables": missing} if missing else _("present"),
+        _("a history table has none"),
         tuple(
             Finding(
                 _("%(table)s has no DEFAULT partition.") % {"table": table},
                 _(
-                    "On a day without a partition no job could end. Maintenance creates it again; "
-                    "its log shows what prevents that."
+                    "Jobs cannot finish on a day without a partition. The maintenance process "
+                    "should recreate it. Check its log for errors."
                 ),
             )
             for table in state.without_default
@@ -134,13 +133,13 @@ def _check_indexes(state: DatabaseState) -> Check:
         "indexes",
         _("Invalid indexes"),
         grouped(len(state.invalid_indexes)),
-        _("there is one"),
+        _("an index is invalid"),
         tuple(
             Finding(
-                _("The index %(name)s is invalid.") % {"name": name},
+                _("Index %(name)s is invalid.") % {"name": name},
                 _(
-                    "Its creation was interrupted. It slows down writes, and no query uses it. "
-                    "Maintenance mends it as soon as no transaction is in the way."
+                    "Its build was interrupted. It slows down writes, and no query can use it. "
+                    "The maintenance process will fix it once no transaction blocks that."
                 ),
                 (_repair(name),),
             )
@@ -150,26 +149,26 @@ def _check_indexes(state: DatabaseState) -> Check:
 
 
 def _repair(index: str) -> Step:
-    # What REINDEX CONCURRENTLY leaves behind: the index itself is there, beside it.
+    # An interrupted REINDEX CONCURRENTLY leaves an invalid copy next to the original index.
     if is_leftover(index):
-        return Step(_("Remove it"), "", f"DROP INDEX CONCURRENTLY {index};")
-    text = _("Nothing has to wait for it.")
-    return Step(_("Build it again"), text, f"REINDEX INDEX CONCURRENTLY {index};")
+        return Step(_("Drop it"), "", f"DROP INDEX CONCURRENTLY {index};")
+    text = _("This does not block reads or writes.")
+    return Step(_("Rebuild it"), text, f"REINDEX INDEX CONCURRENTLY {index};")
 
 
 def _check_payloads(state: DatabaseState) -> Check:
     size = {"size": filesizeformat(state.payload_bytes)}
     finding = Finding(
-        _("Many jobs have large arguments: one in twenty has over %(size)s.") % size,
+        _("Many jobs have large arguments: 1 in 20 is over %(size)s.") % size,
         _(
-            "PostgreSQL stores them in a table of its own, so that each claim costs more. Pass "
-            "the id of a row, or the name of a file."
+            "PostgreSQL moves large values to a TOAST table, which makes each claim slower. Pass "
+            "a row id or a file name instead."
         ),
     )
     return Check(
         "payloads",
-        _("Size of arguments"),
-        _("95 %% have at most %(size)s") % size,
-        _("one job in twenty has over 2 kB"),
+        _("Argument size"),
+        _("95th percentile: %(size)s") % size,
+        _("the 95th percentile is over 2 kB"),
         (finding,) if state.payload_bytes > _MOST_PAYLOAD else (),
     )

@@ -1,4 +1,4 @@
-"""Problems of workers, maintenance, schedules, breakers and the database."""
+"""Problems with workers, the maintenance process, schedules, breakers and the database."""
 
 from __future__ import annotations
 
@@ -20,41 +20,44 @@ from .durations import duration
 from .findings import grouped
 from .holds import reason_of
 from .problems import Problem, Subject, counted, describe
-from .server_checks import OLDEST_LOOK, check_locks, check_server
+from .server_checks import STALE_AFTER, check_locks, check_server
 from .table_checks import check_tables
 
-#: Keys of a breaker that a problem names.
+#: How many of a breaker's keys a problem lists.
 _KEYS_NAMED: Final = 3
 
 
 def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
     if vitals.leader_id is None:
-        yield describe(_("No maintenance runs."), _("Start manage.py pgjobs_maintain."))
+        yield describe(
+            _("The maintenance process is not running."),
+            _("Start it with manage.py pgjobs_maintain."),
+        )
     if vitals.overdue:
         text = ngettext(
-            "%(jobs)s waiting job is due and has not been staged.",
-            "%(jobs)s waiting jobs are due and have not been staged.",
+            "%(jobs)s job is due but has not become pending.",
+            "%(jobs)s jobs are due but have not become pending.",
             vitals.overdue,
         )
         yield describe(
             text % {"jobs": grouped(vitals.overdue)},
-            _("Workers and maintenance do that: see whether any runs, and their logs."),
+            _("Check that a worker or the maintenance process is running, and read its log."),
         )
 
 
-def silence_of(worker: UnresponsiveWorker) -> Problem:
+def unresponsive_worker_problem(worker: UnresponsiveWorker) -> Problem:
     text = ngettext(
-        "Worker %(pid)s on %(host)s is silent and has %(jobs)s job.",
-        "Worker %(pid)s on %(host)s is silent and has %(jobs)s jobs.",
+        "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s job in flight.",
+        "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s jobs in flight.",
         worker.running,
     )
     values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
-    again = _("Their leases end in %(time)s; soon after, they run again by themselves.")
+    again = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
     return describe(
         text % values,
         again % {"time": duration(worker.lease_left)}
         if worker.lease_left
-        else _("They run again by themselves."),
+        else _("Its jobs will be retried automatically."),
         subject=Subject.WORKER,
         name=worker.worker_id,
         tenants=worker.tenants,
@@ -62,14 +65,14 @@ def silence_of(worker: UnresponsiveWorker) -> Problem:
     )
 
 
-def lateness_of(schedule: LateSchedule) -> Problem:
+def late_schedule_problem(schedule: LateSchedule) -> Problem:
     if schedule.problem:
-        text = _("The schedule '%(name)s' cannot be fired: %(problem)s")
+        text = _("Schedule '%(name)s' cannot fire: %(problem)s")
         values = {"name": schedule.name, "problem": schedule.problem}
         return describe(text % values, subject=Subject.SCHEDULE, name=schedule.name, is_error=True)
     return describe(
-        _("The schedule '%(name)s' has not fired.") % {"name": schedule.name},
-        _("Check that maintenance runs, and look at its log."),
+        _("Schedule '%(name)s' is overdue.") % {"name": schedule.name},
+        _("Check that the maintenance process is running, and read its log."),
         subject=Subject.SCHEDULE,
         name=schedule.name,
         is_error=True,
@@ -80,28 +83,28 @@ def lateness_of(schedule: LateSchedule) -> Problem:
 def problems_of_breakers(
     breakers: Iterable[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Iterator[Problem]:
-    """Yield a problem for each breaker that is not closed, and one for all keys of another."""
+    """Yield a problem for each breaker that is not closed. A keyed breaker's keys share one."""
     keys: defaultdict[str, list[BreakerState]] = defaultdict(list)
     for breaker in breakers:
         if breaker.state != "closed" and breaker.keyed_by is not None:
             keys[breaker.keyed_by].append(breaker)
         elif breaker.state != "closed":
-            yield _openness_of(breaker, held)
+            yield _open_breaker(breaker, held)
     for declared, opened in keys.items():
         if len(opened) == 1:
-            yield _openness_of(opened[0], held)
+            yield _open_breaker(opened[0], held)
         else:
-            yield _openness_for_keys(declared, opened, held)
+            yield _open_keys(declared, opened, held)
 
 
-def _openness_for_keys(
+def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
     first = ", ".join(key.name.partition("/")[2] for key in opened[:_KEYS_NAMED])
     text = ngettext(
-        "The breaker '%(name)s' is open for %(keys)s key. Jobs held back: %(jobs)s.",
-        "The breaker '%(name)s' is open for %(keys)s keys. Jobs held back: %(jobs)s.",
+        "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
+        "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
         len(opened),
     )
     return describe(
@@ -113,21 +116,21 @@ def _openness_for_keys(
     )
 
 
-def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
+def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Problem:
     held = counts.get(breaker.name, HeldJobs(breaker.name, 0))
     values = {
         "name": breaker.name,
         "state": _("open") if breaker.state == "open" else _("half-open"),
         "jobs": counted(held.jobs),
     }
-    text = _("The breaker '%(name)s' is %(state)s.")
+    text = _("Breaker '%(name)s' is %(state)s.")
     if held.jobs:
         text = ngettext(
-            "The breaker '%(name)s' is %(state)s, and holds back %(jobs)s job.",
-            "The breaker '%(name)s' is %(state)s, and holds back %(jobs)s jobs.",
+            "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s job.",
+            "Breaker '%(name)s' is %(state)s and is blocking %(jobs)s jobs.",
             held.jobs,
         )
-    probes = _("It lets a job through again in %(time)s.")
+    probes = _("It will let a probe job through in %(time)s.")
     return describe(
         text % values,
         reason_of(breaker),
@@ -142,7 +145,7 @@ def _openness_of(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Probl
 
 
 def problems_of_partitions(strays: Mapping[str, int | None]) -> Iterator[Problem]:
-    """Yield a problem for each table whose DEFAULT partition is missing or should be empty."""
+    """Yield a problem for each table whose default partition is missing or should be empty."""
     for table, rows in strays.items():
         if rows is None or (rows and get_settings().maintenance_ddl is not False):
             yield _strays_of(table, rows)
@@ -151,23 +154,23 @@ def problems_of_partitions(strays: Mapping[str, int | None]) -> Iterator[Problem
 def _strays_of(table: str, rows: int | None) -> Problem:
     if rows is None:
         text = _(
-            "%(table)s has no DEFAULT partition: on a day without a partition no job could end."
+            "%(table)s has no DEFAULT partition. Jobs cannot finish on a day without a partition."
         )
-        remedy = _("Maintenance creates it again; its log shows what prevents that.")
+        fix = _("The maintenance process should recreate it. Check its log for errors.")
     else:
-        text = _("%(rows)s rows of %(table)s have no partition of their day.")
-        remedy = _(
-            "Maintenance moves them when it creates the partition; its log shows what prevents "
-            "that."
+        text = _("%(rows)s rows of %(table)s are in the DEFAULT partition instead of a daily one.")
+        fix = _(
+            "The maintenance process should create the daily partition and move them. Check its "
+            "log for errors."
         )
-    return describe(text % {"table": table, "rows": rows}, remedy)
+    return describe(text % {"table": table, "rows": rows}, fix)
 
 
 def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
-    """Yield the urgent findings, unless they are so old that they may not be true any more."""
-    if state is None or state.age > OLDEST_LOOK:
+    """Yield the urgent findings of the last database check, unless that check is stale."""
+    if state is None or state.age > STALE_AFTER:
         return
-    then = _("So it was %(time)s ago; manage.py pgjobs_doctor looks now, and says how to end it.")
+    then = _("Checked %(time)s ago. Run manage.py pgjobs_doctor to check again and see the fix.")
     then %= {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
         for finding in check.findings:
@@ -181,11 +184,10 @@ def problems_of_locks(state: ServerState) -> Iterator[Problem]:
         yield Problem(finding.text, f"{finding.detail} {steps}", Subject.DATABASE, is_error=True)
 
 
-def hold_of(tenant: int, age: timedelta) -> Problem:
-    """Return the problem of a tenant whose move has not ended."""
+def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
     return describe(
-        _("The jobs of tenant %(tenant)s are held for a move.") % {"tenant": tenant},
-        _("End it with manage.py pgjobs_move_tenant."),
+        _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
+        _("Finish the move with manage.py pgjobs_move_tenant."),
         subject=Subject.TENANT_MOVE,
         age=age,
     )

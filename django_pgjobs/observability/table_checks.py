@@ -1,7 +1,4 @@
-"""Checks of the tables of jobs: dead rows, partitions.
-
-Pure functions of what maintenance or the doctor has written down.
-"""
+"""Checks of the job tables for bloat and missing partitions, from a recorded state."""
 
 from __future__ import annotations
 
@@ -21,11 +18,8 @@ _FEWEST_DAYS: Final = 2
 
 
 def check_tables(state: DatabaseState) -> list[Check]:
-    """Return what concerns the tables of jobs."""
-    return [
-        _check_dead_rows(state),
-        _check_partitions(state),
-    ]
+    """Check the job tables."""
+    return [_check_dead_rows(state), _check_partitions(state)]
 
 
 def _check_dead_rows(state: DatabaseState) -> Check:
@@ -37,29 +31,21 @@ def _check_dead_rows(state: DatabaseState) -> Check:
         "indexes": filesizeformat(jobs.index_bytes),
         "time": duration(age_of(jobs.vacuumed_at)),
     }
-    vacuumed = _("Its last vacuum ended %(time)s ago.") if jobs.vacuumed_at else ""
+    vacuumed = _("It was last vacuumed %(time)s ago.") if jobs.vacuumed_at else ""
+    cause = _("It holds %(live)s jobs. Vacuum is not keeping up, or something is holding it back.")
+    text = _("This does not block reads or writes.")
     finding = Finding(
         _("jobs_active has %(dead)s dead rows.") % values,
-        " ".join(
-            (
-                _("It has %(live)s jobs. Vacuum does not keep up, or something holds it back."),
-                vacuumed,
-            )
-        ).rstrip()
-        % values,
-        (
-            Step(
-                _("Remove them"), _("Nothing has to wait for it."), "VACUUM (VERBOSE) jobs_active;"
-            ),
-        ),
+        f"{cause} {vacuumed}".rstrip() % values,
+        (Step(_("Vacuum the table"), text, "VACUUM (VERBOSE) jobs_active;"),),
     )
-    now = _("%(size)s for %(live)s jobs and %(dead)s dead rows, indexes %(indexes)s.")
+    now = _("%(size)s for %(live)s jobs and %(dead)s dead rows; indexes use %(indexes)s.")
     is_bloated = jobs.dead > max(MOST_DEAD_ROWS, _DEAD_FOR_EACH * jobs.live)
     return Check(
         "size",
         _("Size of jobs_active"),
         f"{now} {vacuumed}".rstrip() % values,
-        _("over 1,000,000 dead rows, and 5 for each job"),
+        _("over 1,000,000 dead rows and over 5 per job"),
         (finding,) if is_bloated else (),
     )
 
@@ -67,15 +53,15 @@ def _check_dead_rows(state: DatabaseState) -> Check:
 def _check_partitions(state: DatabaseState) -> Check:
     days = {"days": max(state.days_ahead, 0)}
     finding = Finding(
-        _("The history has no partition for today.")
+        _("The job history has no partition for today.")
         if state.days_ahead < 0
-        else _("The partitions of the history end within two days."),
-        _("Maintenance creates them; its log shows what prevents that."),
+        else _("The job history runs out of partitions within two days."),
+        _("The maintenance process should create them. Check its log for errors."),
     )
     is_short = state.days_ahead < _FEWEST_DAYS
     return Check(
         "partitions",
-        _("Partitions ahead"),
+        _("Future partitions"),
         _("%(days)d days or more") % days,
         _("under 2 days"),
         (finding,) if is_short and get_settings().maintenance_ddl is not False else (),

@@ -1,7 +1,7 @@
-"""Figures by tenant, for the admin and for metrics: of those whose jobs have waited longest.
+"""Per-tenant figures for the admin and metrics, for the tenants that have waited longest.
 
-Workers keep no statistics by tenant, of which a site may have millions. Rates and times are taken
-from the last jobs of each in the history.
+Workers keep no per-tenant statistics, because there can be millions of tenants. Rates and times
+come from each tenant's latest jobs in the history.
 """
 
 from __future__ import annotations
@@ -16,13 +16,13 @@ from ..store.monitoring.lists import TenantRow, list_tenants
 
 TENANTS_AT_MOST: Final = 50
 
-#: Pending jobs of a tenant are counted no further.
+#: Each tenant's pending jobs are counted up to this number.
 PENDING_AT_MOST: Final = 2_000
 
-#: Pairs of a queue and a tenant that are looked at.
+#: The most (queue, tenant) pairs to visit.
 _WALKED: Final = 2_000
 
-#: Finished jobs of this time are looked at: so many dead ones, and so many of each tenant.
+#: The period of history to read, the most dead jobs to count in it, and the sample per tenant.
 _WITHIN: Final = timedelta(hours=1)
 _DEAD_AT_MOST: Final = 10_000
 _SAMPLED: Final = 100
@@ -31,7 +31,7 @@ _SAMPLED: Final = 100
 def read_tenants(
     connection: Executor, settings: PgJobsSettings, tenants: Collection[int] | None = None
 ) -> list[TenantRow]:
-    """Return the tenants that have jobs, the longest waiting first; of ``tenants``, if given."""
+    """Return the tenants that have jobs, longest waiting first, optionally among ``tenants``."""
     return list_tenants(
         connection,
         walked=_WALKED,

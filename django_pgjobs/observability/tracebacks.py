@@ -1,4 +1,4 @@
-"""Tracebacks as they are stored: their frames, and which of them are the site's own code."""
+"""Parse stored tracebacks, and find the frames that belong to the project's own code."""
 
 from __future__ import annotations
 
@@ -18,22 +18,20 @@ _FRAME: Final = re.compile(
     re.MULTILINE,
 )
 
-#: Begins the last of several exceptions that were raised from one another.
+#: Marks the start of each later exception in a chain.
 _CHAIN: Final = "\nTraceback (most recent call last):\n"
 
-#: Parts of a path below which nobody keeps a site's own code, on whatever machine.
+#: Directories that hold installed packages, on any machine.
 _INSTALLED: Final = re.compile(r"[/\\](?:site-packages|dist-packages|lib[/\\]python3[.\d]*)[/\\]")
 
 
 @dataclass(frozen=True, slots=True)
 class Frame:
-    """A place in the code that an exception passed through.
+    """A traceback frame.
 
     Attributes:
-        path: below the project's directory where it is there.
-        line: its number.
-        function: its name.
-        source: the line; empty where the worker did not have it.
+        path: relative to the project directory, if the file is inside it.
+        source: the line of code; empty if the worker did not have the source.
     """
 
     path: str
@@ -48,9 +46,9 @@ def count_frames(traceback: str) -> int:
 
 
 def own_frames(traceback: str) -> list[Frame]:
-    """Return the frames of the site's own code, the last one nearest to where it was raised.
+    """Return the frames in the project's own code, innermost last.
 
-    Of the exception that ended the attempt; where that has none, of those that it was raised from.
+    They come from the final exception or, if it has no such frames, from the rest of the chain.
     """
     last = traceback[traceback.rfind(_CHAIN) + 1 :] if _CHAIN in traceback else traceback
     return _own(last) or _own(traceback)

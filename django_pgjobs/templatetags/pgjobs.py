@@ -1,4 +1,4 @@
-"""Template tags for pages of users."""
+"""Template tags for a project's own pages."""
 
 from __future__ import annotations
 
@@ -14,21 +14,22 @@ register = template.Library()
 
 
 @register.inclusion_tag("pgjobs/progress_bar.html", takes_context=True)
-def job_progress(context: Any, job: EnqueuedJob | Batch | int | str | None) -> dict[str, Any]:
-    """Show a progress bar that moves: ``{% job_progress job %}``.
+def job_progress(
+    context: template.Context, job: EnqueuedJob | Batch | int | str | None
+) -> dict[str, Any]:
+    """Render a live progress bar: ``{% job_progress job %}``.
 
-    When the work has ended, the page is loaded again. Shows nothing of a job that is not there any
-    more, or not yet: an empty field of a model.
+    The page reloads when the work finishes. Nothing is rendered if the job no longer exists, or if
+    ``job`` is None, as with an empty model field.
 
     Args:
-        context: of the template.
-        job: what ``enqueue`` or ``enqueue_batch`` has returned, the result of a task, or the id
-            of a job.
+        context: the template context.
+        job: the return value of ``enqueue`` or ``enqueue_batch``, a task result, or a job id.
     """
     if job is None:
         return {}
     try:
-        # The result of a task has the id of its job, but statuses of its own.
+        # A task result has the same id as its job, but different statuses.
         found = job if isinstance(job, EnqueuedJob | Batch) else get_job(getattr(job, "id", job))
         shown = progress_shown(found)
     except JobNotFound:
@@ -37,6 +38,6 @@ def job_progress(context: Any, job: EnqueuedJob | Batch | int | str | None) -> d
         "progress": shown,
         "url": progress_url(found),
         "refresh_every": REFRESH_EVERY,
-        # Of the context processor that Django 6 has for its Content Security Policy.
+        # Set by Django 6's Content Security Policy context processor.
         "csp_nonce": context.get("csp_nonce"),
     }

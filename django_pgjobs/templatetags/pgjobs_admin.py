@@ -1,10 +1,10 @@
-"""Template library of the admin pages, where the admin is installed."""
+"""The template library for the admin pages. It is empty if the admin is not installed."""
 
 from __future__ import annotations
 
 from django.apps import apps
 
-# Django imports every module here for a site's first template, also if the site has no admin.
+# Django imports every module in this package, even in a project that has no admin.
 if apps.is_installed("django.contrib.admin"):
     from ..admin.common.tags import register
 

@@ -1,9 +1,10 @@
-"""The doctor finds what is wrong on a real server, and what it says to do ends it."""
+"""The doctor finds problems on a real server, and the SQL that it suggests fixes them."""
 
 from __future__ import annotations
 
 import io
 import json
+import re
 import secrets
 from contextlib import closing, contextmanager, suppress
 from dataclasses import replace
@@ -42,35 +43,35 @@ def prepared_transaction(connect):
     connect().execute(
         "BEGIN; SELECT pg_current_xact_id(); PREPARE TRANSACTION 'of a lost coordinator'"
     )
-    yield "A prepared transaction has held back vacuum for"
+    yield "prepared transaction"
 
 
 @contextmanager
 def idle_transaction(connect):
     with closing(connect(autocommit=False)) as forgotten:
         forgotten.execute("SELECT pg_current_xact_id()")
-        yield "An idle transaction has held back vacuum for"
+        yield "idle transaction"
 
 
 @contextmanager
 def locked_table(connect):
     with closing(connect(autocommit=False)) as careless:
         careless.execute("LOCK jobs_active IN SHARE MODE")
-        yield "The table jobs_active has been locked for"
+        yield "jobs_active"
 
 
 @contextmanager
 def unreadable_table(connect):
     with closing(connect(autocommit=False)) as migration:
         migration.execute("LOCK jobs_active")
-        yield "The table jobs_active has been locked for"
+        yield "jobs_active"
 
 
 @contextmanager
 def replication_slot(connect):
     name = f"lost_{secrets.token_hex(4)}"
     connect().execute("SELECT pg_create_physical_replication_slot(%s, true)", [name])
-    yield f"The replication slot '{name}' is not used."
+    yield name
 
 
 @contextmanager
@@ -80,40 +81,40 @@ def interrupted_reindex(connect):
         connection.execute("SET statement_timeout = '200ms'")
         with pytest.raises(psycopg.errors.QueryCanceled):
             connection.execute("REINDEX INDEX CONCURRENTLY jobs_active_batch")
-    yield "The index jobs_active_batch_cc"
+    yield "jobs_active_batch_cc"
 
 
 @contextmanager
 def changed_parameter(connect):
     connect().execute("ALTER TABLE jobs_active SET (fillfactor = 100)")
-    yield "The parameter jobs_active.fillfactor is not as migrations make it."
+    yield "jobs_active.fillfactor"
 
 
 @contextmanager
 def vacuum_turned_off(connect):
     connect().execute("ALTER TABLE jobs_active SET (autovacuum_enabled = false)")
-    yield "The parameter jobs_active.autovacuum_enabled is not as migrations make it."
+    yield "jobs_active.autovacuum_enabled"
 
 
 @contextmanager
 def dropped_index(connect):
     connect().execute("DROP INDEX jobs_active_batch")
-    yield "The index jobs_active_batch is missing."
+    yield "jobs_active_batch"
 
 
 @contextmanager
 def dead_rows(connect):
     factories.pending_jobs(3)
-    # In one session: each tells its own changes, and when it likes.
+    # Use one session, because each session reports its own statistics, at a time it chooses.
     with connections["default"].cursor() as cursor:
         cursor.execute("DELETE FROM jobs_active")
         cursor.execute("SELECT pg_stat_force_next_flush()")
-    yield "jobs_active has"
+    yield "jobs_active"
 
 
 @contextmanager
 def no_timeouts(connect):
-    yield "have no statement_timeout."
+    yield "statement_timeout"
 
 
 CAUSES = {
@@ -133,7 +134,7 @@ CAUSES = {
 
 @pytest.fixture
 def impatient(monkeypatch):
-    """Let the doctor complain of what has begun a moment ago, and of little."""
+    """Lower the doctor's thresholds to zero."""
     for name in ("LONGEST_IDLE", "LONGEST_BLOCK"):
         monkeypatch.setattr(server_checks, name, timedelta(0))
     monkeypatch.setattr(server_checks, "MOST_WAL", 0)
@@ -141,20 +142,20 @@ def impatient(monkeypatch):
 
 
 @pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.__name__)
-def test_each_finding_is_ended_by_its_first_step(connection, connect, impatient, cause):
+def test_each_finding_is_fixed_by_its_first_step(connection, connect, impatient, cause):
     check = CAUSES[cause]
-    with cause(connect) as sentence:
+    with cause(connect) as subject:
         found = findings()[check]
-        (finding,) = [one for one in found if sentence in one["text"]]
+        (finding,) = [one for one in found if subject in one["text"]]
 
         for command in finding["steps"][0]["sql"].split("\n"):
             connection.execute(command)
 
-        assert sentence not in json.dumps(findings().get(check, []))
+        assert subject not in json.dumps(findings().get(check, []))
     connection.execute("ALTER ROLE CURRENT_USER RESET statement_timeout")
 
 
-def test_who_waits_for_whom(connection, connect, background, impatient):
+def test_a_session_that_blocks_another_is_found(connection, connect, background, impatient):
     job = factories.pending_job()
     careless, patient = connect(autocommit=False), connect()
     patient.execute("SET lock_timeout = '10s'")
@@ -165,22 +166,19 @@ def test_who_waits_for_whom(connection, connect, background, impatient):
 
     (finding,) = findings()["locks"]
 
-    assert finding["text"].startswith("Sessions have waited for")
-    assert finding["detail"].endswith("1 waits for it.")
+    assert str(careless.info.backend_pid) in finding["detail"]
+    assert "1 session" in finding["detail"]
     connection.execute(finding["steps"][0]["sql"])
     waiting.result()
     careless.close()
 
 
-def test_missing_partitions_are_made_by_maintenance(connection, without_defaults):
+def test_missing_partitions_are_created_by_maintenance(connection, without_defaults):
     found = findings()
-    assert [one["text"] for one in found["partitions"]] == [
-        "The history has no partition for today."
-    ]
-    assert [one["text"] for one in found["defaults"]] == [
-        "jobs_completed has no DEFAULT partition.",
-        "job_attempts has no DEFAULT partition.",
-    ]
+    (partitions,) = found["partitions"]
+    assert "today" in partitions["text"]
+    tables = [one["text"].split()[0] for one in found["defaults"]]
+    assert tables == ["jobs_completed", "job_attempts"]
 
     Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
 
@@ -192,44 +190,45 @@ def test_large_arguments(connection):
 
     (finding,) = findings()["payloads"]
 
-    assert finding["text"].startswith("Many jobs have large arguments")
+    assert "KB" in finding["text"]
 
 
-def test_a_pooler_swallows_what_wakes_workers(pooled_alias, settings, monkeypatch):
+def test_a_pooler_that_drops_notifications(pooled_alias, settings, monkeypatch):
     monkeypatch.setattr(live_checks, "LONGEST_WAIT", timedelta(seconds=0.5))
     settings.PGJOBS = {"LISTEN_DATABASE": pooled_alias}
 
     (finding,) = findings()["listen"]
 
-    assert finding["text"] == "What wakes idle workers does not arrive."
+    assert "LISTEN_DATABASE" in finding["detail"]
 
 
 def test_a_clock_that_is_wrong(connection):
     with time_machine.travel(timedelta(minutes=3)):
         (finding,) = findings()["clock"]
 
-    assert finding["text"].startswith("The clock of this machine differs")
+    assert re.search(r"3 min|2 min 5\d s", finding["text"])
 
 
 def test_a_server_without_autovacuum(connection):
-    # That of the tests has none.
-    assert findings()["autovacuum"][0]["text"] == "Autovacuum is off."
+    # The test server runs with autovacuum off.
+    assert "autovacuum = on" in findings()["autovacuum"][0]["steps"][0]["sql"]
 
 
-def test_checks_can_be_left_out_and_people_get_sentences(connection):
+def test_checks_can_be_skipped_and_the_output_is_text(connection):
     Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
     out = io.StringIO()
 
     call_command("pgjobs_doctor", "--skip", "autovacuum", "--skip", "timeouts", stdout=out)
 
-    assert "well Wake-ups [listen]: arrive\n" in out.getvalue()
-    with pytest.raises(CommandError, match="There is no check 'tables'"):
+    assert "[listen]" in out.getvalue()
+    assert "[timeouts]" not in out.getvalue()
+    with pytest.raises(CommandError, match="'tables'"):
         call_command("pgjobs_doctor", "--skip", "tables")
 
 
 @pytest.fixture
 def operator(connection, monkeypatch):
-    """Let commands act as a role with the rights of ``pgjobs_roles --admin``; return its name."""
+    """Run commands as a role with the permissions of ``pgjobs_roles --admin``; return its name."""
     name = f"{connection.info.dbname}_operator"
     connection.execute(f"CREATE ROLE {name}")
     connection.execute(role_script(connection, {"admin": name}, has_row_security=False))
@@ -253,7 +252,7 @@ def test_such_a_role_still_learns_who_has_locked_a_table(connect, operator):
     with unreadable_table(connect):
         found = findings("--skip", "payloads")
 
-    assert found["locks"][0]["text"] == "The table jobs_active is locked."
+    assert "jobs_active" in found["locks"][0]["text"]
     assert "lock timeout" in found["incomplete"][0]["detail"]
 
 
@@ -267,7 +266,7 @@ def test_connections_of_other_roles_are_counted(connection, connect, operator):
     assert read_connection_limits(connection)[0].in_use >= 1
 
 
-def test_maintenance_writes_down_a_lock_that_keeps_it_from_the_tables(connection, connect):
+def test_maintenance_records_a_lock_that_blocks_its_check(connection, connect):
     Inspector().run_once(connection, batch_size=1)
 
     connection.execute("SET lock_timeout = 100")
@@ -278,7 +277,7 @@ def test_maintenance_writes_down_a_lock_that_keeps_it_from_the_tables(connection
 
 
 @pytest.mark.parametrize(("looked_ago", "is_found"), [(5, True), (55, False)])
-def test_a_lock_is_as_old_as_it_was_when_maintenance_looked(connection, looked_ago, is_found):
+def test_a_lock_has_the_age_that_it_had_when_it_was_checked(connection, looked_ago, is_found):
     Inspector().run_once(connection, batch_size=1)
     since = datetime.now(UTC) - timedelta(seconds=56)
     blocker = Blocker(7, "shop", "", "", "jobs_active", 1, since, "")
@@ -289,15 +288,15 @@ def test_a_lock_is_as_old_as_it_was_when_maintenance_looked(connection, looked_a
         assert bool(server_checks.check_locks(state, names_all=False).findings) == is_found
 
 
-def test_facts_of_newer_maintenance_are_ignored(connection):
+def test_facts_from_a_newer_release_are_ignored(connection):
     Inspector().run_once(connection, batch_size=1)
     connection.execute("UPDATE database_state SET facts['new'] = '1', facts['jobs']['new'] = '1'")
 
     assert read_database_state(connection) is not None
 
 
-def test_maintenance_that_has_stopped_looking(connection, monkeypatch):
-    monkeypatch.setattr(server_checks, "OLDEST_LOOK", timedelta(0))
+def test_a_stale_check_is_a_finding(connection, monkeypatch):
+    monkeypatch.setattr(server_checks, "STALE_AFTER", timedelta(0))
     Inspector().run_once(connection, batch_size=1)
 
     checks = server_checks.check_server(read_database_state(connection))
@@ -305,8 +304,8 @@ def test_maintenance_that_has_stopped_looking(connection, monkeypatch):
     assert "maintenance" in {check.id for check in checks if check.findings}
 
 
-def test_constraints_that_a_dump_has_restored_are_no_drift(connection):
-    # The server reads its own text of "a BETWEEN b AND c AND d" with other brackets.
+def test_constraints_restored_from_a_dump_are_not_drift(connection):
+    # The server reparses its own text of "a BETWEEN b AND c AND d" with different parentheses.
     as_dumped = connection.execute(
         "SELECT format('ALTER TABLE %s DROP CONSTRAINT %I, ADD CONSTRAINT %2$I %s', "
         "conrelid::regclass, conname, pg_get_constraintdef(oid)) FROM pg_constraint "
@@ -320,7 +319,7 @@ def test_constraints_that_a_dump_has_restored_are_no_drift(connection):
 
 
 @pytest.mark.parametrize("command", ["pgjobs_explain", "pgjobs_stats"])
-def test_a_missing_right_is_told_in_a_sentence(connection, operator, command):
+def test_a_missing_permission_is_explained(connection, operator, command):
     connections["default"].close()
     if command == "pgjobs_stats":
         connection.execute(f"REVOKE ALL ON django_migrations FROM {operator}")

@@ -26,10 +26,10 @@ from django_pgjobs.observability.durations import duration
         (780_000, "9 days"),
     ],
 )
-def test_a_duration_is_as_exact_as_it_matters(seconds, text):
+def test_longer_durations_are_shown_less_precisely(seconds, text):
     assert duration(timedelta(seconds=seconds)) == text
 
 
-def test_a_duration_is_written_as_the_reader_writes():
+def test_a_duration_is_localized():
     with translation.override("de"):
         assert duration(timedelta(seconds=0.42)) == "0,4 s"

@@ -25,7 +25,7 @@ def attempt(fingerprint, *, ago=timedelta(0), job_id=1, **fields):
     )
 
 
-def test_each_kind_is_counted_once_the_most_frequent_first():
+def test_errors_are_grouped_with_the_most_frequent_first():
     oldest = attempt("a", ago=3 * HOUR, error_message="first")
     attempt("a", ago=2 * HOUR, claim=2)
     newest = attempt("a", job_id=2, job_name="tests.mail", error_message="last")
@@ -41,7 +41,7 @@ def test_each_kind_is_counted_once_the_most_frequent_first():
     assert (second.fingerprint, second.count) == ("b", 1)
 
 
-def test_of_late_means_in_the_time_asked_for_but_first_seen_means_ever():
+def test_counts_cover_the_period_but_first_seen_covers_all_history():
     ever = attempt("a", ago=48 * HOUR)
     attempt("b", ago=48 * HOUR)
     attempt("a", ago=HOUR, claim=2)
@@ -53,7 +53,7 @@ def test_of_late_means_in_the_time_asked_for_but_first_seen_means_ever():
     assert error_groups(within=HOUR / 2) == []
 
 
-def test_dead_jobs_are_those_that_still_are():
+def test_only_jobs_that_are_still_dead_are_counted():
     factories.dead_job(fingerprint="a")
     factories.dead_job(fingerprint="a")
     factories.cancelled_job(fingerprint="a")
@@ -65,7 +65,7 @@ def test_dead_jobs_are_those_that_still_are():
     assert group.dead == 2
 
 
-def test_kinds_may_be_asked_for_of_one_job_and_are_limited():
+def test_groups_can_be_filtered_by_job_and_limited():
     for number in range(3):
         attempt(f"f{number}", job_id=number + 1)
     attempt("g", job_id=9, job_name="tests.mail")

@@ -1,4 +1,4 @@
-"""What is a finding about the database."""
+"""Which database states produce a finding."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from django_pgjobs.store.maintenance.database_state import (
     UnusedSlot,
 )
 
-WELL = DatabaseState(
+HEALTHY = DatabaseState(
     age=timedelta(seconds=30),
     open=[],
     blockers=[],
@@ -43,9 +43,9 @@ def transaction(kind, name="7", *, is_idle=False, begun=2_000_000, hours=3):
 
 
 def findings_of(state):
-    """Return the sentence of each finding, and the SQL of its first step."""
+    """Return the check id, text and first SQL step of each finding."""
     return [
-        (finding.text, finding.steps[0].sql if finding.steps else "")
+        (check.id, finding.text, finding.steps[0].sql if finding.steps else "")
         for check in check_database(state)
         for finding in check.findings
     ]
@@ -54,7 +54,7 @@ def findings_of(state):
 def test_a_healthy_database_has_none():
     recent = transaction("session", is_idle=True, begun=10, hours=0)
 
-    assert findings_of(replace(WELL, open=[recent])) == []
+    assert findings_of(replace(HEALTHY, open=[recent])) == []
 
 
 @pytest.mark.parametrize(
@@ -70,24 +70,24 @@ def test_a_healthy_database_has_none():
         (transaction("slot", "'s'", is_idle=True), "SELECT pg_drop_replication_slot('s');"),
     ],
 )
-def test_whatever_holds_back_vacuum_can_be_ended(found, sql):
-    assert [sql for _, sql in findings_of(replace(WELL, open=[found]))] == [sql]
+def test_each_cause_of_a_held_back_vacuum_has_a_fix(found, sql):
+    assert [sql for *_, sql in findings_of(replace(HEALTHY, open=[found]))] == [sql]
 
 
 @pytest.mark.parametrize(
-    ("changes", "sentence"),
+    ("changes", "check", "value"),
     [
-        ({"unused_slots": [UnusedSlot("'s'", 2**31)]}, "The replication slot 's' is not used."),
-        ({"connections": Connections(80, 20, 97)}, "80 of 97 connections are in use."),
-        ({"jobs": JobsTable(9, 2_000_000, 1, 1, None)}, "jobs_active has 2,000,000 dead rows."),
-        ({"oldest_id": 2**31 - 5}, "Only 5 transaction ids are left."),
-        ({"notifications": 0.6}, "The queue of notifications is full to 60 %."),
-        ({"days_ahead": 1}, "The partitions of the history end within two days."),
-        (
-            {"age": timedelta(minutes=9)},
-            "Maintenance has not looked at the database for 9 min.",
-        ),
+        ({"unused_slots": [UnusedSlot("'s'", 2**31)]}, "slots", "'s'"),
+        ({"connections": Connections(80, 20, 97)}, "connections", "80 of 97"),
+        ({"jobs": JobsTable(9, 2_000_000, 1, 1, None)}, "size", "2,000,000"),
+        ({"oldest_id": 2**31 - 5}, "ids", " 5 "),
+        ({"notifications": 0.6}, "notifications", "60%"),
+        ({"days_ahead": 1}, "partitions", "two days"),
+        ({"age": timedelta(minutes=9)}, "maintenance", "9 min"),
     ],
 )
-def test_each_danger_is_one(changes, sentence):
-    assert [text for text, _ in findings_of(replace(WELL, **changes))] == [sentence]
+def test_each_threshold_produces_one_finding(changes, check, value):
+    ((found, text, _),) = findings_of(replace(HEALTHY, **changes))
+
+    assert found == check
+    assert value in text

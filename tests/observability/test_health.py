@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from datetime import timedelta
 
 import pytest
@@ -36,13 +35,13 @@ def add_leader(connection):
 
 @pytest.fixture
 def running(connection):
-    """Return the connection to a site with a worker and maintenance."""
+    """Return a connection to a deployment with a worker and a maintenance leader."""
     add_worker(connection)
     add_leader(connection)
     return connection
 
 
-def test_a_site_at_work_is_healthy(running):
+def test_a_busy_deployment_is_healthy(running):
     factories.pending_jobs(3)
     factories.running_job()
 
@@ -54,10 +53,8 @@ def test_a_site_at_work_is_healthy(running):
     assert health.as_dict()["epochs"]["live"] == 1
 
 
-def sentences(connection):
-    """Return the problems of a site, without since when they are there."""
-    problems = read_health(connection, get_settings()).problems
-    return [re.sub(r"[Ss]ince [^()]+ \(([^)]+)\)", "since then", str(one)) for one in problems]
+def problems_of(connection):
+    return read_health(connection, get_settings()).problems
 
 
 def ago(**time):
@@ -68,19 +65,22 @@ def test_pending_jobs_without_a_worker(connection):
     add_leader(connection)
     factories.pending_job()
 
-    assert sentences(connection) == [
-        "Jobs are pending and no worker runs. since then. Start manage.py pgjobs_worker."
-    ]
+    (problem,) = problems_of(connection)
+
+    assert (problem.subject, problem.is_error) == (Subject.SITE, True)
+    assert "manage.py pgjobs_worker" in problem.detail
 
 
 def test_a_queue_that_no_worker_serves(running):
     for tenant in (1, 1, 2):
         factories.pending_job(queue_name="email", tenant_id=tenant, scheduled_at=ago(minutes=2))
 
-    assert sentences(running) == [
-        "No worker serves queue 'email', and 3 jobs are pending. For 2 tenants, since then. "
-        "Start one with --queues email, or without that option."
-    ]
+    (problem,) = problems_of(running)
+
+    assert (problem.subject, problem.name, problem.tenants) == (Subject.QUEUE, "email", 2)
+    assert "3 jobs" in problem.text
+    assert "2 tenants" in problem.detail
+    assert "--queues email" in problem.detail
 
 
 def test_jobs_that_no_worker_knows(running):
@@ -97,16 +97,14 @@ def test_jobs_that_no_worker_knows(running):
             finished_at=ago(minutes=1),
         )
 
-    (problem, *_) = sentences(running)
+    (problem, *_) = problems_of(running)
 
-    assert problem == (
-        "1 job of shop.new waits for a worker that can run it. For 1 tenant, since then. "
-        "No job named 'shop.new' is registered. Restart workers with the code that enqueues it, "
-        "or cancel what nobody needs."
-    )
+    assert (problem.subject, problem.name, problem.tenants) == (Subject.JOB, "shop.new", 1)
+    assert problem.text.startswith("1 shop.new ")
+    assert "No job named 'shop.new' is registered." in problem.detail
 
 
-def test_what_endangers_the_database(running, connect, monkeypatch):
+def test_database_findings_are_problems_until_they_are_stale(running, connect, monkeypatch):
     monkeypatch.setattr(server_checks, "LONGEST_IDLE", timedelta(0))
     forgetful = connect(autocommit=False, application_name="report")
     forgetful.execute("CREATE TEMPORARY TABLE report ()")
@@ -115,13 +113,16 @@ def test_what_endangers_the_database(running, connect, monkeypatch):
     problems = read_health(running, get_settings()).problems
 
     assert {problem.subject for problem in problems} == {Subject.DATABASE}
-    assert any(problem.detail.startswith("report of ") for problem in problems)
+    assert any(problem.detail.startswith("report ") for problem in problems)
     running.execute("UPDATE database_state SET read_at = now() - interval '1 h'")
     assert read_health(running, get_settings()).problems == []
 
 
 def test_no_maintenance(connection):
-    assert sentences(connection) == ["No maintenance runs. Start manage.py pgjobs_maintain."]
+    (problem,) = problems_of(connection)
+
+    assert not problem.is_error
+    assert "manage.py pgjobs_maintain" in problem.detail
 
 
 def test_schedules_that_do_not_fire_in_time(running):
@@ -132,9 +133,10 @@ def test_schedules_that_do_not_fire_in_time(running):
 
     health = read_health(running, get_settings())
 
-    first, second = map(str, health.problems)
-    assert re.match(r"The schedule 'payroll' has not fired. Since \S+ \(6 min", first)
-    assert second == "The schedule 'odd' cannot be fired: No such zone."
+    first, second = health.problems
+    assert (first.subject, first.name, second.name) == (Subject.SCHEDULE, "payroll", "odd")
+    assert "6 min" in first.detail
+    assert "No such zone." in second.text
     late = health.as_dict()["late_schedules"]
     assert [(row["schedule"], row["tenant"], row["problem"]) for row in late] == [
         ("payroll", 0, ""),
@@ -146,20 +148,21 @@ def test_schedules_that_do_not_fire_in_time(running):
 def test_jobs_that_wait_too_long(running):
     factories.pending_job(scheduled_at=ago(minutes=6))
 
-    (problem,) = sentences(running)
+    (problem,) = problems_of(running)
 
-    assert problem.startswith("Jobs of queue 'default' have been waiting for 6 min")
+    assert (problem.subject, problem.name) == (Subject.QUEUE, "default")
+    assert "6 min" in problem.text
 
 
-def test_each_queue_has_a_target_of_its_own(running):
+def test_each_queue_has_its_own_target(running):
     factories.pending_job(scheduled_at=ago(minutes=6))
     set_target(None, "default", timedelta(hours=1))
-    assert sentences(running) == []
+    assert problems_of(running) == []
 
     set_target(None, "default", timedelta(seconds=30))
 
-    (problem,) = sentences(running)
-    assert "the target is 30 s." in problem
+    (problem,) = problems_of(running)
+    assert "30 s" in problem.text
 
 
 def test_the_oldest_job_is_found_wherever_it_is(running):
@@ -195,8 +198,8 @@ def test_a_paused_queue_that_was_forgotten(running):
     (problem,) = read_health(running, get_settings()).problems
 
     assert (problem.subject, problem.name) == (Subject.PAUSED_QUEUE, "default")
-    assert problem.text == "Queue 'default' is paused, and 1 job is pending."
-    assert "Paused by anna 2 h ago." in problem.detail
+    assert "1 job" in problem.text
+    assert "anna 2 h" in problem.detail
     assert problem.age >= timedelta(minutes=6)
 
 
@@ -208,30 +211,29 @@ def test_dead_jobs_by_their_error(running):
 
     problem, *_ = read_health(running, get_settings()).problems
 
-    assert problem.text == "2 jobs of tests.noop are dead: KeyError."
-    assert problem.detail.startswith("For 2 tenants, since ")
-    assert (problem.subject, problem.name) == (Subject.DEAD_JOBS, "f")
+    assert problem.text.startswith("2 tests.noop ")
+    assert "KeyError" in problem.text
+    assert (problem.subject, problem.name, problem.tenants) == (Subject.DEAD_JOBS, "f", 2)
 
 
-def test_a_worker_that_is_silent_with_jobs_in_hand(running):
+def test_an_unresponsive_worker_with_jobs_in_flight(running):
     running.execute(
         "INSERT INTO job_workers (worker_id, hostname, pid, queues, concurrency, running, "
         "started_at, heartbeat_at) "
         "VALUES ('dead', 'media-2', 7711, '{default}', 8, 0, now(), now() - interval '3 min')"
     )
-    assert sentences(running) == []
+    assert problems_of(running) == []
 
     # Claimed since its last heartbeat.
     for tenant in (1, 2):
         factories.running_job(worker="dead", tenant_id=tenant)
 
-    (problem,) = sentences(running)
-    assert problem.startswith(
-        "Worker 7711 on media-2 is silent and has 2 jobs. For 2 tenants, since then. Their"
-    )
+    (problem,) = problems_of(running)
+    assert (problem.subject, problem.name, problem.tenants) == (Subject.WORKER, "dead", 2)
+    assert all(value in problem.text for value in ("7711", "media-2", "2 jobs"))
 
 
-def test_a_breaker_that_is_not_closed_and_what_it_holds(running):
+def test_an_open_breaker_and_the_jobs_that_it_blocks(running):
     factories.BreakerFactory(name="mail")
     factories.BreakerFactory(name="bank", state="open", reason="They are closed.")
     factories.pending_jobs(2)
@@ -240,35 +242,38 @@ def test_a_breaker_that_is_not_closed_and_what_it_holds(running):
     health = read_health(running, get_settings())
 
     (problem,) = health.problems
-    assert problem.text == "The breaker 'bank' is open, and holds back 2 jobs."
+    assert (problem.subject, problem.name) == (Subject.OPEN_BREAKER, "bank")
+    assert "2 jobs" in problem.text
     assert problem.detail.endswith("They are closed.")
     breakers = health.as_dict()["breakers"]
     assert [(row["breaker"], row["held"]) for row in breakers] == [("bank", 2), ("mail", 0)]
 
 
-def test_due_jobs_that_nobody_stages(running):
+def test_due_jobs_that_do_not_become_pending(running):
     factories.scheduled_job(due_in=timedelta(seconds=-20))
 
-    (problem,) = sentences(running)
+    health = read_health(running, get_settings())
 
-    assert problem.startswith("1 waiting job is due and has not been staged.")
+    (problem,) = health.problems
+    assert health.vitals.overdue == 1
+    assert "1 job" in problem.text
 
 
 def test_history_without_its_partition(running):
     factories.completed_job()
 
-    (problem,) = sentences(running)
+    health = read_health(running, get_settings())
 
-    assert problem.startswith("1 rows of jobs_completed have no partition of their day.")
+    (problem,) = health.problems
+    assert health.strays == {"jobs_completed": 1, "job_attempts": 0}
+    assert "jobs_completed" in problem.text
 
 
 def test_history_without_a_default_partition(running, without_defaults):
     health = read_health(running, get_settings())
 
-    assert [str(problem).split(":")[0] for problem in health.problems] == [
-        "jobs_completed has no DEFAULT partition",
-        "job_attempts has no DEFAULT partition",
-    ]
+    tables = [problem.text.split()[0] for problem in health.problems]
+    assert tables == ["jobs_completed", "job_attempts"]
     assert health.as_dict()["strays"] == {"jobs_completed": None, "job_attempts": None}
 
 
@@ -301,10 +306,10 @@ def test_the_command_says_what_cannot_be_read(connection, capsys):
 
     (problem,) = json.loads(capsys.readouterr().out)["problems"]
     assert ended.value.code == 1
-    assert problem.startswith('The tables of jobs cannot be read: relation "job_workers" does')
+    assert 'relation "job_workers" does not exist' in problem
 
 
-def test_the_command_exits_0_in_health(running, capsys):
+def test_the_command_exits_0_when_healthy(running, capsys):
     with pytest.raises(SystemExit) as ended:
         call_command("pgjobs_health")
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import re
+import socket
 import subprocess
 import sys
 from datetime import timedelta
@@ -30,7 +31,7 @@ from tests.programs import require_program
 
 from .test_health import add_leader, add_worker
 
-PAGE = DOCS / "how-to" / "watch-with-prometheus.md"
+PAGE = DOCS / "operate" / "monitoring.md"
 
 PROBLEMS = ("pgjobs_problems", ("severity", "error"))
 
@@ -99,8 +100,13 @@ def breaker_states(samples, name="bank"):
 
 @pytest.fixture
 def nowhere(monkeypatch):
-    """Let no new connection find the server."""
-    monkeypatch.setitem(connections["default"].settings_dict, "PORT", "1")
+    """Make new connections fail, on a port that this test holds but does not listen on."""
+    with socket.socket() as closed:
+        closed.bind(("127.0.0.1", 0))
+        host, port = closed.getsockname()
+        monkeypatch.setitem(connections["default"].settings_dict, "HOST", host)
+        monkeypatch.setitem(connections["default"].settings_dict, "PORT", str(port))
+        yield
 
 
 @pytest.fixture
@@ -116,7 +122,7 @@ def bank(connection):
     del definitions._definitions[name]
 
 
-def test_an_idle_site(connection):
+def test_an_idle_deployment(connection):
     samples = scrape()
 
     assert samples == {
@@ -135,7 +141,7 @@ def test_an_idle_site(connection):
     }
 
 
-def test_a_site_at_work(connection):
+def test_a_busy_deployment(connection):
     add_worker(connection)
     add_leader(connection)
     factories.pending_jobs(2, scheduled_at=factories.server_now() - timedelta(minutes=2))
@@ -155,7 +161,7 @@ def test_a_site_at_work(connection):
     assert 120 <= samples[of_queue("oldest_pending_seconds")] < 240
 
 
-def test_what_is_left_undone(connection):
+def test_overdue_maintenance_work_is_counted(connection):
     factories.scheduled_job(due_in=timedelta(seconds=-20))
     factories.completed_job()
     factories.CronScheduleFactory(problem="No such zone.")
@@ -169,7 +175,7 @@ def test_what_is_left_undone(connection):
     assert samples["pgjobs_expired_leases",] == 1
 
 
-def test_what_waits_is_counted_by_status(connection):
+def test_waiting_jobs_are_counted_by_status(connection):
     factories.scheduled_job(queue_name="email")
     factories.failed_job(queue_name="email")
     factories.ActiveJobFactory(status="blocked", held_by="limit stripe")
@@ -184,12 +190,12 @@ def test_what_waits_is_counted_by_status(connection):
     }
 
 
-def test_what_workers_have_measured(connection):
+def test_worker_statistics_become_histograms_and_counters(connection):
     add_statistics(
         connection,
         [
             Statistic("wait", "default", "shop.pay", bound, count, 1_500_000)
-            # The second is no bound of this release.
+            # The second is not a bucket bound in this release.
             for bound, count in ((0.01, 3), (0.02, 2), (inf, 1))
         ],
     )
@@ -235,7 +241,7 @@ def test_opentelemetry_has_the_same_figures(connection):
     }
 
 
-def test_opentelemetry_says_when_the_database_is_away(nowhere):
+def test_opentelemetry_reports_an_unreachable_database(nowhere):
     reader = InMemoryMetricReader()
     register_opentelemetry(MeterProvider([reader]))
 
@@ -279,13 +285,13 @@ def test_the_other_states_of_a_breaker(connection, state):
     assert samples["pgjobs_breaker_held_jobs", ("breaker", "bank")] == 0
 
 
-def test_a_database_that_is_away(nowhere, caplog):
+def test_an_unreachable_database(nowhere, caplog):
     assert scrape() == {("pgjobs_up",): 0}
 
-    assert "metrics not read" in caplog.text
+    assert "database=default" in caplog.text
 
 
-def test_to_register_does_not_ask_the_database(nowhere, caplog):
+def test_registering_does_not_query_the_database(nowhere, caplog):
     # The global registry describes what is registered with it.
     registry = CollectorRegistry(auto_describe=True)
 
@@ -307,7 +313,7 @@ def test_a_scrape_leaves_no_connection(connection):
 
 
 def test_the_view_of_the_documentation(connection):
-    code, _otlp = [block.code for block in blocks_of(PAGE) if block.language == "python"]
+    (code,) = [block.code for block in blocks_of(PAGE) if "generate_latest" in block.code]
     names = {}
     exec(code, names)  # noqa: S102 - our own page
 
@@ -357,7 +363,7 @@ def test_prometheus_accepts_the_alerts(tmp_path):
 
 
 @pytest.mark.process
-def test_without_the_extra_it_is_named():
+def test_the_import_error_names_the_missing_extra():
     code = (
         "import sys; sys.modules['prometheus_client'] = None; import django; django.setup(); "
         "import django_pgjobs.observability.metrics"

@@ -49,7 +49,7 @@ class Site:
         self.wishes: deque[tuple[int, int]] = deque()
 
     def run(self, seconds: int, per_second: float) -> None:
-        """Let so many jobs come in each second, on average."""
+        """Enqueue jobs at this average rate per second."""
         for _ in range(seconds):
             self.now += 1
             self.arrive(sum(self.random.random() < per_second / 100 for _ in range(100)))
@@ -61,11 +61,11 @@ class Site:
                 self.scale()
 
     def arrive(self, jobs: int) -> None:
-        """Enqueue so many jobs now."""
+        """Enqueue this many jobs now."""
         self.pending.extend([self.now] * jobs)
 
     def work(self) -> None:
-        """End jobs, and begin others."""
+        """Finish some jobs and start others."""
         while self.ends and self.ends[0] <= self.now:
             self.ends.popleft()
         slots = CONCURRENCY * sum(ready <= self.now for ready in self.workers)
@@ -98,7 +98,7 @@ class Site:
         self.wishes.append((self.now, wish))
         while self.wishes[0][0] <= self.now - STABLE:
             self.wishes.popleft()
-        # More at once, fewer only when none of the last wishes was for more.
+        # Scale up immediately, but down only if no recent recommendation was higher.
         wish = max(wish, min(count, max(wish for _, wish in self.wishes)))
         if wish != count:
             self.workers = [*self.workers, *[self.now + START] * (wish - count)][:wish]
@@ -106,7 +106,7 @@ class Site:
 
     @property
     def turns(self) -> int:
-        """How often it has wanted fewer workers after more, or more after fewer."""
+        """How often scaling has changed direction."""
         steps = [after - before for before, after in pairwise(self.changes)]
         return sum(one * two < 0 for one, two in pairwise(steps))
 
@@ -125,7 +125,7 @@ def test_an_even_load_gets_the_workers_that_it_needs_and_keeps_them(per_second):
 
 
 @pytest.mark.parametrize("jobs", [600, 6_000, 60_000])
-def test_a_burst_is_worked_off_within_the_target_and_forgotten(jobs):
+def test_a_burst_is_cleared_within_the_target_and_workers_scale_down(jobs):
     site = Site(seconds=2)
     site.run(1800, 1)
     before = len(site.workers)
@@ -138,7 +138,7 @@ def test_a_burst_is_worked_off_within_the_target_and_forgotten(jobs):
     assert site.turns <= 2
 
 
-def test_a_day_goes_up_and_down_once():
+def test_a_daily_cycle_scales_up_and_down_once():
     site = Site(seconds=3)
     for per_second in [1, 2, 5, 10, 20, 30, 30, 20, 10, 5, 2, 1]:
         site.run(1800, per_second)

@@ -1,4 +1,4 @@
-"""Findings whose causes would harm other tests, provoked on servers of their own."""
+"""Findings whose causes would disturb other tests, so each runs on its own server."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SETTINGS = {
 
 @pytest.fixture
 def server(monkeypatch):
-    """Return a small server with our tables, on which ten transactions are a long time."""
+    """Return a small server with our tables, where a horizon of ten transactions is too old."""
     monkeypatch.setattr(server_checks, "OLD_HORIZON", 10)
     with PostgresServer.ephemeral(settings=SETTINGS) as server:
         with session(server) as connection:
@@ -57,14 +57,14 @@ def findings(server, check):
     return next(one.findings for one in server_checks.check_server(state) if one.id == check)
 
 
-def wait_for_holder(server, sentence):
-    """Use transaction ids until the doctor says this of what holds back vacuum."""
+def wait_for_holder(server, cause):
+    """Consume transaction ids until the doctor names ``cause`` as holding back vacuum."""
 
     def find():
         execute(server, "SELECT pg_current_xact_id()\n" * 11)
-        return [one for one in findings(server, "vacuum") if one.text.startswith(sentence)]
+        return [one for one in findings(server, "vacuum") if cause in one.text]
 
-    return wait_until(find, sentence)[0]
+    return wait_until(find, cause)[0]
 
 
 @contextmanager
@@ -88,12 +88,10 @@ def reporting_standby(primary, slot):
             yield standby
 
 
-@pytest.mark.parametrize(
-    ("slot", "sentence"), [("", "A query on a standby"), ("reports", "The replication slot")]
-)
-def test_a_report_on_a_standby(server, slot, sentence):
+@pytest.mark.parametrize(("slot", "cause"), [("", "standby"), ("reports", "'reports'")])
+def test_a_report_on_a_standby(server, slot, cause):
     with reporting_standby(server, slot) as standby:
-        finding = wait_for_holder(server, sentence)
+        finding = wait_for_holder(server, cause)
 
         execute(standby, finding.steps[0].sql)
 
@@ -102,19 +100,19 @@ def test_a_report_on_a_standby(server, slot, sentence):
 
 def test_the_slot_of_a_standby_that_is_gone(server):
     with reporting_standby(server, "reports"):
-        wait_for_holder(server, "The replication slot")
-    wait_until(lambda: findings(server, "vacuum")[0].steps[0].title == "End it", "it is unused")
+        wait_for_holder(server, "'reports'")
+    wait_until(lambda: "pg_drop" in findings(server, "vacuum")[0].steps[0].sql, "it is unused")
 
     execute(server, findings(server, "vacuum")[0].steps[0].sql)
 
     assert not findings(server, "vacuum")
 
 
-def test_a_query_that_does_not_end(server, background):
+def test_a_long_running_query(server, background):
     with session(server) as report:
         query = background(report.execute, "SELECT pg_sleep(%s)", [PATIENCE])
 
-        execute(server, wait_for_holder(server, "A query has held back").steps[0].sql)
+        execute(server, wait_for_holder(server, "query").steps[0].sql)
 
         with pytest.raises(psycopg.errors.QueryCanceled):
             query.result()
@@ -127,7 +125,7 @@ def test_few_connections_are_left(server):
 
         (finding,) = findings(server, "connections")
 
-    assert finding.text.endswith(" of 10 connections are in use.")
+    assert " of 10 " in finding.text
 
 
 def test_a_listener_lets_notifications_pile_up(server):
@@ -141,9 +139,9 @@ def test_a_listener_lets_notifications_pile_up(server):
         assert connection.execute(finding.steps[0].sql).fetchone()[0] == listener.info.backend_pid
 
 
-def test_wraparound_comes_near(server):
-    # To use 1.2 billion ids takes hours, so the server's counter is moved. The commit log has a
-    # file for each 2**20 of them.
+def test_transaction_id_wraparound_is_near(server):
+    # Using 1.2 billion ids would take hours, so move the server's counter instead. The commit log
+    # has one file per 2**20 ids.
     segment = 1_200
     server.stop()
     log = server.data_dir / "pg_xact" / f"{segment:04X}"
@@ -155,7 +153,7 @@ def test_wraparound_comes_near(server):
 
     (finding,) = findings(server, "ids")
 
-    assert finding.text.startswith("Only 889,")
+    assert " 889," in finding.text
     for step in finding.steps:
         execute(server, step.sql)
     with session(server) as connection:

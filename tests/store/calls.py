@@ -65,7 +65,7 @@ def renew(connection, job, *, worker=WORKER, fence_token=None, lease=LEASE, **va
 
 
 def report(connection, job, text, *, worker=WORKER):
-    """Store the progress of an attempt; return whether it was."""
+    """Store the progress of an attempt; return whether it was stored."""
     progress = {(job.id, job.fence_token): text}
     return bool(finish.report_progress(connection, progress, worker_id=worker))
 
