@@ -181,7 +181,7 @@ class Processes:
         return process
 
     def wait_for_sleepers(self, workers: int) -> None:
-        """Return when so many workers sleep: they are idle and have ceased to poll."""
+        """Wait until this many workers are asleep: idle and no longer polling."""
         query = "SELECT count(*) FROM job_workers WHERE idle_since < now() - interval '1.5 s'"
         wait_until(lambda: self.value(query) == workers, f"{workers} workers sleep")
 

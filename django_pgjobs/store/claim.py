@@ -1,4 +1,4 @@
-"""Statements of the claimer: claim jobs, stage due ones, mark a worker idle."""
+"""The claimer's statements: claim jobs, stage due jobs, and mark a worker idle."""
 
 from __future__ import annotations
 
@@ -10,19 +10,24 @@ from typing import Any, Final
 
 from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values, run
 
+#: Maximum number of queues that a worker lists at once.
+MAX_QUEUES: Final = 1_000
+
 
 @dataclass(slots=True)
 class ClaimedJob:
-    """A job whose attempt has begun.
+    """A job that a worker has claimed. ``payload`` and ``meta`` are JSON text.
 
-    ``payload`` and ``meta`` are JSON text. ``losses`` is the number of processes that have been
-    lost with the job in flight, since an attempt last ended in order. ``refused_by`` is the
-    circuit breaker because of which it may not begin. ``waited_ms`` is how long it had been due,
-    in milliseconds. ``is_capped`` says that its tenant has a cap: when the attempt ends, another
-    of the tenant's jobs may begin. ``gates`` are what others may wait for and the end of this
-    attempt can open: its limits, its group, and itself. ``breaker`` is its circuit breaker where
-    that has keys, and ``is_watched`` says that a success counts there too. ``is_probing_all`` says
-    that its outcome also counts for the breaker without the key.
+    Attributes:
+        losses: How many processes were lost with the job in flight since its last clean attempt.
+        refused_by: The open circuit breaker that keeps the job from starting.
+        waited_ms: How long the job had been due when it was claimed.
+        is_capped: Its tenant has a cap, so another job can start when this attempt ends.
+        gates: The gates that the end of this attempt can open: its limits, its group, and itself.
+        breaker: Its circuit breaker, if that is a keyed one.
+        is_watched: The keyed breaker counts successes too, not only failures.
+        shard: The alias of its database, if the project has shards.
+        is_probing_all: Its outcome also counts for the breaker without the key.
     """
 
     id: JobId
@@ -46,24 +51,22 @@ class ClaimedJob:
     gates: Sequence[str] = ()
     breaker: str | None = None
     is_watched: bool = False
-    #: Alias of its database, where there are several.
     shard: str | None = None
     is_probing_all: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class Claim:
-    """The jobs of one claim, most urgent first, and what its walk over the tenants saw.
+    """The jobs of one claim, most urgent first, and what its walk over the tenants found.
 
     Attributes:
-        jobs: what was claimed.
-        last_tenant: the last that took part; the next walk should begin behind it.
-        carry: jobs that it may still take; then the next walk should begin with it.
-        reach: the sum of the tenants' parts, up to where the next walk should begin.
-        mean_weight: of the tenants walked that may start a job; None when there were none.
-        sole_tenant: the only tenant with pending jobs, or None.
-        is_truncated: there may be more tenants than were walked.
-        capped: the tenants among those walked that have a cap.
+        last_tenant: The last tenant that took part. The next walk starts after it.
+        carry: Jobs that this tenant may still take. If there are any, the next walk includes it.
+        reach: The sum of the tenants' shares, up to where the next walk starts.
+        mean_weight: The mean weight of the walked tenants that may start a job, if there are any.
+        sole_tenant: The only tenant with pending jobs, or None.
+        is_truncated: There may be more tenants than were walked.
+        capped: The walked tenants that have a cap.
     """
 
     jobs: list[ClaimedJob]
@@ -77,13 +80,13 @@ class Claim:
 
     @property
     def has_room(self) -> bool:
-        """True when some tenant that was walked may start a job."""
+        """True if any walked tenant may start a job."""
         return self.mean_weight is not None
 
 
 @dataclass(frozen=True, slots=True)
 class OrphanedClaim:
-    """An attempt of a claim whose answer got lost."""
+    """An attempt whose claim was committed, but whose response never reached the worker."""
 
     id: JobId
     fence_token: FenceToken
@@ -91,7 +94,7 @@ class OrphanedClaim:
 
 @dataclass(frozen=True, slots=True)
 class Staged:
-    """Result of staging: rows made pending, and the time until the next is due."""
+    """How many jobs were made pending, and the time until the next one is due."""
 
     staged: int
     next_due: timedelta | None
@@ -101,11 +104,11 @@ _JOB_COLUMNS = 17
 
 
 def tenants_walked(limit: int) -> int:
-    """Return the most tenants that a claim of up to ``limit`` jobs scans for.
+    """Return the maximum number of tenants that a claim of up to ``limit`` jobs scans.
 
-    A small claim scans for more than it needs, because some tenants cannot take part. A large one
-    scans for half as many as its jobs: with two jobs of each tenant it costs less, and as claims
-    are large only where jobs are short, the round over all tenants still takes no time.
+    A small claim scans more tenants than it needs, because some cannot take part. A large claim
+    scans half as many tenants as jobs, because two jobs per tenant are cheaper to claim. Claims
+    are only large when jobs are short, so a round over all tenants is still quick.
     """
     return max(16, min(limit, max(50, limit // 2)))
 
@@ -208,7 +211,7 @@ def claim_chunk(
 def find_orphaned_claims(
     connection: Executor, *, worker_id: WorkerId, fence_tokens: Sequence[FenceToken], limit: int
 ) -> list[OrphanedClaim]:
-    """Return attempts that their worker does not know. See sql/claim/find_orphaned_claims.sql."""
+    """Return attempts unknown to their own worker. See sql/claim/find_orphaned_claims.sql."""
     params = {"worker_id": worker_id, "fence_tokens": list(fence_tokens), "limit": limit}
     return fetch_rows(connection, "claim/find_orphaned_claims", params, OrphanedClaim)
 
@@ -225,7 +228,7 @@ def list_queues(connection: Executor, *, limit: int) -> list[str]:
 
 
 def list_queues_below_caps(connection: Executor, tenant_ids: Collection[int]) -> list[str]:
-    """Return where idle workers can start jobs of capped tenants.
+    """Return the queues in which an idle worker could start a job of these capped tenants.
 
     See sql/claim/list_queues_below_caps.sql.
     """
@@ -240,7 +243,7 @@ def list_queues_of_others(
     queues: Sequence[str],
     lost_after: timedelta,
 ) -> list[str]:
-    """Return the queues, served only by other workers, with pending jobs of these tenants.
+    """Return the queues that only other workers serve and where these tenants have pending jobs.
 
     See sql/claim/list_queues_of_others.sql.
     """
@@ -255,13 +258,13 @@ def wake_idle_workers(connection: Executor, queues: Sequence[str], *, count: int
 
 
 def stage_jobs(connection: Executor, *, limit: int, now: datetime | None = None) -> Staged:
-    """Make waiting jobs pending whose time has come. See sql/claim/stage_jobs.sql."""
+    """Move due jobs from waiting to pending. See sql/claim/stage_jobs.sql."""
     (staged,) = fetch_rows(connection, "claim/stage_jobs", {"limit": limit, "now": now}, Staged)
     return staged
 
 
 def _read(rows: Iterable[tuple[Any, ...]]) -> tuple[list[ClaimedJob], tuple[Any, ...]]:
-    """Return the jobs of a claim, and what its walk saw."""
+    """Split a claim's rows into its jobs and the summary of its walk."""
     jobs, seen = [], ()
     for row in rows:
         if row[0] is None:
@@ -284,7 +287,7 @@ def _with_caps(claim: Claim) -> Claim:
 
 
 def mark_idle(connection: Executor, *, worker_id: WorkerId, queues: Collection[str]) -> bool:
-    """Mark a worker idle for ``queues``; return whether producers can wake it.
+    """Mark a worker idle for ``queues``. Return whether producers can now wake it.
 
     See sql/claim/mark_idle.sql.
     """

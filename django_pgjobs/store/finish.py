@@ -1,4 +1,4 @@
-"""Fenced writes of workers: record outcomes and renew leases."""
+"""A worker's fenced writes: record outcomes and renew leases."""
 
 from __future__ import annotations
 
@@ -29,10 +29,10 @@ from .execute import (
 )
 
 
-# Not frozen: creating one would take three times as long, and there is one for each job.
+# Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
 @dataclass(slots=True)
 class Success:
-    """An attempt that succeeded. ``result`` is JSON text or None, ``log`` what was logged."""
+    """An attempt that succeeded. ``result`` is JSON text, and ``log`` is the captured log."""
 
     id: JobId
     fence_token: FenceToken
@@ -45,14 +45,13 @@ class Ending:
     """An attempt that did not succeed.
 
     Attributes:
-        may_retry: False makes a failed job dead at once.
-        delay: until the next attempt; None for the backoff.
-        backoff_base: of this job's backoff; None for the worker's.
-        backoff_cap: of this job's backoff; None for the worker's.
-        spread: longest extra delay; the actual one is random.
-        log: what the handler has logged, where that is kept.
-        breaker: the job's circuit breaker, where that has keys.
-        has_started: False for a released attempt whose handler was certainly not called.
+        may_retry: False makes a failed job dead immediately.
+        delay: The time until the next attempt. Defaults to the backoff.
+        backoff_base: The job's own backoff base. Defaults to the worker's, like ``backoff_cap``.
+        spread: The maximum random extra delay.
+        log: The handler's log, if logs are captured.
+        breaker: The job's circuit breaker, if that is a keyed one.
+        has_started: False for a requeued attempt whose handler was definitely not called.
     """
 
     id: JobId
@@ -74,10 +73,7 @@ class Ending:
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """The outcome of an attempt whose success is already on record.
-
-    See ``@job(atomic=True)`` and ``CompletingFirst``. ``status`` is what became of the job.
-    """
+    """A success that ``@job(atomic=True)`` or ``CompletingFirst`` has already recorded."""
 
     id: JobId
     fence_token: FenceToken
@@ -85,18 +81,16 @@ class Recorded:
     status: JobStatus = JobStatus.COMPLETED
 
 
-#: How an attempt ended, until it is on record.
+#: The outcome of an attempt on its way to the finisher.
 AttemptOutcome = Success | Ending | Recorded
 
 
 # Not frozen, like Success.
 @dataclass(slots=True)
 class EndedJob:
-    """A job whose attempt was recorded.
+    """A job whose attempt was recorded, with its new status.
 
-    Attributes:
-        status: its new one.
-        batch_id: if it is finished and somebody may wait for it: its batch, or its own id.
+    ``batch_id`` is set if the job is finished and may have dependents: its batch's ID, or its own.
     """
 
     id: JobId
@@ -106,7 +100,7 @@ class EndedJob:
 
 @dataclass(frozen=True, slots=True)
 class ResolvedAttempt:
-    """Whether an attempt's own ending is on record; if not, its lease was lost."""
+    """Whether an attempt's own outcome is recorded. If not, its lease was lost."""
 
     id: JobId
     is_recorded: bool
@@ -114,7 +108,7 @@ class ResolvedAttempt:
 
 @dataclass(frozen=True, slots=True)
 class Renewal:
-    """The state of an attempt's lease, renewed or only checked."""
+    """The state of an attempt's lease, after a renewal or a check."""
 
     id: JobId
     fence_token: FenceToken
@@ -129,27 +123,17 @@ def complete_jobs(
     worker_id: WorkerId,
     now: datetime | None = None,
 ) -> list[EndedJob]:
-    """Record successes; return the jobs that were written.
-
-    See sql/finish/complete_jobs.sql.
-    """
+    """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql."""
     params = _params_of_successes(successes, worker_id, now)
     return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
 
 
 class CompletingFirst:
-    """An executor that records successes in the transaction of its first statement, before it.
+    """An executor that records successes just before its first statement, in one transaction.
 
-    That is one round trip and one commit. If the server refuses the two, for instance because a
-    row is locked, nothing is recorded and the statement is executed alone.
-
-    Args:
-        connection: in autocommit mode.
-        successes: to record.
-        worker_id: of their worker.
-
-    Attributes:
-        ended: the jobs that are known to be written.
+    That takes one round trip and one commit. If the server rejects the pair, for example because
+    a row is locked, nothing is recorded and the statement runs alone. ``connection`` must be in
+    autocommit mode. ``ended`` lists the jobs that are known to be recorded.
     """
 
     def __init__(
@@ -168,14 +152,14 @@ class CompletingFirst:
         return nullcontext(self)
 
     def execute(self, query: str, params: Mapping[str, Any]) -> None:
-        """Execute a statement; if it is the first, together with sql/finish/complete_jobs.sql."""
+        """Execute a statement. The first one is sent with sql/finish/complete_jobs.sql."""
         first, self._params = self._params, None
         if first is not None:
             both = [(statement("finish/complete_jobs"), first), (query, params)]
             try:
                 ended, self._rows = execute_together(self._connection, both)
             except psycopg.Error:
-                # It may have been committed, and claimed jobs that nobody knows of.
+                # The transaction may have committed, leaving orphaned claims.
                 if self._connection.closed:
                     raise
             else:
@@ -197,7 +181,7 @@ def _params_of_successes(
     return {
         "ids": bigints([success.id for success in successes]),
         "fence_tokens": bigints([success.fence_token for success in successes]),
-        # No array stands for nulls only, and costs psycopg less than an empty one.
+        # NULL stands for an array of nulls, and is cheaper for psycopg than an empty array.
         "results": results if any(results) else None,
         "logs": logs if any(logs) else None,
         "worker_id": worker_id,
@@ -208,7 +192,7 @@ def _params_of_successes(
 def record_job(
     connection: Executor, job: NewJob, success: Success, *, worker_id: WorkerId, began_at: datetime
 ) -> None:
-    """Write a success that had no row into the history. See sql/finish/record_job.sql."""
+    """Add a success to the history for a job with no row. See sql/finish/record_job.sql."""
     params = {
         "id": success.id,
         "worker_id": worker_id,
@@ -222,7 +206,7 @@ def record_job(
 def adopt_job(
     connection: Executor, job_id: JobId, *, worker_id: WorkerId, began_at: datetime
 ) -> FenceToken:
-    """Mark a job as claimed whose attempt has run elsewhere. See sql/finish/adopt_job.sql."""
+    """Mark a job as claimed after its attempt ran elsewhere. See sql/finish/adopt_job.sql."""
     params = {"id": job_id, "worker_id": worker_id, "began_at": began_at}
     (token,) = fetch_values(connection, "finish/adopt_job", params)
     return FenceToken(token)
@@ -237,16 +221,7 @@ def end_attempts(
     backoff_cap: timedelta,
     now: datetime | None = None,
 ) -> list[EndedJob]:
-    """Record attempts that did not succeed. See sql/finish/end_attempts.sql.
-
-    Args:
-        connection: to the tables.
-        endings: of the attempts.
-        worker_id: their owner.
-        backoff_base: where the ending has none.
-        backoff_cap: where the ending has none.
-        now: null for the server's clock.
-    """
+    """Record attempts that did not succeed. See sql/finish/end_attempts.sql."""
     params = {
         "ids": [ending.id for ending in endings],
         "fence_tokens": [ending.fence_token for ending in endings],
@@ -270,8 +245,15 @@ def end_attempts(
 
 
 def _or(value: timedelta | None, default: timedelta) -> timedelta:
-    # Not ``value or default``: a base of zero is valid, and false.
+    # Not ``value or default``: a zero timedelta is valid, but falsy.
     return default if value is None else value
+
+
+def _fence_params(
+    keys: Collection[tuple[JobId, FenceToken]], worker_id: WorkerId
+) -> dict[str, Any]:
+    ids, tokens = [job_id for job_id, _ in keys], [token for _, token in keys]
+    return {"ids": ids, "fence_tokens": tokens, "worker_id": worker_id}
 
 
 def resolve_attempts(
@@ -281,16 +263,12 @@ def resolve_attempts(
     worker_id: WorkerId,
 ) -> list[ResolvedAttempt]:
     """Distinguish lost responses from lost leases. See sql/finish/resolve_attempts.sql."""
-    params = {
-        "ids": [job_id for job_id, _ in attempts],
-        "fence_tokens": [fence_token for _, fence_token in attempts],
-        "worker_id": worker_id,
-    }
+    params = _fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/resolve_attempts", params, ResolvedAttempt)
 
 
 def find_row_locked_jobs(connection: Executor, ids: Sequence[JobId]) -> list[JobId]:
-    """Return jobs whose rows others lock. See sql/finish/find_row_locked_jobs.sql."""
+    """Return the jobs that another session has locked. See sql/finish/find_row_locked_jobs.sql."""
     return fetch_values(connection, "finish/find_row_locked_jobs", {"ids": list(ids)})
 
 
@@ -303,24 +281,9 @@ def renew_leases(
     stalled: Collection[FenceToken] = (),
     now: datetime | None = None,
 ) -> list[Renewal]:
-    """Extend leases. See sql/finish/renew_leases.sql.
-
-    Args:
-        connection: to the tables.
-        attempts: of the worker.
-        worker_id: their owner.
-        lease: from now.
-        stalled: attempts whose leases are left to expire.
-        now: null for the server's clock.
-    """
-    params = {
-        "ids": [job_id for job_id, _ in attempts],
-        "fence_tokens": [fence_token for _, fence_token in attempts],
-        "extends": [fence_token not in stalled for _, fence_token in attempts],
-        "worker_id": worker_id,
-        "lease": lease,
-        "now": now,
-    }
+    """Extend leases, except ``stalled`` ones, which expire. See sql/finish/renew_leases.sql."""
+    extends = [fence_token not in stalled for _, fence_token in attempts]
+    params = _fence_params(attempts, worker_id) | {"extends": extends, "lease": lease, "now": now}
     return fetch_rows(connection, "finish/renew_leases", params, Renewal)
 
 
@@ -330,13 +293,8 @@ def report_progress(
     *,
     worker_id: WorkerId,
 ) -> list[FenceToken]:
-    """Store the progress of handlers, JSON text. See sql/finish/report_progress.sql."""
-    params = {
-        "ids": [job_id for job_id, _ in progress],
-        "fence_tokens": [fence_token for _, fence_token in progress],
-        "progress": list(progress.values()),
-        "worker_id": worker_id,
-    }
+    """Store the progress of handlers, given as JSON text. See sql/finish/report_progress.sql."""
+    params = _fence_params(progress, worker_id) | {"progress": list(progress.values())}
     return fetch_values(connection, "finish/report_progress", params)
 
 
@@ -347,9 +305,5 @@ def check_leases(
     worker_id: WorkerId,
 ) -> list[Renewal]:
     """Return the attempts that are lost or cancelled. See sql/finish/check_leases.sql."""
-    params = {
-        "ids": [job_id for job_id, _ in attempts],
-        "fence_tokens": [fence_token for _, fence_token in attempts],
-        "worker_id": worker_id,
-    }
+    params = _fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/check_leases", params, Renewal)

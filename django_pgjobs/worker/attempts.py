@@ -1,4 +1,4 @@
-"""Attempts in hand: every job in flight in a worker, from claim to written outcome."""
+"""Attempts in flight: the jobs that a worker holds, from their claim to their recorded outcome."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..store.claim import ClaimedJob
 from ..store.execute import FenceToken, JobId, WorkerId
 from .capacity import Load
 
-#: A job that was in flight in so many lost processes is a suspect; see reap_leases.sql.
+#: A job that was in flight in this many lost processes is a suspect. See reap_leases.sql.
 SUSPECT_AFTER: Final = 2
 
 
@@ -23,17 +23,15 @@ class Attempt:
     """One execution of a claimed job.
 
     Attributes:
-        job: as it was claimed.
-        context: what the handler sees.
-        pool: name of the pool that runs it.
-        chunk: the attempts that run in one call of their handler, this one among them; empty for
-            one that runs by itself. The first of them stands for all in the pool.
-        is_lost: the lease is lost; its outcome will be refused.
-        has_begun: its handler may have been called.
-        has_ended: an outcome has been submitted; only the first one counts.
-        seconds: that the handler took; None if it has not begun, or not ended.
-        lacks_memory: the handler has ended with a MemoryError.
-        has_successor: its place under a cap is taken already: see finish/handover.py.
+        pool: The name of the pool that runs it.
+        chunk: The attempts that share one handler call, including this one, or empty if it runs
+            alone. The first one represents all of them in the pool.
+        is_lost: The lease is lost, so the database will reject the outcome.
+        has_begun: The handler may have been called.
+        has_ended: An outcome has been submitted. Only the first one counts.
+        seconds: The handler's run time, or None until it returns.
+        lacks_memory: The handler raised MemoryError.
+        has_successor: Another job has taken its slot under a tenant cap. See finish/handover.py.
     """
 
     job: ClaimedJob
@@ -48,32 +46,32 @@ class Attempt:
     has_successor: bool = False
 
     def begin(self) -> bool:
-        """Note that the handler is about to be called; return False if it is too late for that.
+        """Note that the handler is about to be called. Return False if it is too late to call it.
 
-        The finisher sets ``has_ended`` before it reads ``has_begun``, and this does the reverse,
-        so a handler never runs after its attempt was released as not started.
+        The finisher sets ``has_ended`` and then reads ``has_begun``. This does the reverse, so a
+        handler never runs after its job was requeued as not started.
         """
         self.has_begun = True
         return not self.has_ended
 
     @property
     def key(self) -> tuple[JobId, FenceToken]:
-        """The job's id and fence token: the fence in every statement about this attempt."""
+        """The job ID and the fencing token, which every statement about this attempt checks."""
         return self.job.id, self.job.fence_token
 
     @property
     def together(self) -> Sequence[Attempt]:
-        """The attempts that end with this one's handler call."""
+        """The attempts whose outcome this handler call decides."""
         return self.chunk or (self,)
 
     @property
-    def takes_place(self) -> bool:
-        """False when it runs in the call of another attempt, and so takes no place of its own."""
+    def takes_slot(self) -> bool:
+        """False if the attempt runs in another attempt's handler call, and so needs no slot."""
         return not self.chunk or self.chunk[0] is self
 
     @property
     def is_suspect(self) -> bool:
-        """True when the job may be a poison pill: it runs in a child process, alone."""
+        """True if the job may be a poison pill. A suspect runs alone in a child process."""
         return self.job.losses >= SUSPECT_AFTER
 
 
@@ -84,14 +82,7 @@ def context_of(
     *,
     is_chunked: bool = False,
 ) -> JobContext:
-    """Return the context that the handler of a claimed job receives.
-
-    Args:
-        job: as it was claimed.
-        worker_id: of the worker.
-        stopping: set when the worker stops.
-        is_chunked: the handler takes many jobs at once.
-    """
+    """Return the context that the job's handler receives."""
     kind = ChunkedJob if is_chunked else JobContext
     return kind(
         id=job.id,
@@ -111,17 +102,12 @@ def context_of(
     )
 
 
-class AttemptsInHand:
+class AttemptsInFlight:
     """The attempts that count against a worker's capacity and whose leases it renews. Thread-safe.
 
-    Also where the claimer waits: for room, or to be woken.
-
-    Keyed by fence token: after a lost lease the same job may be claimed again by this
-    very worker while the first handler still runs.
-
-    Args:
-        loads: of the pools, by name; they count the attempts in hand.
-        changed: guards the loads; shared by all that count in them. None for one of its own.
+    Attempts are keyed by fencing token, because after a lost lease the same worker may claim a job
+    again while its first handler is still running. The claimer also waits here, for room or for a
+    wake-up. Feeds that share ``loads`` must also share ``changed``, the condition guarding them.
     """
 
     def __init__(
@@ -135,7 +121,7 @@ class AttemptsInHand:
         self._is_woken = False
 
     def add(self, attempts: Sequence[Attempt]) -> None:
-        """Add attempts that were claimed."""
+        """Add newly claimed attempts."""
         with self._changed:
             for attempt in attempts:
                 self._attempts[attempt.job.fence_token] = attempt
@@ -143,14 +129,14 @@ class AttemptsInHand:
                 self._loads[pool].add(jobs)
 
     def remove(self, attempts: Iterable[Attempt]) -> None:
-        """Remove attempts whose outcome is written or refused."""
+        """Remove attempts whose outcome has been recorded or rejected."""
         with self._changed:
             gone = [
                 attempt
                 for attempt in attempts
                 if self._attempts.pop(attempt.job.fence_token, None) is not None
             ]
-            # Before they are forgotten: those that were set aside have freed theirs already.
+            # In this order: attempts that were set aside must not free their slots twice.
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
             self.note_below_caps(
@@ -158,7 +144,7 @@ class AttemptsInHand:
             )
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
-        """Note that some capped tenants have a free slot."""
+        """Note that these capped tenants have a free slot."""
         if tenant_ids:
             with self._changed:
                 self._below_caps |= tenant_ids
@@ -166,22 +152,21 @@ class AttemptsInHand:
 
     @property
     def below_caps(self) -> frozenset[int]:
-        """Capped tenants with a freed place; reading does not clear them."""
+        """The capped tenants that have had a slot freed since ``take_below_caps``."""
         with self._changed:
             return frozenset(self._below_caps)
 
     def take_below_caps(self) -> set[int]:
-        """Return the capped tenants of which an attempt has ended since the last call."""
+        """Return ``below_caps`` and clear it."""
         with self._changed:
             tenants, self._below_caps = self._below_caps, set()
             return tenants
 
     def set_aside(self, attempts: Iterable[Attempt]) -> None:
-        """Free the capacity of attempts whose outcome cannot be written for now.
+        """Free the slots of attempts whose outcome cannot be recorded yet.
 
-        They stay in hand until they are written. While a row is locked its lease cannot be
-        renewed, but the reaper cannot end it either. Attempts that were released before they were
-        in hand have no capacity to free.
+        They stay in flight until it is. While a job's row is locked its lease cannot be renewed,
+        but the reaper cannot expire it either. Attempts that were never added are ignored.
         """
         with self._changed:
             attempts = [one for one in attempts if one.job.fence_token in self._attempts]
@@ -195,12 +180,12 @@ class AttemptsInHand:
         self._changed.notify_all()
 
     def all(self) -> list[Attempt]:
-        """Return the attempts in hand."""
+        """Return the attempts in flight."""
         with self._changed:
             return list(self._attempts.values())
 
     def tokens(self) -> list[FenceToken]:
-        """Return the fence tokens of the attempts in hand."""
+        """Return the fencing tokens of the attempts in flight."""
         with self._changed:
             return list(self._attempts)
 
@@ -211,11 +196,9 @@ class AttemptsInHand:
             self._changed.notify_all()
 
     def wait_for(self, condition: Callable[[], bool], *, timeout: float) -> bool:
-        """Wait until ``condition`` holds or ``wake_claimer`` is called; return whether it holds.
+        """Wait until ``condition`` holds or ``wake_claimer`` is called. Return whether it holds.
 
-        Args:
-            condition: checked whenever attempts were removed or set aside.
-            timeout: seconds.
+        The condition is checked whenever attempts are removed or set aside.
         """
         with self._changed:
             self._changed.wait_for(lambda: self._is_woken or condition(), timeout)
@@ -223,11 +206,7 @@ class AttemptsInHand:
             return condition()
 
     def wait_until_none(self, *, timeout: float) -> bool:
-        """Wait until nothing is in hand; return whether that is so.
-
-        Args:
-            timeout: seconds.
-        """
+        """Wait until nothing is in flight. Return False after ``timeout`` seconds."""
         with self._changed:
             return self._changed.wait_for(lambda: not self._attempts, timeout)
 
@@ -236,4 +215,4 @@ class AttemptsInHand:
 
 
 def _counts(attempts: Iterable[Attempt]) -> ItemsView[str, int]:
-    return Counter([one.pool for one in attempts if not one.chunk or one.takes_place]).items()
+    return Counter([one.pool for one in attempts if not one.chunk or one.takes_slot]).items()

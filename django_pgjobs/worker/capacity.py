@@ -1,4 +1,4 @@
-"""Prefetch: how many jobs a worker claims ahead, for each pool and so from each queue."""
+"""Capacity and prefetch: how many jobs a worker claims for each pool, and from each queue."""
 
 from __future__ import annotations
 
@@ -9,31 +9,27 @@ from dataclasses import dataclass, field
 from time import monotonic
 from typing import Final
 
-#: Seconds of work to have in hand beyond what is running: enough to bridge a claim, too
-#: little to hold back jobs that another worker could run.
-AHEAD: Final = 0.075
+#: Seconds of work to prefetch beyond the running jobs. Enough to cover the time a claim takes, but
+#: too little to hold back jobs that another worker could run.
+PREFETCH_SECONDS: Final = 0.075
 
-#: Seconds that prefetched jobs may wait behind handlers that take longer than expected; then they
-#: are released, for another worker to run. Long, compared with AHEAD: on a busy machine every job
-#: takes longer now and then.
-WAIT_AT_MOST: Final = 1.0
+#: Seconds that prefetched jobs may wait behind slow handlers before they are requeued for another
+#: worker. Much longer than PREFETCH_SECONDS, because on a busy machine any job can be slow.
+MAX_PREFETCH_WAIT: Final = 1.0
 
-#: Weight of the newest run in the average.
+#: Weight of the newest run in the moving average.
 _NEWEST: Final = 0.05
 
-#: Most jobs in hand, whatever their speed.
-MOST_IN_HAND: Final = 2_000
+#: Prefetching never raises the number of jobs in flight above this.
+MAX_IN_FLIGHT: Final = 2_000
 
-#: Seconds after which a claimer that does not move loses its turn: its server may be gone. Longer
-#: than one that waits takes between two looks.
+#: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
+#: than the interval at which a waiting claimer asks for its turn.
 TURN_AT_MOST: Final = 0.75
 
 
 class RunTime:
-    """Moving average of the handlers' run times.
-
-    Written without a lock: a lost update of an average does no harm.
-    """
+    """Moving average of handler run times. Not locked, because a lost update does no harm."""
 
     def __init__(self) -> None:
         self.seconds: float | None = None
@@ -50,29 +46,24 @@ class RunTime:
         self.seconds = max(self.seconds or 0.0, seconds)
 
 
-def jobs_in_hand(concurrency: int, seconds: float | None) -> int:
-    """Return how many jobs a worker should have in hand, running ones included.
+def prefetch_target(concurrency: int, seconds: float | None) -> int:
+    """Return how many jobs to have in flight, including running ones, at this average run time.
 
-    Args:
-        concurrency: how many it runs at a time.
-        seconds: average run time, or None while it is unknown. Nothing is claimed ahead then, nor
-            of jobs so long that those behind them would be released again.
+    Nothing is prefetched while the run time is unknown, or if it is so long that prefetched jobs
+    would only be requeued.
     """
-    if seconds is None or seconds >= WAIT_AT_MOST:
+    if seconds is None or seconds >= MAX_PREFETCH_WAIT:
         return concurrency
-    ahead = concurrency * AHEAD / max(seconds, 1e-6)
-    return int(min(concurrency + ahead, max(MOST_IN_HAND, concurrency)))
+    ahead = concurrency * PREFETCH_SECONDS / max(seconds, 1e-6)
+    return int(min(concurrency + ahead, max(MAX_IN_FLIGHT, concurrency)))
 
 
 @dataclass(slots=True)
 class Load:
-    """The load of one pool: its size, its jobs in hand, and how long they take.
+    """The load of one pool with ``size`` slots.
 
-    Attributes:
-        size: handlers that run at a time.
-        run_time: how long they take.
-        in_flight: jobs claimed for it whose outcome is not written yet.
-        moved_at: when a job last began at once, or ended.
+    ``in_flight`` counts its jobs whose outcome is not recorded yet. ``moved_at`` is when a job
+    last started without waiting, or finished.
     """
 
     size: int
@@ -81,52 +72,46 @@ class Load:
     moved_at: float = 0.0
 
     def add(self, jobs: int) -> None:
-        """Count jobs that were claimed."""
+        """Count newly claimed jobs."""
         if self.in_flight < self.size:
             self.moved_at = monotonic()
         self.in_flight += jobs
 
     def remove(self, jobs: int) -> None:
-        """Free the places of jobs that have ended, even if their outcome waits for a lock."""
+        """Free the slots of finished jobs, even if their outcome is waiting for a lock."""
         self.in_flight -= jobs
         self.moved_at = monotonic()
 
     @property
     def free(self) -> int:
-        """How many more jobs could begin at once."""
+        """How many more jobs could start right away."""
         return max(0, self.size - self.in_flight)
 
     @property
     def room(self) -> int:
-        """How many more jobs to claim: none until half of the prefetch is used up.
+        """How many more jobs to claim. Zero until half of the prefetched jobs are used up.
 
-        So fast jobs are claimed many at a time. Where nothing has moved in a full pool for longer
-        than all prefetched jobs should take, the average is wrong: nothing more is claimed ahead.
+        That way fast jobs are claimed in batches. If a full pool makes no progress for longer than
+        all its prefetched jobs should take, the average is wrong, and prefetching stops.
         """
-        if self.in_flight >= self.size and monotonic() - self.moved_at > AHEAD:
+        if self.in_flight >= self.size and monotonic() - self.moved_at > PREFETCH_SECONDS:
             return 0
-        wanted = jobs_in_hand(self.size, self.run_time.seconds)
+        wanted = prefetch_target(self.size, self.run_time.seconds)
         refill_below = max(1, wanted - max(0, (wanted - self.size) // 2))
         return wanted - self.in_flight if self.in_flight < refill_below else 0
 
     @property
-    def is_ahead(self) -> bool:
-        """True when some jobs in hand have to wait for others."""
+    def has_prefetched(self) -> bool:
+        """True if some jobs in flight are waiting for a slot."""
         return self.in_flight > self.size
 
 
 class Capacity:
     """The loads of all pools, and the pools that run the jobs of each queue.
 
-    A claim takes from one queue and cannot choose among its jobs. So a queue has room only when
-    every pool that runs its jobs has: else jobs that another worker could run would wait here.
-
-    Args:
-        sizes: handlers that run at a time, of each pool.
-        pools_of_queues: pairs of a queue and a pool that runs jobs of it.
-
-    Attributes:
-        is_draining: an operator wants the worker to claim nothing more: no queue has room.
+    A claim takes from one queue and cannot choose among its jobs. So a queue has room only if
+    every pool that runs its jobs does. Otherwise jobs that another worker could run would wait
+    here. While an operator has drained the worker (``is_draining``), no queue has room.
     """
 
     def __init__(
@@ -138,13 +123,13 @@ class Capacity:
         for queue, pool in pools_of_queues:
             if pool in self.loads:
                 self._pools[queue].add(pool)
-        # A pool that no declared job uses must not hold up the others.
+        # A pool that no declared job uses must not hold back the others.
         self._declared = set().union(*self._pools.values()) or set(self.loads)
 
     @property
-    def is_ahead(self) -> bool:
-        """True when some jobs in hand have to wait for others."""
-        return any(load.is_ahead for load in self.loads.values())
+    def has_prefetched(self) -> bool:
+        """True if some jobs in flight are waiting for a slot."""
+        return any(load.has_prefetched for load in self.loads.values())
 
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``."""
@@ -153,7 +138,7 @@ class Capacity:
         return min((load.room for load in self._loads_of(queue)), default=0)
 
     def free(self, queue: str) -> int:
-        """Return how many jobs of ``queue`` could begin at once."""
+        """Return how many jobs of ``queue`` could start right away."""
         if self.is_draining:
             return 0
         return min((load.free for load in self._loads_of(queue)), default=0)
@@ -165,22 +150,18 @@ class Capacity:
         return {"all": taken + free, "free": free}
 
     def _loads_of(self, queue: str) -> Iterator[Load]:
-        # A queue that no declaration names may hold jobs for any pool.
+        # An undeclared queue can hold jobs for any pool.
         return (self.loads[pool] for pool in self._pools.get(queue) or self._declared)
 
 
 class Turns:
     """Round robin and work stealing: which shard's claimer gets the room in the pools.
 
-    One claims at a time, so that no two claim for the same place. A claimer stands in line from
-    when it asks until it finds its shard empty, and goes to the end after each claim.
+    Only one claimer claims at a time, so that two never claim for the same slot. A claimer stays
+    in line until it finds its shard empty, and goes to the back after each claim. The shards in
+    ``last`` are the ones to steal from: they get a turn only when no other shard is ready.
 
-    Args:
-        last: shards that get a turn only while no other stands in line: those to steal from.
-        clock: monotonic, in seconds.
-
-    Attributes:
-        changed: notified when a turn ends. The loads have the same, so that one wait serves both.
+    ``changed`` is notified when a turn ends. It also guards the loads, so one wait serves both.
     """
 
     def __init__(self, last: Collection[str] = (), clock: Callable[[], float] = monotonic) -> None:
@@ -191,7 +172,7 @@ class Turns:
         self._claiming: str | None = None
 
     def take(self, shard: str, has_room: Callable[[], bool]) -> bool:
-        """Stand in line; return True when there is room for a shard's jobs and it is its turn."""
+        """Join the line. Return True if it is this shard's turn and there is room for its jobs."""
         with self.changed:
             now = self._clock()
             self._line[shard] = (has_room, now)
@@ -206,12 +187,12 @@ class Turns:
             return is_next
 
     def end(self, shard: str, *, wants_more: bool) -> None:
-        """End a shard's turn, if it has one; go to the end of the line, or leave it."""
+        """End the shard's turn, if it has one, and move it to the back of the line or drop it."""
         with self.changed:
-            place = self._line.pop(shard, None)
+            entry = self._line.pop(shard, None)
             if self._claiming == shard:
                 self._claiming = None
             if self._line:
                 self.changed.notify_all()
-            if place and wants_more:
-                self._line[shard] = place
+            if entry and wants_more:
+                self._line[shard] = entry

@@ -1,8 +1,7 @@
-"""Feed: the threads that connect a worker to one database, around its attempts in hand.
+"""Feed: the threads that connect a worker to one database.
 
-Claimer, finisher, heartbeat and listener, each with a connection of its own. A worker has one
-feed, or one for each shard that it serves. They fill the same pools, and none waits for another's
-server.
+A feed has a claimer, a finisher, a heartbeat and a listener, each with its own connection. A
+worker has one feed per shard. All feeds fill the same pools, and none waits for another's server.
 """
 
 from __future__ import annotations
@@ -23,13 +22,19 @@ from ..store.claim import ClaimedJob
 from ..store.connections.sessions import Session, SessionOptions
 from ..store.execute import WorkerId
 from ..store.finish import AttemptOutcome
-from .attempts import Attempt, AttemptsInHand, context_of
+from .attempts import Attempt, AttemptsInFlight, context_of
 from .capacity import Capacity, Turns
 from .claim.admission import Admission
+from .claim.caps import CapSlots
+from .claim.chores import Chores, WorkFinder
 from .claim.chunks import Chunks
 from .claim.claimer import Claimer
-from .claim.idleness import Listener
+from .claim.context import ClaimContext
+from .claim.fetcher import Fetcher
+from .claim.idleness import Listener, Sleeper
+from .claim.orphans import OrphanedClaims
 from .claim.queue_order import DEFAULT_WEIGHT, QueueOrder, undeclared
+from .claim.tenant_walk import TenantWalker
 from .finish.finisher import Finisher
 from .finish.heartbeat import Heartbeat
 from .finish.measurements import Measurements
@@ -40,31 +45,23 @@ from .unblocker import Unblocker
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: The heartbeat waits for a response up to a third of the lease, but at least this long: the
-#: server may be slow.
+#: The heartbeat waits a third of the lease for a response, but at least this long.
 _HEARTBEAT_TIMEOUT: Final = timedelta(seconds=5)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class FeedDependencies:
-    """The parts of a worker that all its feeds use.
+    """The parts of a worker that all of its feeds share.
 
     Attributes:
-        id: of the worker.
-        options: of the worker.
-        concurrency: handlers that all its pools run at a time.
-        routing: which pool runs a job.
-        capacity: how many jobs there is room for.
-        turns: which feed gets that room.
-        stopping: set when nothing more is to be claimed.
-        random: source of jitter.
-        submit: hands attempts to the pools.
-        interrupt: stops the handler of an attempt that is lost or cancelled.
-        release: gives attempts back, unspent.
-        release_stalled: does so with those that wait in a pool for too long.
-        on_drain: called with whether an operator wants the worker to claim nothing more.
-        on_empty: called when a database has no job left that could run now.
-        on_isolation: called while a database has not been reached for longer than a lease.
+        concurrency: The total number of slots in the worker's pools.
+        submit: Hands attempts to the pools.
+        interrupt: Stops the handler of a lost or cancelled attempt.
+        release: Requeues attempts without counting them.
+        release_stalled: Requeues the attempts that have waited too long in a pool.
+        on_drain: Receives whether an operator has drained the worker.
+        on_empty: Called when a database has no job left that could run now.
+        on_isolation: Called while a database has been unreachable for longer than a lease.
     """
 
     id: WorkerId
@@ -85,13 +82,7 @@ class FeedDependencies:
 
 
 class Feed:
-    """Claims the jobs of one database for a worker, keeps their leases, writes their outcomes.
-
-    Args:
-        settings: with that database.
-        registry: the definitions that the worker can run.
-        worker: what it shares with other feeds.
-    """
+    """Claims jobs from ``settings.database``, renews their leases, and records their outcomes."""
 
     def __init__(
         self, settings: PgJobsSettings, registry: Registry, worker: FeedDependencies
@@ -102,7 +93,7 @@ class Feed:
         self._measurements = Measurements()
         self._chunks = Chunks(registry, worker.id, settings.lease_duration)
         self._ended: set[Attempt] = set()
-        self.in_flight = AttemptsInHand(worker.capacity.loads, worker.turns.changed)
+        self.in_flight = AttemptsInFlight(worker.capacity.loads, worker.turns.changed)
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
@@ -121,14 +112,14 @@ class Feed:
         self.claimer.start()
 
     def stop_listening(self) -> None:
-        """End the listener, if there is one."""
+        """Stop the listener, if it was started."""
         if self._settings.listen:
             self._listener.stop()
 
     def set_aside_unwritten(self) -> None:
-        """Free the places of outcomes that were unwritten at the last call, too.
+        """Free the slots of outcomes that are still unrecorded since the previous call.
 
-        Else a server that is down would keep the pools from the jobs of all others.
+        Otherwise one shard's outage would fill the pools and starve all other shards.
         """
         ended = {attempt for attempt in self.in_flight.all() if attempt.has_ended}
         if unwritten := ended & self._ended:
@@ -211,27 +202,55 @@ class Feed:
         )
 
     def _new_claimer(self) -> Claimer:
-        return Claimer(
+        worker, settings = self._worker, self._settings
+        context = ClaimContext(
             session=self._new_session("claim"),
-            worker_id=self._worker.id,
-            settings=self._settings,
+            worker_id=worker.id,
+            settings=settings,
             order=self.order,
-            discovers_queues=self._worker.options.queues is None,
-            capacity=self._worker.capacity,
             in_flight=self.in_flight,
-            turns=self._worker.turns,
-            admission=self.admission,
+            capacity=worker.capacity,
+            turns=worker.turns,
+            stopping=worker.stopping,
+            random=worker.random,
+        )
+        finder = WorkFinder(context=context, discovers_queues=worker.options.queues is None)
+        on_empty = partial(worker.on_empty, self) if worker.options.until_empty else None
+        fetcher, chores = self._new_fetcher(context), self._new_chores(context)
+        return Claimer(context, fetcher, finder, chores, on_empty)
+
+    def _new_fetcher(self, context: ClaimContext) -> Fetcher:
+        walker = TenantWalker(
+            order=self.order,
+            worker_id=context.worker_id,
+            lease=self._settings.lease_duration,
+            default_weight=self._settings.default_quota_weight,
+            random=context.random,
+        )
+        return Fetcher(
+            context=context,
+            walker=walker,
             chunks=self._chunks,
-            handover=self.finisher.handover,
-            begin=self._begin,
-            release_stalled=self._worker.release_stalled,
-            tally=self.tally,
+            admission=self.admission,
+            caps=CapSlots(context, self.finisher.handover, walker),
+            sleeper=Sleeper(context),
             measurements=self._measurements,
-            stopping=self._worker.stopping,
-            on_empty=partial(self._worker.on_empty, self)
-            if self._worker.options.until_empty
-            else None,
-            random=self._worker.random,
+            start=self._start_jobs,
+        )
+
+    def _new_chores(self, context: ClaimContext) -> Chores:
+        orphans = OrphanedClaims(
+            worker_id=context.worker_id,
+            backoff_base=self._settings.backoff_base,
+            backoff_cap=self._settings.backoff_cap,
+            statement_timeout=self._settings.statement_timeout,
+        )
+        return Chores(
+            context=context,
+            orphans=orphans,
+            tally=self.tally,
+            admission=self.admission,
+            release_stalled=self._worker.release_stalled,
         )
 
     def _new_session(self, purpose: str, longest_response: timedelta | None = None) -> Session:
@@ -242,18 +261,18 @@ class Feed:
         )
 
     def _prefer(self, queue: str) -> int:
-        """Claim from a queue next; return how many of its jobs could begin at once."""
+        """Claim from ``queue`` next. Return how many of its jobs could start right away."""
         if self._worker.stopping.is_set() or queue not in self.order:
             return 0
         self.claimer.prefer(queue)
         return self._worker.capacity.free(queue)
 
-    def _begin(self, jobs: list[ClaimedJob]) -> None:
+    def _start_jobs(self, jobs: list[ClaimedJob]) -> None:
         attempts = self._attempts_of(jobs)
         self._chunks.form(attempts)
-        # In hand before they run: a job that waits for a slot needs its lease renewed too.
+        # In flight before they run: a job that is waiting for a slot also needs its lease renewed.
         self.in_flight.add(attempts)
-        self._worker.submit([attempt for attempt in attempts if attempt.takes_place])
+        self._worker.submit([attempt for attempt in attempts if attempt.takes_slot])
 
     def _attempts_of(self, jobs: list[ClaimedJob]) -> list[Attempt]:
         if self._settings.shards:
@@ -275,20 +294,16 @@ class Feed:
 
 
 class Finishers:
-    """Hands each outcome to the finisher of its job's shard.
-
-    Args:
-        feeds: by the aliases of their shards.
-    """
+    """Routes each outcome to the finisher of its job's shard. ``feeds`` is keyed by alias."""
 
     def __init__(self, feeds: Mapping[str, Feed]) -> None:
         self._feeds = feeds
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Queue an outcome for writing."""
+        """Queue an outcome to be recorded."""
         self._feeds[attempt.context.database].finisher.submit(attempt, outcome)
 
     def submit_all(self, ended: Iterable[tuple[Attempt, AttemptOutcome]]) -> None:
-        """Queue outcomes for writing."""
+        """Queue several outcomes to be recorded."""
         for attempt, outcome in ended:
             self.submit(attempt, outcome)

@@ -1,4 +1,4 @@
-"""Worker options: queues, concurrency, pools; and the number of connections they need."""
+"""Worker options: queues, concurrency and pools, and the number of connections they need."""
 
 from __future__ import annotations
 
@@ -12,26 +12,24 @@ from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
 from .pools.pool import pools_wanted
 
-#: Connections of claimer, finisher and heartbeat. A listener has one more.
+#: The connections of the claimer, finisher and heartbeat. The listener adds one.
 _OWN: Final = 3
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class WorkerOptions:
-    """Options of one worker process.
+    """The options of one worker process.
 
     Attributes:
-        queues: weight of each queue to serve; None for every queue there is.
-        is_strict: serve the queues strictly in the order given.
-        concurrency: handlers to run at a time in threads.
-        async_concurrency: handlers to run at a time in the event loop.
-        settings: of the project.
-        pool: of handlers defined with ``def`` that declare none.
-        process_concurrency: handlers to run at a time in processes; None for the number of
-            processors.
-        until_empty: stop when no job is left that could run now.
-        shards: aliases of those to serve; none for all.
-        steals: take jobs of the other shards, too, while these have none.
+        queues: The weight of each queue to serve, or None to serve all queues.
+        is_strict: Serve the queues strictly in the given order.
+        concurrency: The size of the thread pool.
+        async_concurrency: The number of handlers that run concurrently in the event loop.
+        pool: The pool for synchronous handlers that do not declare one.
+        process_concurrency: The size of the process pool. Defaults to the number of CPUs.
+        until_empty: Stop when no job is left that could run now.
+        shards: The aliases of the shards to serve. Defaults to all.
+        steals: Also take jobs from other shards while these have none.
     """
 
     queues: Mapping[str, int] | None
@@ -47,12 +45,12 @@ class WorkerOptions:
 
     @property
     def stolen_from(self) -> list[str]:
-        """Aliases of the shards that get only the places which its own leave."""
+        """The aliases of the shards that only get the slots the worker's own leave unused."""
         return [alias for alias in get_shards() if self.steals and alias not in self.shards]
 
     @property
     def served(self) -> list[PgJobsSettings]:
-        """The settings, once with each database from which it claims."""
+        """One copy of the settings for each database that the worker claims from."""
         if not self.settings.shards:
             return [self.settings]
         shards = get_shards()
@@ -67,26 +65,21 @@ class WorkerOptions:
 
     @property
     def sizes(self) -> dict[str, int]:
-        """Handlers to run at a time, of each pool."""
+        """The concurrency of each pool."""
         return {
             THREADS: self.concurrency,
             ASYNC: self.async_concurrency,
             PROCESSES: self.process_concurrency
             or self.settings.process_concurrency
-            or available_processors(),
+            or available_cpus(),
         }
 
 
 def connections_needed(options: WorkerOptions, registry: Registry, *, maintains: bool) -> int:
-    """Return how many connections a worker has at most.
+    """Return the maximum number of connections that a worker opens.
 
-    Its own are always open; each thread or process that runs handlers may have one of Django's, if
-    handlers use one database. See docs/how-to/run-in-production.md.
-
-    Args:
-        options: of the worker.
-        registry: the definitions it runs.
-        maintains: maintenance runs in its process.
+    Its own are always open, including one for maintenance if it ``maintains``. Each handler thread
+    or process may add a Django connection, assuming that handlers use one database.
     """
     users = {
         THREADS: options.sizes[THREADS],
@@ -98,8 +91,8 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     return own + sum(users[pool] for pool in wanted)
 
 
-def available_processors() -> int:
-    """Return how many processors this process may use."""
+def available_cpus() -> int:
+    """Return how many CPUs this process may use."""
     if hasattr(os, "sched_getaffinity"):
         return len(os.sched_getaffinity(0))
     return os.cpu_count() or 1

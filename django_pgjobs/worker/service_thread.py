@@ -1,8 +1,7 @@
-"""Service thread: the loop that claimer, finisher, heartbeat and listener have in common.
+"""Service thread: the loop shared by the claimer, finisher, heartbeat and listener.
 
-Each is a thread that takes one step after another on a database session of its own. The loop adds
-what all of them need: back-off while the database fails, a progress counter for the watchdog, and
-the end of the session.
+Each of them repeats a step on its own database session. The loop adds backoff during database
+outages and a progress counter for the watchdog, and closes the session at the end.
 """
 
 from __future__ import annotations
@@ -24,18 +23,10 @@ logger = logging.getLogger("django_pgjobs.worker")
 
 
 class ServiceThread:
-    """A thread that takes steps until it is stopped.
+    """A thread that repeats ``_step`` until ``stopping`` is set.
 
-    A step that raises a database error is taken again after a pause, so it must be safe to repeat.
-    Any other error ends the thread, and with it the worker.
-
-    Args:
-        name: of the thread.
-        session: its database connection; closed at the end.
-        complaint: what to log when a step fails.
-        random: source of jitter.
-        stopping: ends the loop when set; None for an event of its own.
-        longest_pause: between two tries, in seconds.
+    After a database error it logs ``failure_message``, pauses for up to ``longest_pause`` seconds
+    and retries, so a step must be safe to repeat. Any other error stops the worker.
     """
 
     def __init__(
@@ -43,7 +34,7 @@ class ServiceThread:
         name: str,
         *,
         session: Session,
-        complaint: str,
+        failure_message: str,
         random: Random,
         stopping: threading.Event | None = None,
         longest_pause: float = LONGEST_PAUSE,
@@ -52,7 +43,9 @@ class ServiceThread:
         self._stopping: Final = stopping or threading.Event()
         self._random = random
         self._outage = Outage(
-            f"{complaint} (shard {session.alias})" if get_settings().shards else complaint
+            f"{failure_message} (shard {session.alias})"
+            if get_settings().shards
+            else failure_message
         )
         self._longest_pause = longest_pause
         self._steps = 0
@@ -68,12 +61,12 @@ class ServiceThread:
         self._thread.join(timeout)
 
     def stop(self, *, timeout: float) -> None:
-        """End the loop after the current step; wait up to ``timeout`` seconds for that."""
+        """Stop after the current step, and wait up to ``timeout`` seconds for that."""
         self._stopping.set()
         self._thread.join(timeout)
 
     def take_step(self) -> None:
-        """Take one step in the calling thread, which is not started. Errors come out."""
+        """Run one step in the calling thread, without starting the thread or catching errors."""
         self._step()
 
     def stall_detector(self, limit: timedelta) -> StallDetector:
@@ -81,25 +74,25 @@ class ServiceThread:
         return StallDetector(self._thread, lambda: self._progress, limit)
 
     def _step(self) -> None:
-        """Do the next piece of work, or wait for one."""
+        """Do the next piece of work, or wait for it."""
         raise NotImplementedError
 
     def _after_step(self) -> None:
-        """React to a step that ended without a database error."""
+        """Run after a step that raised no database error."""
 
     def _after_error(self) -> None:
-        """React to a database error, before the pause that follows it."""
+        """Run after a database error, before the pause."""
 
     def _before_end(self) -> None:
         """Clean up after the loop has ended. A database error is logged."""
 
     def _note_progress(self) -> None:
-        """Note for the watchdog that the thread makes progress."""
+        """Tell the watchdog that the thread is making progress."""
         self._steps += 1
         self._progress = self._steps
 
     def _note_waiting(self) -> None:
-        """Note for the watchdog that the thread waits for work, which may take any time."""
+        """Tell the watchdog that the thread is waiting for work, which can take any time."""
         self._progress = None
 
     def _run(self) -> None:
@@ -118,5 +111,5 @@ class ServiceThread:
         try:
             self._before_end()
         except psycopg.Error as error:
-            logger.warning("%s: last step failed: %s", self._thread.name, describe(error))
+            logger.warning("%s: cleanup failed: %s", self._thread.name, describe(error))
         self._session.close()

@@ -1,4 +1,4 @@
-"""Supervisor: run several worker processes, and restart those that end.
+"""Supervisor: run several worker processes, and restart any that exit.
 
 ::
 
@@ -7,8 +7,8 @@
                ──lifeline──> …
 
 A lifeline is a pipe on which nothing is ever sent. When the supervisor closes it, or dies, each
-worker reads end of file and drains. So workers stop in one way, whichever process gets the signal,
-and a signal that reaches supervisor and workers alike is no second signal to any of them.
+worker reads EOF and shuts down gracefully. So workers stop the same way whichever process gets the
+signal, and a signal sent to the whole process group does not reach a worker as a second signal.
 """
 
 from __future__ import annotations
@@ -30,32 +30,25 @@ from .outages import pause_before_restart
 
 logger = logging.getLogger("django_pgjobs.supervisor")
 
-#: A worker that has lived for so many seconds is restarted without a pause.
+#: A worker that has run for this many seconds is restarted without a pause.
 HEALTHY_AFTER: Final = 60.0
 
-#: Starts worker number n, which drains when the descriptor reads end of file.
+#: Starts a worker, given its number and the file descriptor of its lifeline.
 Start = Callable[[int, int], "subprocess.Popen[bytes]"]
 
 
 @dataclass(frozen=True, slots=True, eq=False)
 class WorkerProcess:
-    """One worker process, from its start to its end."""
+    """One worker process, from start to exit."""
 
     number: int
     popen: subprocess.Popen[bytes]
     lifeline: FileIO
-    began_at: float = field(default_factory=monotonic)
+    started_at: float = field(default_factory=monotonic)
 
 
 class Supervisor:
-    """Starts worker processes and restarts them with back-off.
-
-    Args:
-        count: how many workers.
-        start: starts one.
-        stop_timeout: how long stopping workers may take before they are killed.
-        random: source of jitter; a seeded one in tests.
-    """
+    """Keeps ``count`` workers running. Those that outlast ``stop_timeout`` at exit are killed."""
 
     def __init__(
         self, count: int, *, start: Start, stop_timeout: timedelta, random: Random | None = None
@@ -64,26 +57,21 @@ class Supervisor:
         self._start = start
         self._stop_timeout = stop_timeout.total_seconds()
         self._random = random or SystemRandom()
-        self._living: dict[int, WorkerProcess] = {}
+        self._running: dict[int, WorkerProcess] = {}
         self._failures: dict[int, int] = {}
         self._due: dict[int, float] = {}
-        # Workers that have ended, and signals. put() is reentrant: a signal handler calls stop().
+        # Exited workers and signal numbers. put() is reentrant, so a signal handler can call it.
         self._events: SimpleQueue[WorkerProcess | int] = SimpleQueue()
 
     def stop(self, number: int) -> None:
-        """End ``run``. May be called in a signal handler.
-
-        Args:
-            number: of the signal. At the second call, workers are killed.
-        """
+        """Stop on signal ``number``. A second call kills the workers. Safe in a signal handler."""
         self._events.put(number)
 
     def run(self) -> int:
-        """Keep workers running until ``stop`` is called, then stop them.
+        """Keep the workers running until ``stop`` is called, then stop them.
 
-        Returns:
-            The exit code: 0 when all workers have drained, 1 when one has ended otherwise,
-            128 + n at a second signal of number n.
+        Return the exit code: 0 if all workers shut down gracefully, 1 if any did not, and 128 + n
+        after a second signal with the number n.
         """
         logger.info("supervisor started: workers=%s", self._count)
         self._due = dict.fromkeys(range(1, self._count + 1), monotonic())
@@ -94,7 +82,7 @@ class Supervisor:
                 break
             if event is not None:
                 self._plan_restart(event)
-        logger.info("supervisor stopping: workers=%s", len(self._living))
+        logger.info("supervisor stopping: workers=%s", len(self._running))
         exit_code = self._drain()
         logger.info("supervisor stopped: exit_code=%s", exit_code)
         return exit_code
@@ -103,67 +91,67 @@ class Supervisor:
         for number, at in list(self._due.items()):
             if at <= monotonic():
                 del self._due[number]
-                self._begin_life(number)
+                self._spawn(number)
 
-    def _begin_life(self, number: int) -> None:
+    def _spawn(self, number: int) -> None:
         try:
-            life = self._living[number] = self._new_life(number)
+            process = self._running[number] = self._new_process(number)
         except (OSError, RuntimeError) as error:
-            # There may be no memory, descriptors or threads left for now.
+            # The system may be temporarily out of memory, file descriptors or threads.
             self._failures[number] = self._failures.get(number, 0) + 1
             pause = pause_before_restart(self._failures[number], self._random)
             self._due[number] = monotonic() + pause
             logger.error("worker could not be started: number=%s %s", number, error)
             return
-        logger.info("worker begun: number=%s pid=%s", number, life.popen.pid)
+        logger.info("worker process spawned: number=%s pid=%s", number, process.popen.pid)
 
-    def _new_life(self, number: int) -> WorkerProcess:
-        its_end, lifeline = os.pipe()
+    def _new_process(self, number: int) -> WorkerProcess:
+        read_end, lifeline = os.pipe()
         try:
-            popen = self._start(number, its_end)
+            popen = self._start(number, read_end)
         except BaseException:
             os.close(lifeline)
             raise
         finally:
-            os.close(its_end)
-        life = WorkerProcess(number, popen, FileIO(lifeline, "w"))
+            os.close(read_end)
+        process = WorkerProcess(number, popen, FileIO(lifeline, "w"))
         name = f"pgjobs-wait-{number}"
         try:
-            threading.Thread(target=self._wait, args=[life], name=name, daemon=True).start()
+            threading.Thread(target=self._wait, args=[process], name=name, daemon=True).start()
         except RuntimeError:
-            # Its end would go unnoticed. It has not begun anything.
-            life.lifeline.close()
+            # Without the thread, its exit would go unnoticed. It has not started any job yet.
+            process.lifeline.close()
             popen.kill()
             popen.wait()
             raise
-        return life
+        return process
 
-    def _wait(self, life: WorkerProcess) -> None:
-        life.popen.wait()
-        self._events.put(life)
+    def _wait(self, process: WorkerProcess) -> None:
+        process.popen.wait()
+        self._events.put(process)
 
-    def _end_life(self, life: WorkerProcess) -> int:
-        del self._living[life.number]
-        life.lifeline.close()
-        return life.popen.returncode
+    def _reap(self, process: WorkerProcess) -> int:
+        del self._running[process.number]
+        process.lifeline.close()
+        return process.popen.returncode
 
-    def _plan_restart(self, life: WorkerProcess) -> None:
-        exit_code = self._end_life(life)
-        is_healthy = monotonic() - life.began_at >= HEALTHY_AFTER
-        failures = 0 if is_healthy else self._failures.get(life.number, 0) + 1
-        self._failures[life.number] = failures
+    def _plan_restart(self, process: WorkerProcess) -> None:
+        exit_code = self._reap(process)
+        is_healthy = monotonic() - process.started_at >= HEALTHY_AFTER
+        failures = 0 if is_healthy else self._failures.get(process.number, 0) + 1
+        self._failures[process.number] = failures
         pause = pause_before_restart(failures, self._random)
-        self._due[life.number] = monotonic() + pause
+        self._due[process.number] = monotonic() + pause
         logger.warning(
-            "worker ended: number=%s pid=%s exit_code=%s restart_in=%.1f",
-            life.number,
-            life.popen.pid,
+            "worker exited: number=%s pid=%s exit_code=%s restart_in=%.1f",
+            process.number,
+            process.popen.pid,
             exit_code,
             pause,
         )
 
     def _next_event(self, deadline: float | None) -> WorkerProcess | int | None:
-        """Return the next ended worker or signal, or None if there is none until ``deadline``."""
+        """Return the next exited worker or signal, or None if ``deadline`` passes first."""
         timeout = max(0.0, deadline - monotonic()) if deadline is not None else None
         try:
             return self._events.get(timeout=timeout)
@@ -171,18 +159,18 @@ class Supervisor:
             return None
 
     def _drain(self) -> int:
-        for life in self._living.values():
-            life.lifeline.close()
+        for process in self._running.values():
+            process.lifeline.close()
         deadline: float | None = monotonic() + self._stop_timeout
         exit_code = 0
-        while self._living:
+        while self._running:
             event = self._next_event(deadline)
             if isinstance(event, WorkerProcess):
-                if self._end_life(event) and not exit_code:
+                if self._reap(event) and not exit_code:
                     exit_code = 1
                 continue
-            for life in self._living.values():
-                life.popen.kill()
+            for process in self._running.values():
+                process.popen.kill()
             if event is None:
                 logger.error("workers killed: they did not stop in time")
                 deadline, exit_code = None, exit_code or 1

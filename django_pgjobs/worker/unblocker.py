@@ -1,4 +1,4 @@
-"""Unblocking: make jobs pending when the limit, group or parent they wait for allows it."""
+"""Unblocking: make blocked jobs pending once their limit, group or parent job allows it."""
 
 from __future__ import annotations
 
@@ -16,22 +16,20 @@ from ..store.enqueue import wake_workers
 from ..store.gates.admission import Head, UnblockedLimit, list_lines, read_heads, recall_lines
 from ..store.gates.names import LIMIT
 
-#: Seconds between two looks for jobs at limits that they have no longer, and after a find.
+#: Seconds between scans for jobs blocked by a limit they no longer have, and after finding some.
 _STRAYS_EVERY: Final = 30.0
 _MORE_STRAYS_AFTER: Final = 1.0
 
-#: Lines of one such look, and jobs that it unblocks.
+#: How many gates one such scan checks, and how many jobs it unblocks.
 _STRAY_LINES: Final = 100
 _STRAY_JOBS: Final = 1_000
 
 
 class Unblocker:
-    """Unblocks jobs after others have ended, or when a rate limit has room again. Thread-safe.
+    """Unblocks jobs when others finish, or when a rate limit has permits again. Thread-safe.
 
-    Args:
-        prefer: has this worker claim next from a queue in which jobs have become pending; returns
-            how many of them it can begin at once.
-        listen: whether to wake other workers for the rest.
+    ``prefer`` makes this worker claim from a queue next, and returns how many of its jobs the
+    worker can start right away. If ``listen`` is set, other workers are woken for the rest.
     """
 
     def __init__(self, prefer: Callable[[str], int], *, listen: bool) -> None:
@@ -41,12 +39,12 @@ class Unblocker:
         self._changing = threading.Lock()
 
     def due_in(self) -> float | None:
-        """Return the seconds until a limit has room again, if one is waited for."""
+        """Return the seconds until a rate limit with blocked jobs has permits again, or None."""
         with self._changing:
             return min(at for at, _ in self._due.values()) - monotonic() if self._due else None
 
     def unblock_due(self, connection: psycopg.Connection[Any]) -> None:
-        """Unblock jobs at rate limits that have room by now."""
+        """Unblock jobs at the rate limits that have permits by now."""
         if not self._due:
             return
         now = monotonic()
@@ -57,16 +55,11 @@ class Unblocker:
     def unblock_after(
         self, connection: psycopg.Connection[Any], ended: Iterable[ClaimedJob]
     ) -> None:
-        """Unblock jobs that may have waited for those whose attempts have ended."""
+        """Unblock jobs that may have been waiting for the ``ended`` attempts."""
         self.unblock(connection, {gate: job.tenant_id for job in ended for gate in job.gates})
 
     def unblock(self, connection: psycopg.Connection[Any], gates: Mapping[str, int]) -> int:
-        """Unblock jobs at some gates; return how many.
-
-        Args:
-            connection: of the calling thread.
-            gates: each with the tenant whose turn was last.
-        """
+        """Unblock jobs and return how many. ``gates`` maps each to the tenant it served last."""
         if not gates:
             return 0
         unblocked = unblock_waiting(connection, gates)
@@ -78,7 +71,7 @@ class Unblocker:
         return unblocked.queues.total()
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
-        """Unblock jobs at every gate, as maintenance does; return how many."""
+        """Unblock jobs at every gate, like the maintenance process, and return how many."""
         unblocked, after = 0, ""
         while lines := list_lines(connection, after=after, limit=GATES_AT_MOST):
             unblocked += self.unblock(connection, dict.fromkeys(lines, 0))
@@ -95,13 +88,10 @@ class Unblocker:
 
 
 class StrayFinder:
-    """Unblocks jobs that wait at a limit which a deployment has removed, or given another key.
+    """Unblocks jobs that are blocked by a limit that a deploy has removed or given a new key.
 
-    Only a worker can tell, by its code. It looks again and again, since workers with the old code
-    may block more of them.
-
-    Args:
-        registry: names the limits of each job.
+    Only a worker can tell, because it has the code. It keeps scanning, because workers that still
+    run the old code may block more jobs.
     """
 
     def __init__(self, registry: Registry) -> None:
@@ -110,10 +100,10 @@ class StrayFinder:
         self._due_at = 0.0
 
     def look(self, connection: psycopg.Connection[Any]) -> None:
-        """Judge the next lines by their first jobs, if that is due."""
+        """Check the first blocked job at each of the next gates, if a scan is due."""
         if monotonic() < self._due_at:
             return
-        # The names of limits sort behind those of all other gates.
+        # The names of limits sort after those of all other gates.
         lines = list_lines(connection, after=self._after, limit=_STRAY_LINES)
         heads = read_heads(connection, lines) if lines else []
         strays = {head.gate: head.tenant_id for head in heads if self._is_stray(head)}

@@ -1,12 +1,12 @@
-"""Watchdog: end the worker when one of its own threads has died or hangs.
+"""Watchdog: stop the worker when one of its own threads dies or hangs.
 
-Errors that can be expected are handled in each thread's loop. When another one ends a thread, such
-as a lack of memory or a fault of ours, the rest of the worker would go on for ever: renew leases
-of jobs that nobody runs, or sit beside a full queue. A thread that hangs, in a receiver of the
-project's or in a log handler whose reader is gone, does the same harm and raises nothing. In both
-cases the process ends, for its manager to start another.
+Each thread's loop handles the errors it expects. If anything else kills a thread, such as running
+out of memory or a bug, the rest of the worker would go on forever, renewing leases of jobs that
+never run or idling next to a full queue. A thread that hangs, in a signal receiver or in a log
+handler whose reader is gone, does the same harm without raising. In both cases the process exits,
+so that its process manager can start a new one.
 
-Also here is what a process can report about its own health: stacks of threads, and its memory.
+The module also reports on the process's own health: thread stacks and memory use.
 """
 
 from __future__ import annotations
@@ -24,21 +24,15 @@ from typing import Any, Final
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds between two checks of a thread for a stall.
+#: Seconds between checks for a stalled thread.
 CHECK_EVERY: Final = 1.0
 
-#: Callbacks for the death of a thread; only the last is called. Empty while there is no worker.
+#: Callbacks for a thread's death. Only the last one is called. Empty while no worker is running.
 _on_death: Final[list[Callable[[], None]]] = []
 
 
 class VitalThread(threading.Thread):
-    """A daemon thread whose death by an error ends the worker.
-
-    Args:
-        target: what it does.
-        name: of the thread.
-        args: of ``target``.
-    """
+    """A daemon thread that stops the worker if it dies from an error."""
 
     def __init__(
         self, target: Callable[..., object], *, name: str, args: Iterable[Any] = ()
@@ -46,9 +40,9 @@ class VitalThread(threading.Thread):
         super().__init__(target=target, name=name, args=args, daemon=True)
 
     def run(self) -> None:
-        """Call the target, and report its death.
+        """Call the target, and report any error that escapes it.
 
-        Not left to ``threading.excepthook``, which a handler or a library may replace, and which
+        ``threading.excepthook`` would not do: a handler or a library can replace it, and it
         ignores SystemExit.
         """
         try:
@@ -56,18 +50,16 @@ class VitalThread(threading.Thread):
         except BaseException:
             if not _on_death:
                 raise
-            # First: logging may be what failed.
+            # Before logging, which may be what failed.
             _on_death[-1]()
             logger.critical(
-                "a thread has died of an error, so the worker stops: thread=%s",
-                self.name,
-                exc_info=True,
+                "a thread died, stopping the worker: thread=%s", self.name, exc_info=True
             )
 
 
 @contextmanager
 def thread_deaths(on_death: Callable[[], None]) -> Iterator[None]:
-    """Call ``on_death`` whenever an error ends a vital thread of this process."""
+    """Call ``on_death`` whenever an error kills a vital thread of this process."""
     _on_death.append(on_death)
     try:
         yield
@@ -76,14 +68,10 @@ def thread_deaths(on_death: Callable[[], None]) -> Iterator[None]:
 
 
 class StallDetector:
-    """Counts checks since a thread last made progress.
+    """Detects a thread that has made no progress for ``limit``.
 
-    Counted and not timed: the whole process may be suspended for a while, and that is no stall.
-
-    Args:
-        thread: to check.
-        progress: returns a number that changes with each step; None while there is nothing to do.
-        limit: how long the thread may make no progress.
+    ``progress`` returns a number that changes with each step, or None while the thread is idle.
+    The detector counts checks instead of measuring time, because a suspended process is no stall.
     """
 
     def __init__(
@@ -96,7 +84,7 @@ class StallDetector:
         self._checks = 0
 
     def has_stalled(self) -> bool:
-        """Check once; return whether the thread has made no progress for too long."""
+        """Check once, and return whether the thread has made no progress for too long."""
         progress = self._progress()
         if progress is None or progress != self._last_progress:
             self._last_progress = progress
@@ -107,13 +95,13 @@ class StallDetector:
 
 
 def stack_of_thread(ident: int | None) -> str:
-    """Return the current stack of a thread as text; empty if it has ended or not begun."""
+    """Return a thread's current stack as text, or "" if the thread is not running."""
     frame = sys._current_frames().get(ident or 0)
     return "".join(traceback.format_stack(frame)) if frame is not None else ""
 
 
 def resident_bytes() -> int:
-    """Return the resident memory of this process, or its peak where only that is known."""
+    """Return this process's resident memory, or its peak if the system reports only that."""
     try:
         pages = int(Path("/proc/self/statm").read_bytes().split()[1])
     except OSError:

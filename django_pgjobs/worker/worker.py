@@ -1,14 +1,14 @@
-"""Worker: claim jobs, run their handlers in pools, write the outcomes.
+"""Worker: claim jobs, run their handlers in pools, and record the outcomes.
 
 ::
 
-    claimer ──> pool ──> finisher
-       │                    │
-       └─ attempts in hand ─┴─ heartbeat
+    claimer ────> pool ────> finisher
+       │                        │
+       └── attempts in flight ──┴── heartbeat
 
-Each is a thread, or several, around one set of attempts in hand. An attempt is in hand from its
-claim until its outcome is written; the claimer claims more when there is room. The threads that
-use the database are a feed (feed.py); a worker that serves several shards has one for each.
+An attempt is in flight from its claim until its outcome is recorded. The claimer adds attempts
+while the pools have room, the heartbeat renews their leases, and the finisher removes them. These
+three threads belong to a feed (feed.py), and a worker has one feed for each database it serves.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from ..definitions.registry import Registry
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt
-from .capacity import WAIT_AT_MOST, Capacity, RunTime, Turns
+from .capacity import MAX_PREFETCH_WAIT, Capacity, RunTime, Turns
 from .feed import Feed, FeedDependencies, Finishers
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
@@ -40,20 +40,20 @@ from .watchdog import CHECK_EVERY, stack_of_thread, thread_deaths
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds for the last outcomes to be written.
-_LAST_WRITE: Final = 10.0
+#: Seconds that a stopping worker allows for recording the last outcomes.
+_LAST_WRITE_TIMEOUT: Final = 10.0
 
-#: Seconds between two looks at an empty shard, while --until-empty waits for the others.
-_LOOK_AGAIN: Final = 0.1
+#: Seconds between checks of an empty shard while --until-empty waits for the other shards.
+_RECHECK_EMPTY_EVERY: Final = 0.1
 
-#: Delay of a suspect that has waited in vain for a child process.
+#: Delay before a suspect job is claimed again after it timed out waiting for a child process.
 _SUSPECT_DELAY: Final = timedelta(seconds=10)
 
 
 class StopReason(Enum):
-    """Why a worker stopped; the value is the exit code."""
+    """Why a worker stopped. The value is its exit code."""
 
-    #: By stop(), for instance after SIGTERM; see management/worker_process.py.
+    #: stop() was called, for example on SIGTERM. See management/worker_process.py.
     ASKED = 0
     ISOLATED = 1
     STUCK = 3
@@ -63,13 +63,7 @@ class StopReason(Enum):
 
 
 class Worker:
-    """A worker process's threads, wired together.
-
-    Args:
-        options: queues, concurrency and settings.
-        registry: the definitions it can run.
-        random: source of jitter; a seeded one in tests.
-    """
+    """Connects the feeds to the pools, watches their threads, and shuts them down in order."""
 
     _feed_class: ClassVar[type[Feed]] = Feed
 
@@ -82,8 +76,8 @@ class Worker:
         self._settings = settings = options.settings
         self._random = random or SystemRandom()
         wanted = pools_wanted(registry, options.pool)
-        # The process pool costs nothing until a job needs it, and any job may become a suspect
-        # that has to run alone. An event loop costs threads.
+        # The process pool is always included: it is free until a job needs it, and any job can
+        # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {n: size for n, size in options.sizes.items() if n in {*wanted, PROCESSES}}
         self._routing = Routing(registry, options.pool, sizes)
         self._capacity = Capacity(sizes, self._routing.pools_of_queues(settings.default_queue))
@@ -91,7 +85,7 @@ class Worker:
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()
         self._stopping = threading.Event()
-        # put() of a SimpleQueue is reentrant, so a signal handler may call stop().
+        # SimpleQueue.put() is reentrant, so a signal handler can call stop().
         self._stops: SimpleQueue[StopReason] = SimpleQueue()
         shared = self._feed_dependencies(sum(sizes[name] for name in wanted))
         feeds = {one.database: self._feed_class(one, registry, shared) for one in options.served}
@@ -139,7 +133,7 @@ class Worker:
 
     @property
     def has_unfinished_handlers(self) -> bool:
-        """True when handlers still run, after ``run`` has returned."""
+        """True if handlers are still running after ``run`` has returned."""
         return self._pools.is_busy
 
     @property
@@ -148,15 +142,15 @@ class Worker:
         return self._stopping.is_set() or not self._stops.empty()
 
     def stop(self) -> None:
-        """Drain, then let ``run`` return. May be called in a signal handler."""
+        """Request a graceful shutdown. Safe to call from a signal handler."""
         self._stops.put(StopReason.ASKED)
 
     def run(self) -> StopReason:
-        """Run jobs until there is a reason to stop, then drain; return the reason.
+        """Run jobs until there is a reason to stop, shut down gracefully, and return the reason.
 
-        Draining claims nothing more, releases at once the jobs that have not started, lets running
-        handlers finish until the shutdown timeout, then releases their jobs too. No released
-        attempt counts, but a started job with ``max_attempts=1`` is dead instead.
+        On shutdown the worker stops claiming and requeues the jobs that have not started. Running
+        handlers get until the shutdown timeout, and then their jobs are requeued too. A requeued
+        attempt is not counted, but a started job with ``max_attempts=1`` becomes dead instead.
         """
         logger.info(
             "worker started: worker=%s queues=%s concurrency=%s",
@@ -183,10 +177,10 @@ class Worker:
 
     def _wait_for_reason(self) -> StopReason:
         """Watch the worker's own threads until there is a reason to stop."""
-        # A thread waits for one response of the server at a time.
+        # A healthy thread waits for at most one server response at a time.
         statement = self._settings.statement_timeout * RESPONSE_FACTOR
         limit = self._settings.lease_duration + 2 * statement
-        # Without the listener jobs only start later: polling goes on.
+        # The listener is not watched: without it, polling still finds the jobs.
         threads = [
             one for feed in self._feeds for one in (feed.claimer, feed.heartbeat, feed.finisher)
         ]
@@ -202,7 +196,7 @@ class Worker:
                 if detector.has_stalled():
                     _log_in_thread(
                         logging.CRITICAL,
-                        "a thread hangs, so the worker stops: thread=%s. Its stack:\n%s",
+                        "a thread is hung, stopping the worker: thread=%s. Its stack:\n%s",
                         detector.thread.name,
                         stack_of_thread(detector.thread.ident),
                     )
@@ -218,41 +212,42 @@ class Worker:
         return sum(feed.finisher.deaths for feed in self._feeds)
 
     def _stop_as_empty(self, feed: Feed) -> None:
-        """Stop when no job is left that could run now. Called by a claimer, in its thread."""
-        has_work_left = feed.claimer.has_work_left()
+        """Stop once no shard has a job that could run now. Runs in the feed's claimer thread."""
+        has_work_left = feed.claimer.finder.has_work_left()
         with self._turns.changed:
             if has_work_left:
                 self._found_empty[feed] = 0
             elif not any(one.in_flight for one in self._feeds):
                 self._found_empty[feed] += 1
-            # Twice among shards: one may have looked before another's last job enqueued there.
-            looks = min(2, len(self._feeds))
-            is_over = all(self._found_empty[one] >= looks for one in self._feeds)
+            # Check each shard twice: another shard's last job may enqueue after the first check.
+            checks = min(2, len(self._feeds))
+            is_over = all(self._found_empty[one] >= checks for one in self._feeds)
         if is_over:
             logger.info(
                 "nothing is left to run: worker=%s dead_jobs=%s", self.worker_id, self._deaths
             )
             self.stop()
-        self._stopping.wait(CHECK_EVERY if is_over else _LOOK_AGAIN)
+        self._stopping.wait(CHECK_EVERY if is_over else _RECHECK_EMPTY_EVERY)
 
     def _stop_as_isolated(self) -> None:
-        """Stop because the database is out of reach, unless there are others to work for."""
+        """Stop because the database is unreachable, unless the worker serves other shards."""
         if len(self._feeds) == 1:
             self._stops.put(StopReason.ISOLATED)
 
-    def _set_draining(self, feed: Feed, is_wanted: bool) -> None:
-        """Claim nothing more while an operator wants that, on any shard. Running jobs go on."""
+    def _set_draining(self, feed: Feed, is_drained: bool) -> None:
+        """Pause claiming while an operator has drained the worker on any shard."""
         with self._turns.changed:
-            self._drained_by = (
-                self._drained_by | {feed} if is_wanted else self._drained_by - {feed}
-            )
+            if is_drained:
+                self._drained_by.add(feed)
+            else:
+                self._drained_by.discard(feed)
             if self._capacity.is_draining is bool(self._drained_by):
                 return
-            self._capacity.is_draining = is_wanted
-        # They withdraw their idle marks at once, so that no job waits for this worker.
+            self._capacity.is_draining = is_drained
+        # The claimers withdraw their idle marks right away, so that no job waits for this worker.
         self._wake_claimers()
-        text = "claims nothing more" if is_wanted else "claims again"
-        logger.info("worker %s, as an operator wants: worker=%s", text, self.worker_id)
+        change = "drained" if is_drained else "resumed"
+        logger.info("worker %s by an operator: worker=%s", change, self.worker_id)
 
     def _wake_claimers(self) -> None:
         for feed in self._feeds:
@@ -260,25 +255,25 @@ class Worker:
 
     def _drain(self) -> None:
         deadline = monotonic() + self._settings.shutdown_timeout.total_seconds()
-        # First, so that no job comes after those that are given back. With a timeout: when the
-        # network drops every packet, a claim hangs.
+        # Claimers stop first, so that no job arrives after the others are requeued. The timeout
+        # is needed because a claim hangs when the network drops every packet.
         for feed in self._feeds:
             feed.claimer.join(_until(deadline))
-        # Jobs that have not begun: other workers wait for them.
+        # Requeue the jobs that have not started, so that other workers can run them now.
         self._release(self._pools.begin_drain())
         for feed in self._feeds:
             feed.stop_listening()
             feed.in_flight.wait_until_none(timeout=_until(deadline))
-        # Handlers that can be killed are dead before others may claim their jobs.
+        # Kill the handlers that can be killed before another worker can claim their jobs.
         self._pools.stop()
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
         self._finisher.submit_all(
             [(one, self._steps.own_outcome(one) or released(one)) for one in left]
         )
-        deadline = monotonic() + _LAST_WRITE
+        deadline = monotonic() + _LAST_WRITE_TIMEOUT
         for feed in self._feeds:
             feed.finisher.stop(timeout=_until(deadline))
-            # Last: leases are renewed until every outcome is written.
+            # The heartbeat stops last, so that no lease expires before its outcome is recorded.
             feed.heartbeat.stop()
 
     def _submit(self, attempts: list[Attempt]) -> None:
@@ -292,15 +287,15 @@ class Worker:
         self._finisher.submit_all([(attempt, released(attempt)) for attempt in attempts])
 
     def _release_stalled(self) -> None:
-        """Release prefetched jobs that wait behind long ones, for other workers."""
-        attempts = self._pools.remove_stalled(WAIT_AT_MOST)
+        """Requeue prefetched jobs that are stuck behind slow ones, for other workers to run."""
+        attempts = self._pools.remove_stalled(MAX_PREFETCH_WAIT)
         for pool in {attempt.pool for attempt in attempts}:
-            # So that the claimer does not prefetch as many again.
-            self._capacity.loads[pool].run_time.note_at_least(WAIT_AT_MOST)
+            # Keep the claimer from prefetching as many again.
+            self._capacity.loads[pool].run_time.note_at_least(MAX_PREFETCH_WAIT)
         if attempts:
-            logger.info("releasing jobs that wait behind longer ones: jobs=%s", len(attempts))
-        # Suspects wait for a pool that claims of their queue do not heed: without a delay this
-        # worker would take them back at once, for as long as those before them run.
+            logger.info("requeuing prefetched jobs stuck behind slow ones: jobs=%s", len(attempts))
+        # Suspects wait for the process pool, which claims from their queue do not check. Without
+        # a delay, this worker would reclaim them at once for as long as that pool is busy.
         self._finisher.submit_all(
             [(one, released(one, delay=one.is_suspect * _SUSPECT_DELAY)) for one in attempts]
         )
@@ -311,7 +306,7 @@ def _until(deadline: float) -> float:
 
 
 def _log_in_thread(level: int, message: str, *args: object) -> None:
-    """Log in a thread of its own: a log handler may raise, or hang when its reader is gone."""
+    """Log from a new thread: a log handler can raise, or hang when its reader is gone."""
     with suppress(RuntimeError):
         threading.Thread(
             target=logger.log, args=[level, message, *args], name="pgjobs-log", daemon=True

@@ -57,7 +57,7 @@ ZOMBIE = "a zombie, the reaper and the next claim of the same worker"
 
 
 def refused(connection, job) -> None:
-    """Assert that nobody can write anything as worker-a with the token of ``job``."""
+    """Assert that nothing can be written as worker-a with the token of ``job``."""
     assert calls.complete(connection, job) == []
     assert calls.end(connection, job) == []
     assert not calls.renew(connection, job).is_owned
@@ -367,7 +367,7 @@ def a_look_that_has_waited_for_the_next_owner_is_refused(connection):
 
 
 def _overtake(connection, act) -> None:
-    """Have an attempt act on its cursor while the next one has locked it."""
+    """Have an attempt use its cursor while the next one has locked it."""
     job = factories.running_job()
     take_cursor(connection, job.id, job.fence_token)
     address = conninfo_of("default")
@@ -394,7 +394,7 @@ RUNNING = [("AND jobs_active.status = 'running'", "AND true")]
 LOCK = ("FOR NO KEY UPDATE SKIP LOCKED", "")
 CONFLICT = "ON CONFLICT (schedule_id, slot_at) DO UPDATE SET job_id = EXCLUDED.job_id"
 NO_GATE_LOCK = [("pg_advisory_xact_lock(1785160052, ordered.bucket)", "ordered.bucket")]
-# Lock and look in one statement: its snapshot is older than its lock.
+# Lock and read in one statement: its snapshot is older than its lock.
 LOCK_WITHIN = (
     "clock_timestamp()) AS now\n",
     "clock_timestamp()) AS now\n"

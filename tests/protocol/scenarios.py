@@ -167,7 +167,7 @@ def scheduling(now: str):
 
 
 def asking(index: int):
-    """Ask at its gate for one of the jobs; return whether it may begin."""
+    """Run admission for one of the jobs, and return whether it may start."""
 
     def ask(connection, env):
         job, gate = env["jobs"][index], env["gate"]
@@ -399,7 +399,7 @@ def at_a_limit(connection) -> dict[str, Any]:
 
 
 def in_a_group(connection) -> dict[str, Any]:
-    """Three jobs of a group that were just claimed. The last is the first by its place."""
+    """Three jobs of a group that were just claimed. The last one has the first position."""
     jobs = [factories.running_job(group_key="k") for _ in range(3)]
     for job in reversed(jobs):
         gates.assign_positions(connection, [job.id])
@@ -437,7 +437,7 @@ def with_a_dead_parent(connection) -> dict[str, Any]:
 
 
 def one_inside(prepare):
-    """The first of the jobs has begun."""
+    """The first job has started."""
 
     def enter(connection) -> dict[str, Any]:
         env = prepare(connection)
@@ -498,7 +498,7 @@ def one_of_two(first: str, second: str):
 
 
 def cancellation_is_kept(connection, env, results):
-    """A cancellation that was promised takes place."""
+    """A cancellation that was accepted takes effect."""
     if not results.get("cancel"):
         return
     kept = count(connection, "jobs_completed", "status = 'cancelled'") + count(
@@ -606,7 +606,7 @@ def one_takes_it(connection, env, results):
 
 
 def no_change_is_missed(connection, env, results):
-    """Of a job that has begun with the old arguments, the producer must know that."""
+    """If a job has started with the old arguments, the producer must learn that."""
     assert not (results["replace"] and results["claim"] == ["{}"]), results
 
 
@@ -619,7 +619,7 @@ def the_last_begins(connection, env, results):
 
 
 def nobody_waits_in_vain(connection, env, results):
-    """Who had to wait has been called, or has begun."""
+    """Every job that was blocked has been unblocked or has started."""
     assert count(connection, "jobs_active", "held_by IS NOT NULL") == 0, results
 
 

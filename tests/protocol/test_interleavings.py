@@ -1,4 +1,4 @@
-"""The promises hold in every order of the steps.
+"""The guarantees hold in every interleaving of the steps.
 
 ``PGJOBS_SCHEDULES`` is how many schedules of each scenario to run, ``PGJOBS_SEED`` from which
 seed. Most scenarios have fewer schedules than a long run takes, and are exhausted.
@@ -13,7 +13,7 @@ import pytest
 from .explorer import Explorer
 from .scenarios import SCENARIOS
 
-SCHEDULES = int(os.environ.get("PGJOBS_SCHEDULES", "15"))
+SCHEDULES = int(os.environ.get("PGJOBS_SCHEDULES", "5"))
 SEED = int(os.environ.get("PGJOBS_SEED", "1"))
 
 pytestmark = pytest.mark.slow
@@ -27,9 +27,12 @@ def explorer(tables, conninfo):
 
 
 @pytest.mark.timeout(3600)
+@pytest.mark.parametrize(
+    "limit", [SCHEDULES, pytest.param(15, marks=pytest.mark.thorough)], ids=["default", "more"]
+)
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=str)
-def test_no_order_of_steps_breaks_a_promise(explorer, scenario, record_property):
-    report = explorer.explore(scenario, limit=SCHEDULES)
+def test_no_interleaving_breaks_a_guarantee(explorer, scenario, limit, record_property):
+    report = explorer.explore(scenario, limit=limit)
 
     record_property("schedules", report.schedules)
     record_property("exhausted", report.is_exhausted)

@@ -1,4 +1,4 @@
-"""A row that somebody else has locked holds up its own job only.
+"""A row that another session has locked delays only its own job.
 
 Somebody is a transaction that stays open: ``cancel()`` inside ``atomic()``, or SELECT … FOR UPDATE
 in psql. In each test it ends only after the others have been served.
@@ -36,7 +36,7 @@ from django_pgjobs.store.maintenance.upkeep import (
     reap_leases,
     record_worker,
 )
-from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
@@ -88,7 +88,7 @@ class TestFinisher:
 
     @pytest.fixture
     def finisher(self, session, load):
-        in_flight = AttemptsInHand({"threads": load})
+        in_flight = AttemptsInFlight({"threads": load})
         finisher = Finisher(
             session=session,
             worker_id=WORKER,
@@ -125,7 +125,7 @@ class TestFinisher:
         assert load.in_flight == 0
         assert check_invariants(connection) == []
 
-    def test_what_comes_later_is_written_meanwhile(self, finisher, connection, lock):
+    def test_later_outcomes_are_written_meanwhile(self, finisher, connection, lock):
         first, later = claimed(connection, 2)
         finisher.in_flight.add([first, later])
         lock("SELECT id FROM jobs_active WHERE id = %s", first.job.id)
@@ -172,7 +172,7 @@ class TestHeartbeat:
         return Heartbeat(
             session=session,
             worker_id=WORKER,
-            in_flight=AttemptsInHand({"threads": Load(10)}),
+            in_flight=AttemptsInFlight({"threads": Load(10)}),
             lease=timedelta(minutes=5),
             interval=MINUTE,
             check_interval=MINUTE,
@@ -335,10 +335,10 @@ class TestPresence:
             )
         lock("SELECT worker_id FROM job_workers WHERE worker_id = 'locked'")
 
-    def test_the_other_lost_workers_are_forgotten(self, session):
+    def test_the_other_lost_workers_are_deleted(self, session):
         assert forget_lost_workers(session.connection, lost_after=-MINUTE) == ["free"]
 
-    def test_a_worker_goes_on_that_cannot_be_marked_idle(self, session):
+    def test_a_worker_that_cannot_be_marked_idle_keeps_running(self, session):
         queues = frozenset({"default"})
 
         assert not mark_idle(session.connection, worker_id="locked", queues=queues)
@@ -351,7 +351,7 @@ def pay():
 
 
 class TestBreakers:
-    def test_a_worker_claims_whoever_has_locked_a_breaker(self, session, lock):
+    def test_a_worker_claims_while_a_breaker_is_locked(self, session, lock):
         factories.BreakerFactory(name="bank", job_names=["old"])
         lock("SELECT name FROM breakers")
         registry = Registry()

@@ -24,13 +24,14 @@ from .scenarios import (
 
 pytestmark = pytest.mark.slow
 
-#: More than it takes to meet the mistake in any order of exploration.
+#: More than enough to hit the bug in any order of exploration.
 MOST_SCHEDULES = 200
 
+PAIRS = [(mutant, killer) for mutant in MUTANTS for killer in mutant.killers]
+#: These test the scenarios, not the product, so the default run has only the first.
 KILLERS = [
-    pytest.param(mutant, killer, id=f"{mutant}-{killer}")
-    for mutant in MUTANTS
-    for killer in mutant.killers
+    pytest.param(mutant, killer, id=f"{mutant}-{killer}", marks=pytest.mark.thorough if n else ())
+    for n, (mutant, killer) in enumerate(PAIRS)
 ]
 WITH_ORACLE = [mutant for mutant in MUTANTS if mutant.oracle]
 
@@ -69,7 +70,7 @@ def test_an_oracle_shows_that_a_guard_is_gone(connection, mutant):
     ],
     ids=["limit", "group", "job"],
 )
-def test_who_waits_without_another_look_may_wait_in_vain(tables, conninfo, prepare, operations):
+def test_blocking_without_a_recheck_can_leave_a_job_blocked(tables, conninfo, prepare, operations):
     scenario = Scenario("", prepare, operations, nobody_waits_in_vain)
     explorer = Explorer(conninfo)
     try:
@@ -80,5 +81,11 @@ def test_who_waits_without_another_look_may_wait_in_vain(tables, conninfo, prepa
     assert report.failures, f"survived {report.schedules} schedules"
 
 
-def test_every_mutant_has_somebody_to_notice_it():
+def test_every_guard_that_a_mutant_removes_is_in_its_statement():
+    for mutant in MUTANTS:
+        for name in mutant.changes.keys() - FUNCTION_PAUSES.keys():
+            assert mutated(name, mutant.changes[name]) != mutated(name, []), mutant.name
+
+
+def test_every_mutant_has_a_scenario_or_an_oracle():
     assert [mutant.name for mutant in MUTANTS if not mutant.killers and not mutant.oracle] == []

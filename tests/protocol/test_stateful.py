@@ -1,9 +1,9 @@
 """Random sequences of operations by several workers, against a model of every job.
 
-Each step asks the statements to do something and compares the answer, and then all rows, with a
-model in Python. Most of what goes wrong needs a worker that speaks when it should not any more, so
-that who speaks is drawn from every claim ever granted. What was met is counted, and a run that
-met too little of it has shown nothing: see FLOORS.
+Each step runs a statement, and compares its result and then all rows with a model in Python. Most
+bugs need a worker that reports an outcome after it has lost its job, so the reporter is drawn from
+every claim ever granted. The events are counted, because a run that misses the rare ones proves
+little: see FLOORS.
 
 Time is the server's, moved by the statements' parameter ``now``.
 """
@@ -52,13 +52,13 @@ SECOND = timedelta(seconds=1)
 NO_BACKOFF = dict.fromkeys(BACKOFF, timedelta(0))
 WORKERS = st.sampled_from(["worker-a", "worker-b", "worker-c"])
 
-#: How often a run of 100 examples must meet each of these, at least. Low: a run that differs by
-#: one rule meets some events ten times as often, and others less.
+#: How often a run of 100 examples must hit each event. The numbers are low, because changing one
+#: rule can make some events ten times as frequent and others rarer.
 FLOORS = {
     "a second claim of a job": 10,
-    "the owner speaks": 10,
-    "a stale claim speaks while another runs the job": 3,
-    "a stale claim speaks while nobody does": 3,
+    "the owner reports": 10,
+    "a stale claim reports while another runs the job": 3,
+    "a stale claim reports while no worker runs the job": 3,
     "a running job is asked to stop": 3,
     "a cancelled job's attempt ends": 1,
     "a job is reaped and goes on": 10,
@@ -74,7 +74,7 @@ FLOORS = {
 }
 
 
-ACTS = ("complete", "fail", "fail", "refuse", "refuse", "snooze", "release", "cancel", "renew")
+ACTIONS = ("complete", "fail", "fail", "refuse", "refuse", "snooze", "release", "cancel", "renew")
 
 
 @dataclass
@@ -200,27 +200,27 @@ class Protocol(RuleBasedStateMachine):
 
     @precondition(lambda self: self.claims)
     @rule(data=st.data(), who=st.sampled_from(["an owner", "an owner", "a zombie", "anybody"]))
-    def speak(self, data, who):
-        """Somebody who was granted a claim once says how it ended."""
+    def report(self, data, who):
+        """A worker reports an outcome for any claim that it was ever granted."""
         self.tick()
         running = [claim for claim in self.claims if self.jobs[claim[0]].status == "running"]
         owners = [claim for claim in running if self.jobs[claim[0]].token == claim[1]]
         zombies = [claim for claim in running if claim not in owners]
         claims = {"an owner": owners, "a zombie": zombies}.get(who) or self.claims
         job_id, token, worker = data.draw(st.sampled_from(claims))
-        act = data.draw(st.sampled_from(ACTS))
+        action = data.draw(st.sampled_from(ACTIONS))
         job = self.jobs[job_id]
         is_owner = job.status == JobStatus.RUNNING and (job.token, job.worker) == (token, worker)
         MACHINE.met[
-            "the owner speaks"
+            "the owner reports"
             if is_owner
-            else "a stale claim speaks while another runs the job"
+            else "a stale claim reports while another runs the job"
             if job.status == JobStatus.RUNNING
-            else "a stale claim speaks while nobody does"
+            else "a stale claim reports while no worker runs the job"
         ] += 1
-        if act == "renew":
+        if action == "renew":
             self.renew(job_id, token, worker, job if is_owner else None)
-        elif act == "complete":
+        elif action == "complete":
             done = complete_jobs(
                 self.connection, [Success(job_id, token, None)], worker_id=worker, now=self.now
             )
@@ -230,7 +230,7 @@ class Protocol(RuleBasedStateMachine):
                 self.end(job, JobStatus.CANCELLED if job.is_asked else JobStatus.COMPLETED)
                 assert [ended.status for ended in done] == [job.status]
         else:
-            self.give_up(act, job_id, token, worker, job if is_owner else None)
+            self.give_up(action, job_id, token, worker, job if is_owner else None)
 
     @precondition(lambda self: self.running())
     @rule(data=st.data(), is_open=st.booleans())
@@ -251,20 +251,20 @@ class Protocol(RuleBasedStateMachine):
             assert renewal.cancel_requested == job.is_asked
             job.lease = max(job.lease, self.now + LEASE)
 
-    def give_up(self, act, job_id, token, worker, job):
+    def give_up(self, action, job_id, token, worker, job):
         outcome = {
             "fail": Outcome.FAILED,
             "refuse": Outcome.FAILED,
             "snooze": Outcome.SNOOZED,
             "release": Outcome.RELEASED,
             "cancel": Outcome.CANCELLED,
-        }[act]
+        }[action]
         ending = Ending(
             id=job_id,
             fence_token=token,
             outcome=outcome,
-            may_retry=act != "refuse",
-            delay=timedelta(0) if act == "release" else 3 * SECOND,
+            may_retry=action != "refuse",
+            delay=timedelta(0) if action == "release" else 3 * SECOND,
         )
 
         ended = end_attempts(self.connection, [ending], worker_id=worker, now=self.now, **BACKOFF)
@@ -272,27 +272,27 @@ class Protocol(RuleBasedStateMachine):
         assert bool(ended) == (job is not None)
         if job is None:
             return
-        if job.is_asked or act == "cancel":
+        if job.is_asked or action == "cancel":
             MACHINE.met["a cancelled job's attempt ends"] += 1
             status = JobStatus.CANCELLED
-        elif act == "release":
+        elif action == "release":
             status = JobStatus.PENDING
             job.attempt -= 1
-        elif act == "snooze":
+        elif action == "snooze":
             status = JobStatus.RETRYABLE
             job.attempt -= 1
-        elif act == "fail" and self.is_open and job.max_attempts > 1:
+        elif action == "fail" and self.is_open and job.max_attempts > 1:
             MACHINE.met["an open breaker excuses a failure"] += 1
             status = JobStatus.RETRYABLE
             job.attempt -= 1
-        elif act == "refuse" or job.attempt >= job.max_attempts:
+        elif action == "refuse" or job.attempt >= job.max_attempts:
             MACHINE.met["a job is dead by failing"] += 1
             status = JobStatus.DEAD
         else:
             status = JobStatus.FAILED
         assert ended[0].status == status
         self.end(job, status)
-        job.losses, job.due = job.losses * (act == "release"), self.now + 3 * SECOND
+        job.losses, job.due = job.losses * (action == "release"), self.now + 3 * SECOND
 
     # Maintenance
 
@@ -352,7 +352,7 @@ class Protocol(RuleBasedStateMachine):
 
     @rule(data=st.data(), worker=WORKERS, other=WORKERS)
     def zombie(self, data, worker, other):
-        """A worker is thought dead, and its jobs run elsewhere while it still speaks."""
+        """A worker is presumed dead, and still reports while its jobs run elsewhere."""
         self.turn_breaker(is_open=False)
         if not self.running():
             self.enqueue(3, key=None, delay=0, ttl=None)
@@ -363,7 +363,7 @@ class Protocol(RuleBasedStateMachine):
         self.stage()
         self.claim(other, 5)
         if self.claims:
-            self.speak(data, "a zombie")
+            self.report(data, "a zombie")
 
     @rule(data=st.data(), worker=WORKERS, is_open=st.booleans())
     def work(self, data, worker, is_open):
@@ -373,7 +373,7 @@ class Protocol(RuleBasedStateMachine):
         self.claim(worker, 1)
         self.turn_breaker(is_open)
         if self.claims:
-            self.speak(data, "an owner")
+            self.report(data, "an owner")
 
     @rule(times=st.integers(1, 3))
     def crash_loop(self, times):
@@ -444,7 +444,7 @@ class Protocol(RuleBasedStateMachine):
 
     @rule()
     def twins(self):
-        """A job fails for good, its key is taken by another, and somebody redrives it."""
+        """A job becomes dead, another job takes its key, and an operator redrives it."""
         self.enqueue(1, key="k", delay=0, ttl=None)
         (first,) = [i for i, j in self.jobs.items() if j.key == "k" and j.status not in FINAL]
         self.cancel_one(first)
@@ -505,7 +505,7 @@ class Protocol(RuleBasedStateMachine):
 
 
 def explore(connection, examples, phases):
-    """Run so many sequences, always the same unless PGJOBS_EXAMPLES is set."""
+    """Run this many sequences. They are repeatable unless PGJOBS_EXAMPLES is set."""
     MACHINE.connection, MACHINE.met = connection, Counter()
     run_state_machine_as_test(
         Protocol,
@@ -522,8 +522,18 @@ def explore(connection, examples, phases):
     )
 
 
-def test_random_sequences_keep_every_promise_and_meet_what_matters(connection):
-    """PGJOBS_EXAMPLES=2000 for a night."""
+def test_short_random_sequences_agree_with_the_model(connection):
+    # No shrinking: on a slow machine it would turn a failure into a timeout.
+    explore(connection, 20, [Phase.generate])
+
+    assert MACHINE.met["the owner reports"]
+    assert MACHINE.met["a stale claim reports while another runs the job"]
+
+
+@pytest.mark.thorough
+@pytest.mark.timeout(0 if "PGJOBS_EXAMPLES" in os.environ else 3600)
+def test_random_sequences_agree_with_the_model_and_hit_the_rare_events(connection):
+    """For an overnight run, set PGJOBS_EXAMPLES=2000."""
     examples = int(os.environ.get("PGJOBS_EXAMPLES", "100"))
 
     explore(connection, examples, [Phase.generate, Phase.shrink])
@@ -532,14 +542,16 @@ def test_random_sequences_keep_every_promise_and_meet_what_matters(connection):
     assert scarce == {}, MACHINE.met
 
 
+# How many examples it takes to find a mutant is a matter of luck.
+@pytest.mark.timeout(3600)
 @pytest.mark.parametrize(
     "name",
     [
-        "complete without the token",
         "end without the token",
-        "reap a suspect like any other",
-        "charge the neighbours of a killer",
-        "claim through an open breaker",
+        pytest.param("complete without the token", marks=pytest.mark.thorough),
+        pytest.param("reap a suspect like any other", marks=pytest.mark.thorough),
+        pytest.param("charge the neighbours of a killer", marks=pytest.mark.thorough),
+        pytest.param("claim through an open breaker", marks=pytest.mark.thorough),
     ],
 )
 def test_random_sequences_notice_a_guard_that_is_gone(connection, name):

@@ -1,6 +1,6 @@
 """State machine of gates: random sequences with a limit, groups, dependencies and batches at once.
 
-The model judges each job that begins or is given up by what the test has done so far, and reads no
+The model judges each job that starts or is given up by what the test has done so far, and reads no
 table of gates. At the end everything has to drain. ``PGJOBS_EXAMPLES=2000`` for a night.
 """
 
@@ -234,7 +234,7 @@ class Gates:
 
 @pytest.fixture
 def explore(connection, declare):
-    """Return a function that runs the sequences of so many seeds, and returns what they met."""
+    """Return a function that runs the sequences of n seeds, and returns the events hit."""
 
     @declare(limits=[Limit("seats", at_a_time=SEATS, cost="cost")], max_attempts=STEPS)
     def work(cost: int) -> None: ...

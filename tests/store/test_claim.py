@@ -74,7 +74,7 @@ class TestEveryClaim:
         assert job.started_at == started_at
         assert (job.attempt, job.claims) == (2, 5)
 
-    def test_a_later_token_is_greater_and_cannot_be_foretold(self, claim):
+    def test_a_later_token_is_greater_and_unpredictable(self, claim):
         factories.pending_jobs(20)
 
         tokens = [job.fence_token for job in claim(django_connection, limit=20).jobs]
@@ -145,14 +145,14 @@ class TestEveryClaim:
             job.id for job in (urgent, early, late, same_time)
         ]
 
-    def test_a_job_that_somebody_has_locked_is_passed_over(self, claim, connect):
+    def test_a_locked_job_is_skipped(self, claim, connect):
         first, second = factories.pending_jobs(2)
         with connect() as other, other.transaction():
             other.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [first.id])
 
             assert ids(claim(connect())) == [second.id]
 
-    def test_a_row_that_an_open_foreign_key_refers_to_is_not_passed_over(self, claim, connect):
+    def test_a_row_that_an_open_foreign_key_refers_to_is_not_skipped(self, claim, connect):
         job = factories.pending_job()
         with connect() as other, other.transaction():
             other.execute("SELECT FROM jobs_active WHERE id = %s FOR KEY SHARE", [job.id])
@@ -160,7 +160,7 @@ class TestEveryClaim:
             assert ids(claim(connect())) == [job.id]
 
     @pytest.mark.parametrize(("running", "room"), [(0, 3), (2, 1), (3, 0), (4, 0)])
-    def test_a_cap_leaves_what_does_not_run_yet(self, claim, running, room):
+    def test_a_cap_counts_the_running_jobs(self, claim, running, room):
         factories.TenantConfigFactory(tenant_id=0, max_concurrent_jobs=3)
         for _ in range(running):
             factories.running_job()
@@ -196,7 +196,7 @@ class TestEveryClaim:
 
         assert len(claim(django_connection).jobs) == 1
 
-    def test_a_capped_tenant_that_somebody_else_claims_is_left_out(self, claim, connect):
+    def test_a_capped_tenant_is_skipped_during_another_claim(self, claim, connect):
         factories.TenantConfigFactory(tenant_id=0, max_concurrent_jobs=5)
         factories.pending_jobs(2)
         other, connection = connect(), connect()
@@ -231,7 +231,7 @@ class TestEveryClaim:
 
             assert ids(claim(connect(), limit=1)) == [job.id]
 
-    def test_an_epoch_that_is_over_is_not_looked_at(self, claim):
+    def test_a_past_epoch_is_not_scanned(self, claim):
         factories.pending_job(epoch=1)
         set_epochs(2, 2)
 
@@ -254,7 +254,7 @@ class TestClaimJobs:
 
         assert tenants(claim_jobs(django_connection, limit=8)) == {1: 6, 2: 2}
 
-    def test_what_runs_already_counts(self):
+    def test_running_jobs_count_toward_a_share(self):
         for _ in range(6):
             factories.running_job(tenant_id=1)
         factories.pending_jobs(20, tenant_id=1)
@@ -262,7 +262,7 @@ class TestClaimJobs:
 
         assert tenants(claim_jobs(django_connection, limit=10)) == {1: 2, 2: 8}
 
-    def test_what_runs_in_another_queue_does_not_count(self):
+    def test_running_jobs_of_another_queue_do_not_count(self):
         for _ in range(6):
             factories.running_job(tenant_id=1, queue_name="other")
         factories.pending_jobs(20, tenant_id=1)
@@ -294,7 +294,7 @@ class TestClaimJobs:
                 assert len(claim_jobs(django_connection, limit=limit, offset=offset).jobs) <= limit
                 transaction.set_rollback(True)
 
-    def test_a_walk_goes_on_where_the_last_one_ended_and_round_to_it(self):
+    def test_a_walk_continues_after_the_last_one_and_wraps_around(self):
         for tenant_id in range(1, 21):
             factories.pending_jobs(3, tenant_id=tenant_id)
 
@@ -305,7 +305,7 @@ class TestClaimJobs:
         assert (first.last_tenant, first.is_truncated) == (20, True)
         assert set(tenants(second)) == {1, 2}
 
-    def test_what_does_not_fit_into_a_claim_is_carried_over_to_the_next(self):
+    def test_an_unused_share_is_carried_over_to_the_next_claim(self):
         factories.TenantConfigFactory(tenant_id=1, quota_weight=50)
         for tenant_id in range(1, 21):
             factories.pending_jobs(9, tenant_id=tenant_id)
@@ -318,7 +318,7 @@ class TestClaimJobs:
         assert (set(tenants(first)), first.last_tenant, first.carry) == ({1}, 1, 2)
         assert (tenants(second)[1], second.last_tenant, second.carry) == (2, 2, 0)
 
-    def test_an_even_claim_takes_what_there_is_from_whoever_comes_first(self):
+    def test_a_claim_that_ignores_weights_takes_from_the_first_tenant(self):
         factories.TenantConfigFactory(tenant_id=1, quota_weight=1)
         factories.TenantConfigFactory(tenant_id=3, quota_weight=1000)
         for tenant_id in (1, 2, 3):
@@ -362,7 +362,7 @@ class TestClaimJobs:
 
         assert claim_jobs(django_connection, limit=2).sole_tenant == 9
 
-    def test_an_empty_queue_is_an_empty_claim_that_keeps_its_place(self):
+    def test_an_empty_claim_keeps_the_position_of_the_walk(self):
         claim = claim_jobs(django_connection, after_tenant=17)
 
         assert (claim.jobs, claim.last_tenant) == ([], 17)
@@ -444,25 +444,25 @@ class TestClaimJobsOfTenant:
         assert claim_jobs_of_tenant(django_connection, tenant_id=1).sole_tenant == 1
 
 
-class TestFindUnanswered:
-    """Claims whose answer got lost."""
+class TestFindOrphanedClaims:
+    """Claims whose response was lost."""
 
     def find(self, *in_flight, limit=10):
         return find_orphaned_claims(
             django_connection, worker_id=WORKER, fence_tokens=in_flight, limit=limit
         )
 
-    def test_what_is_not_in_hand_is_found(self):
+    def test_an_attempt_that_is_not_in_flight_is_found(self):
         job = factories.running_job()
 
         assert [(found.id, found.fence_token) for found in self.find(7)] == [
             (job.id, job.fence_token)
         ]
 
-    def test_what_is_in_hand_is_not(self):
+    def test_an_attempt_in_flight_is_not_found(self):
         assert self.find(factories.running_job().fence_token) == []
 
-    def test_neither_is_what_is_not_the_workers_own_or_does_not_run(self):
+    def test_jobs_that_the_worker_does_not_own_are_not_found(self):
         factories.running_job(worker="worker-b")
         factories.pending_job()
         factories.completed_job()
@@ -528,7 +528,7 @@ class TestStageJobs:
         assert staged.staged == 1
         assert timedelta(hours=23) < staged.next_due <= timedelta(days=1)
 
-    def test_a_job_that_somebody_has_locked_is_left_to_him(self, connect):
+    def test_a_locked_job_is_not_staged(self, connect):
         job = factories.scheduled_job(due_in=-MINUTE)
         with connect() as other, other.transaction():
             other.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [job.id])

@@ -22,7 +22,7 @@ FILL = """
 
 
 def fill(connection, jobs: int, *, status: str = "pending", priority: int = 0) -> None:
-    """Give each of so many tenants a job."""
+    """Give this many tenants one job each."""
     delay = "0" if status == "pending" else "1 month"
     connection.execute(FILL, [delay, status, priority, jobs])
     connection.execute("ANALYZE jobs_active")

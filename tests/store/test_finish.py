@@ -46,7 +46,7 @@ FINISHING = pytest.mark.parametrize("finish", [complete, ended, renewed])
 
 @FINISHING
 class TestFence:
-    """Nobody but the owner of a running attempt may write anything."""
+    """Only the owner of a running attempt may write anything."""
 
     def test_the_owner_may(self, finish):
         job = factories.running_job()
@@ -297,7 +297,7 @@ class TestEndAttempts:
     @pytest.mark.parametrize(
         ("outcome", "losses"), [(Outcome.FAILED, 0), (Outcome.SNOOZED, 0), (Outcome.RELEASED, 2)]
     )
-    def test_only_a_handler_that_has_ended_clears_a_suspect(self, outcome, losses):
+    def test_only_a_handler_that_has_finished_clears_a_suspect(self, outcome, losses):
         job = factories.running_job(losses=2, is_probe=True)
 
         end(connection, job, outcome)
@@ -339,7 +339,7 @@ class TestEndAttempts:
         assert finished.completed_at == attempt.finished_at
 
     @pytest.mark.parametrize("outcome", [Outcome.SNOOZED, Outcome.RELEASED])
-    def test_an_attempt_that_was_given_back_does_not_count(self, outcome):
+    def test_a_requeued_attempt_does_not_count(self, outcome):
         job = factories.running_job(attempt=3, max_attempts=3)
         now = factories.server_now()
 
@@ -352,7 +352,7 @@ class TestEndAttempts:
         assert job.scheduled_at == now + MINUTE
         assert JobAttempt.objects.get(claim=3).outcome == outcome
 
-    def test_a_released_job_keeps_its_place_before_the_backlog(self):
+    def test_a_released_job_keeps_its_position_before_the_backlog(self):
         first, *_ = [factories.pending_job() for _ in range(3)]
         (claimed,) = claim_jobs(connection, limit=1).jobs
 
@@ -424,17 +424,17 @@ class TestEndAttempts:
 
 
 class TestCheckLeases:
-    """The look at attempts that take long."""
+    """The check of long-running attempts."""
 
-    def test_nothing_is_heard_of_what_is_wanted(self):
+    def test_a_healthy_attempt_is_not_returned(self):
         assert check(connection, factories.running_job()) == {}
 
-    def test_a_cancellation_is_heard(self):
+    def test_a_cancellation_is_reported(self):
         job = factories.running_job(cancel_requested=True)
 
         assert check(connection, factories.running_job(), job) == {job.id: True}
 
-    def test_a_loss_is_heard(self):
+    def test_a_lost_lease_is_reported(self):
         taken = factories.running_job(worker="worker-b")
         reclaimed = factories.running_job()
         reclaimed.fence_token -= 1
@@ -467,7 +467,7 @@ class TestRenewLeases:
         assert (renewal.is_owned, renewal.cancel_requested) == (True, False)
         assert now + DAY <= job.lease_expires < now + DAY + MINUTE
 
-    def test_an_expired_lease_that_nobody_has_reaped_is_still_owned(self):
+    def test_an_expired_lease_is_owned_until_it_is_reaped(self):
         job = factories.running_job(lease_expired_by=MINUTE)
 
         assert renew(connection, job).is_owned
@@ -483,7 +483,7 @@ class TestRenewLeases:
         job.refresh_from_db()
         assert job.lease_expires == before
 
-    def test_the_heartbeat_hears_of_a_cancellation(self):
+    def test_a_renewal_reports_a_cancellation(self):
         job = factories.running_job(cancel_requested=True)
 
         assert renew(connection, job).cancel_requested
@@ -552,7 +552,7 @@ class TestRenewLeases:
 class TestResolveAttempts:
     """Lost answers and lost leases."""
 
-    def test_a_success_is_on_record(self):
+    def test_a_success_is_recorded(self):
         job = factories.running_job()
         complete(connection, job)
 
@@ -562,13 +562,13 @@ class TestResolveAttempts:
         "outcome",
         [Outcome.FAILED, Outcome.TIMEOUT, Outcome.SNOOZED, Outcome.CANCELLED, Outcome.LOST],
     )
-    def test_an_ending_is_on_record(self, outcome):
+    def test_an_ending_is_recorded(self, outcome):
         job = factories.running_job()
         end(connection, job, outcome)
 
         assert resolve(connection, job)
 
-    def test_a_cancelled_success_is_on_record(self):
+    def test_a_cancelled_success_is_recorded(self):
         job = factories.running_job(cancel_requested=True)
         complete(connection, job)
 
@@ -593,7 +593,7 @@ class TestResolveAttempts:
 
         assert not resolve(connection, job, worker="worker-b")
 
-    def test_a_running_attempt_is_not_on_record(self):
+    def test_a_running_attempt_is_not_recorded(self):
         assert not resolve(connection, factories.running_job())
 
     def test_no_attempt_is_no_error(self):

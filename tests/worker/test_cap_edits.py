@@ -54,7 +54,7 @@ def cap_log(connection):
 def look(connection, done: threading.Event) -> list[tuple[int, int, list[int]]]:
     """Return each tenant that has been seen with more running jobs than it may have.
 
-    What runs when a cap is lowered goes on. So a tenant may have as many as at the last look, or
+    What runs when a cap is lowered goes on. So a tenant may have as many as at the last check, or
     as any cap allows that was in force since then.
     """
     found, running, seen = [], Counter[int](), Counter[int]()

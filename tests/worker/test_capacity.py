@@ -8,8 +8,8 @@ import pytest
 
 from django_pgjobs.definitions.pools import ASYNC, PROCESSES, THREADS
 from django_pgjobs.worker import capacity as capacity_module
-from django_pgjobs.worker.attempts import AttemptsInHand
-from django_pgjobs.worker.capacity import AHEAD, Capacity, Load
+from django_pgjobs.worker.attempts import AttemptsInFlight
+from django_pgjobs.worker.capacity import PREFETCH_SECONDS, Capacity, Load
 
 
 @pytest.fixture
@@ -23,7 +23,7 @@ def clock(monkeypatch):
 SIZES = {THREADS: 10, ASYNC: 100}
 
 
-def test_a_pool_has_room_for_what_it_runs_at_a_time():
+def test_a_pool_has_room_for_its_concurrency():
     load = Load(10)
     assert load.room == 10
 
@@ -33,7 +33,7 @@ def test_a_pool_has_room_for_what_it_runs_at_a_time():
     assert load.free == 7
 
 
-def test_of_fast_jobs_more_are_claimed_when_half_of_those_ahead_are_done():
+def test_more_fast_jobs_are_claimed_when_half_the_prefetch_is_used():
     load = Load(10)
     load.run_time.note(0.005)
 
@@ -45,13 +45,13 @@ def test_of_fast_jobs_more_are_claimed_when_half_of_those_ahead_are_done():
     assert load.free == 0
 
 
-def test_nothing_is_claimed_ahead_of_jobs_that_take_longer_than_was_thought(clock):
+def test_prefetching_stops_when_jobs_take_longer_than_expected(clock):
     load = Load(10)
     load.run_time.note(0.005)
     load.add(10)
     assert load.room == 150
 
-    clock[0] += AHEAD + 0.001
+    clock[0] += PREFETCH_SECONDS + 0.001
 
     assert load.room == 0
     load.remove(1)
@@ -74,7 +74,7 @@ def test_a_queue_has_room_as_its_own_pools_have():
     assert capacity.free("mail") == 100
 
 
-def test_from_a_queue_of_which_nothing_is_known_anything_may_come():
+def test_an_undeclared_queue_may_hold_jobs_for_any_pool():
     capacity = Capacity(SIZES, [("mail", ASYNC), ("reports", THREADS)])
 
     assert capacity.room("other") == 10
@@ -86,16 +86,16 @@ def test_a_pool_to_which_no_declared_job_goes_holds_up_nothing():
     assert capacity.room("other") == 10
 
 
-def test_who_is_woken_before_it_waits_does_not_wait():
-    in_flight = AttemptsInHand({})
+def test_a_wake_up_before_the_wait_is_not_lost():
+    in_flight = AttemptsInFlight({})
 
     in_flight.wake_claimer()
 
     assert in_flight.wait_for(lambda: False, timeout=60) is False
 
 
-def test_who_waits_is_woken():
-    in_flight = AttemptsInHand({})
+def test_a_waiting_claimer_is_woken():
+    in_flight = AttemptsInFlight({})
     waiting = threading.Thread(target=lambda: in_flight.wait_for(lambda: False, timeout=60))
     waiting.start()
 

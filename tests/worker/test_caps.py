@@ -1,4 +1,4 @@
-"""A tenant's cap is never exceeded, whoever claims."""
+"""A tenant's cap is never exceeded, no matter which worker claims."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_a_cap_of_zero_lets_nothing_start(connection):
     assert claimer().claim(connection, 10) == []
 
 
-def test_a_saturated_tenant_holds_up_nobody(connection):
+def test_a_saturated_tenant_delays_no_other_job(connection):
     configure(connection, 1, cap=1)
     fill(connection, 1, 5000)
     claims = claimer()
@@ -59,7 +59,7 @@ def test_a_saturated_tenant_holds_up_nobody(connection):
     assert [job.tenant_id for job in claims.claim(connection, 10)] == [2]
 
 
-def test_more_saturated_tenants_than_a_claim_walks_hold_up_nobody(connection):
+def test_more_saturated_tenants_than_a_claim_walks_delay_no_other_job(connection):
     for tenant in range(50):
         configure(connection, tenant, cap=0)
         fill(connection, tenant, 5)
@@ -146,7 +146,9 @@ def test_a_cap_taken_away_takes_effect_at_the_next_claim(connection):
     assert len(claims.claim(connection, 10)) == 10
 
 
-@pytest.mark.parametrize("seed", range(6))
+@pytest.mark.parametrize(
+    "seed", [0, *(pytest.param(seed, marks=pytest.mark.thorough) for seed in range(1, 6))]
+)
 def test_four_claimers_never_exceed_random_caps(connect, seed):
     """Checked for every instant, from the recorded start and end of every attempt."""
     random = Random(seed)
@@ -185,7 +187,7 @@ def test_four_claimers_never_exceed_random_caps(connect, seed):
 
 
 def served_under_a_cap(connection, claims, *, others: int = 0) -> Counter[str]:
-    """Run 24 jobs of a tenant with one place as a worker would; count them by queue."""
+    """Run 24 jobs of a tenant with a cap of one as a worker would; count them by queue."""
     configure(connection, 1, cap=1)
     for queue in {"a", "b", "c"} & set(claims.order.names):
         fill(connection, 1, 24, queue=queue)
@@ -215,7 +217,7 @@ class TestQueuesThatShareACap:
 
         assert served == {"a": 8, "b": 8, "c": 8}
 
-    def test_they_come_before_empty_ones_when_a_place_is_free(self, connection):
+    def test_they_come_before_empty_ones_when_a_slot_is_free(self, connection):
         claims = claimer(empty=1, a=1)
 
         served_under_a_cap(connection, claims)
@@ -223,7 +225,7 @@ class TestQueuesThatShareACap:
         assert claims.order.candidates() == ["a", "empty"]
 
 
-class TestWhileAPlaceUnderACapIsFree:
+class TestWhileASlotUnderACapIsFree:
     @pytest.fixture
     def claims(self, connection, monkeypatch):
         """Return a claimer that found a queue empty, in which there is a job by now."""
@@ -233,16 +235,16 @@ class TestWhileAPlaceUnderACapIsFree:
         fill(connection, 2, 1, queue="mail")
         return claims
 
-    def test_a_queue_that_was_just_empty_is_passed_by(self, connection, claims):
+    def test_a_recently_empty_queue_is_skipped(self, connection, claims):
         assert claims.claim(connection, 1, is_hurried=lambda: True) == []
         assert claims.claim(connection, 1)
 
-    def test_but_not_for_long(self, connection, claims, monkeypatch):
+    def test_an_empty_queue_is_skipped_only_briefly(self, connection, claims, monkeypatch):
         monkeypatch.setattr(queue_order, "monotonic", lambda: 100.0 + 2 * queue_order.EMPTY_FOR)
 
         assert claims.claim(connection, 1, is_hurried=lambda: True)
 
-    def test_nor_when_it_is_known_to_have_a_job(self, connection, claims):
+    def test_a_queue_that_is_known_to_have_a_job_is_not_skipped(self, connection, claims):
         claims.order.prefer("mail")
 
         assert claims.claim(connection, 1, is_hurried=lambda: True)

@@ -23,14 +23,14 @@ def worker(connection):
 
 
 def begin(worker):
-    """Claim a job and its chunk; return those that begin."""
+    """Claim a job and its chunk; return those that start."""
     chunks = Chunks(worker.registry, worker.name, LEASE)
     jobs = worker.claims.claim(worker.connection, 1)
     jobs += chunks.fill(worker.connection, jobs)
     return [job.id for job in worker.admission.admit(worker.connection, jobs)]
 
 
-def test_a_job_brings_others_until_its_chunk_is_full(worker):
+def test_more_jobs_are_claimed_until_a_chunk_is_full(worker):
     jobs = factories.pending_jobs(6)
 
     assert begin(worker) == [job.id for job in jobs[:4]]
@@ -43,7 +43,7 @@ def test_the_most_urgent_jobs_fill_a_chunk(worker):
     assert begin(worker) == [job.id for job in urgent]
 
 
-def test_a_probe_of_a_breaker_brings_none_that_the_breaker_holds(worker):
+def test_a_probe_runs_without_the_jobs_that_its_breaker_blocks(worker):
     factories.BreakerFactory(state="half_open")
     probe = factories.pending_job(is_probe=True)
     factories.pending_jobs(3)

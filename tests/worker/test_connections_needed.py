@@ -45,15 +45,15 @@ def options(pool=THREADS, **values):
     ],
     ids=["threads", "maintenance", "polling", "event loop", "processes", "default pool"],
 )
-def test_it_is_its_own_and_one_for_each_place(options, declared, maintains, needed):
+def test_a_worker_needs_its_own_connections_and_one_per_slot(options, declared, maintains, needed):
     assert connections_needed(options, declared, maintains=maintains) == needed
 
 
-def test_enough_is_not_worth_a_word():
+def test_enough_connections_cause_no_warning():
     assert explain_shortage(10, [ConnectionLimit("server", 97, 87)]) == []
 
 
-def test_too_few_are():
+def test_too_few_connections_cause_a_warning():
     limits = [ConnectionLimit("role", 20, 0), ConnectionLimit("server", 97, 88)]
 
     assert explain_shortage(10, limits) == [

@@ -40,7 +40,7 @@ def test_a_thousand_tenants_with_unequal_backlogs_get_equal_shares(connection):
     assert jain(served.values()) >= 0.99
 
 
-@pytest.mark.parametrize("limit", [1, 7, 100])
+@pytest.mark.parametrize("limit", [pytest.param(1, marks=pytest.mark.thorough), 7, 100])
 def test_shares_follow_the_weights(connection, limit):
     weights = {1: 1, 2: 5, 3: 20}
     for tenant, weight in weights.items():
@@ -69,7 +69,12 @@ def test_each_step_of_priority_boost_doubles_the_share(connection):
 
 
 @pytest.mark.parametrize(
-    ("limit", "half", "jobs"), [(1, 32, 1000), (8, 32, 4000), (100, 100, 4000)]
+    ("limit", "half", "jobs"),
+    [
+        pytest.param(1, 32, 1000, marks=pytest.mark.thorough),
+        (8, 32, 4000),
+        pytest.param(100, 100, 4000, marks=pytest.mark.thorough),
+    ],
 )
 def test_shares_follow_the_weights_of_tenants_that_no_claim_sees_together(
     connection, limit, half, jobs
@@ -155,7 +160,7 @@ def test_every_tenant_gets_its_turn_when_there_are_more_than_one_claim_walks(con
 
 @pytest.mark.parametrize("others", [2, 40])
 @pytest.mark.parametrize("obstacle", ["an expired job", "a locked row"])
-def test_a_heavy_tenant_of_whom_nothing_can_be_taken_holds_up_nobody(connect, obstacle, others):
+def test_a_heavy_tenant_with_no_claimable_job_delays_no_other(connect, obstacle, others):
     connection, other = connect(), connect()
     configure(connection, 1, weight=1000, boost=10)
     fill(connection, 1, 1)
@@ -183,7 +188,7 @@ def test_a_mean_that_no_longer_holds_lets_no_claim_come_back_empty(connection):
     claims = claimer()
     claims.claim(connection, 1)
     claims.walks["default"].mean_weight = 1_000_000.0
-    claims.walks["default"].has_come_round = True
+    claims.walks["default"].has_full_round = True
 
     assert [len(claims.claim(connection, 1)) for _ in range(3)] == [1, 1, 1]
 
@@ -272,7 +277,7 @@ def test_weighted_queues_share_the_claims(connection):
     assert served == {"critical": 500, "standard": 300, "bulk": 200}
 
 
-def test_a_paused_queue_is_passed_over_and_comes_back(connection):
+def test_a_paused_queue_is_skipped_and_comes_back(connection):
     fill(connection, 0, 100, queue="a")
     fill(connection, 0, 100, queue="b")
     connection.execute("INSERT INTO queue_config VALUES ('a', true, now(), 'me')")
@@ -288,7 +293,7 @@ def test_a_paused_queue_is_passed_over_and_comes_back(connection):
 
 
 def test_two_workers_share_a_queue_by_their_free_slots(connect, background):
-    """Each claim is full, also while the other claims: nobody finds what the other has taken."""
+    """Each claim is full even during the other's claim, and they never pick the same jobs."""
     setup = connect()
     for tenant in range(5):
         fill(setup, tenant, 1000)
@@ -361,7 +366,7 @@ def test_a_job_of_the_lowest_priority_is_served_under_a_steady_stream_of_higher_
     pytest.fail("The job starves.")
 
 
-def test_a_job_that_backs_off_holds_up_nobody(connection):
+def test_a_job_that_backs_off_delays_no_other_job(connection):
     factories.failed_job(tenant_id=1, due_in=timedelta(hours=1))
     fill(connection, 1, 3)
     fill(connection, 2, 3)

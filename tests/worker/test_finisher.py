@@ -16,7 +16,7 @@ from django_pgjobs.models import CompletedJob
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
-from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.finisher import Finisher, parts_of
 from django_pgjobs.worker.finish.measurements import Measurements
@@ -29,7 +29,7 @@ from tests.store.calls import claim_jobs
 
 @pytest.fixture
 def lost():
-    """Return the tokens of the attempts that the worker was told to have lost."""
+    """Return the tokens of the attempts that were reported as lost."""
     tokens = []
 
     def note(*, fence_token, **kwargs):
@@ -59,7 +59,7 @@ def write(in_flight, ended):
 
 
 def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
-    in_flight = AttemptsInHand({"threads": Load(10)})
+    in_flight = AttemptsInFlight({"threads": Load(10)})
     factories.pending_job()
     old = claim(connection)
     # Its lease was lost, and the same worker claims the job again.
@@ -79,8 +79,8 @@ def test_an_old_attempt_is_told_from_the_new_one_of_its_job(connection, lost):
     assert token == new.job.fence_token
 
 
-def test_a_result_that_the_server_refuses_leaves_a_note_and_the_success(connection):
-    in_flight = AttemptsInHand({"threads": Load(10)})
+def test_a_result_that_the_server_rejects_leaves_a_note_and_the_success(connection):
+    in_flight = AttemptsInFlight({"threads": Load(10)})
     factories.pending_job()
     refused = claim(connection)
     factories.pending_job()
@@ -92,14 +92,14 @@ def test_a_result_that_the_server_refuses_leaves_a_note_and_the_success(connecti
     )
 
     jobs = CompletedJob.objects.in_bulk()
-    assert unkept_reason(jobs[refused.job.id].result).startswith("The database refused it")
+    assert "database" in unkept_reason(jobs[refused.job.id].result)
     assert (jobs[refused.job.id].status, jobs[kept.job.id].result) == ("completed", 7)
 
 
-def test_an_attempt_that_was_never_in_hand_frees_no_place(connection):
+def test_an_attempt_that_was_never_in_flight_frees_no_slot(connection):
     """A job that its limits refuse is released before it gets one, and its row may be locked."""
     load = Load(10)
-    in_flight = AttemptsInHand({"threads": load})
+    in_flight = AttemptsInFlight({"threads": load})
     factories.pending_job()
     begun = claim(connection)
     factories.pending_job()

@@ -67,7 +67,7 @@ def test_each_tenant_has_groups_of_its_own(worker):
     assert len(worker.begin()) == 2
 
 
-def test_a_job_that_failed_keeps_its_group_until_it_has_ended(connection, worker):
+def test_a_job_that_failed_keeps_its_group_until_it_has_finished(connection, worker):
     first, second = enqueue(), enqueue()
     (begun,) = worker.begin()
 
@@ -92,7 +92,7 @@ def test_a_job_that_is_snoozed_keeps_its_group(connection, worker):
     assert ids(worker.begin()) == [first]
 
 
-def test_a_delayed_job_holds_up_nobody_and_joins_in_its_old_place(connection, worker):
+def test_a_delayed_job_blocks_no_other_and_keeps_its_position(connection, worker):
     delayed, second, third = enqueue(delay=HOUR), enqueue(), enqueue()
     begun = worker.begin()
     assert ids(begun) == [second]
@@ -106,7 +106,7 @@ def test_a_delayed_job_holds_up_nobody_and_joins_in_its_old_place(connection, wo
 
 @pytest.mark.parametrize("put_off", ["rescheduled", "debounced"])
 def test_a_job_that_is_put_off_loses_its_turn(connection, worker, declare, put_off):
-    """It had its turn, but waited for a limit: it has not begun."""
+    """It had its turn, but waited for a limit: it has not started."""
 
     @declare(unique_by=(), debounce=HOUR)
     def later() -> None: ...
@@ -149,7 +149,7 @@ def test_many_of_one_call_keep_their_order(worker):
     assert ids(worker.drain()) == ids(enqueued)
 
 
-def test_who_is_cancelled_in_line_is_passed_over(connection, worker):
+def test_a_cancelled_job_is_skipped(connection, worker):
     first, second, third = enqueue(), enqueue(), enqueue()
     begun = worker.begin()
 
@@ -160,7 +160,7 @@ def test_who_is_cancelled_in_line_is_passed_over(connection, worker):
     assert ids(worker.drain()) == [third]
 
 
-def test_when_the_next_is_cancelled_maintenance_calls_the_one_behind(connection, worker):
+def test_when_the_next_job_is_cancelled_maintenance_unblocks_the_one_after(connection, worker):
     _, second, third = enqueue(), enqueue(), enqueue()
     begun = worker.begin()
     calls.complete(connection, *begun)
@@ -182,7 +182,7 @@ def test_a_redriven_job_goes_to_the_end_of_its_group(connection, worker):
     assert ids(worker.drain()) == [second, first]
 
 
-def test_the_old_place_of_a_redriven_job_counts_no_more(connection, worker):
+def test_a_redriven_job_loses_its_old_position(connection, worker):
     first, second = enqueue(), enqueue()
     calls.end(connection, *worker.begin(), worker=worker.name, may_retry=False)
 
@@ -192,7 +192,7 @@ def test_the_old_place_of_a_redriven_job_counts_no_more(connection, worker):
     assert ids(worker.drain()) == [second, first]
 
 
-def test_a_key_that_is_taken_gets_no_second_place(connection, worker):
+def test_a_duplicate_key_gets_no_second_position(connection, worker):
     first = enqueue(idempotency_key="once")
 
     assert enqueue(idempotency_key="once") == first
@@ -200,7 +200,7 @@ def test_a_key_that_is_taken_gets_no_second_place(connection, worker):
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (1,)
 
 
-def test_nothing_is_left_of_a_group_when_its_jobs_have_ended(connection, worker):
+def test_nothing_is_left_of_a_group_when_its_jobs_have_finished(connection, worker):
     enqueue(), enqueue()
     worker.drain()
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (0,)
@@ -211,7 +211,7 @@ def test_nothing_is_left_of_a_group_when_its_jobs_have_ended(connection, worker)
     assert connection.execute("SELECT count(*) FROM job_places").fetchone() == (0,)
 
 
-def test_a_bulk_keeps_its_order_where_some_are_unique(worker, declare):
+def test_a_bulk_insert_keeps_its_order_when_some_jobs_are_unique(worker, declare):
     @declare(unique_for=HOUR)
     def open_day() -> None: ...
 

@@ -12,7 +12,7 @@ import pytest
 from django_pgjobs.administration import operations
 from django_pgjobs.models import ActiveJob, JobWorker
 from django_pgjobs.store.connections.sessions import Session
-from django_pgjobs.worker.attempts import Attempt, AttemptsInHand, context_of
+from django_pgjobs.worker.attempts import Attempt, AttemptsInFlight, context_of
 from django_pgjobs.worker.capacity import Load
 from django_pgjobs.worker.finish.heartbeat import Heartbeat
 from django_pgjobs.worker.finish.measurements import Measurements
@@ -23,12 +23,12 @@ from tests.store.calls import claim_jobs, complete
 
 @pytest.fixture
 def in_flight():
-    return AttemptsInHand({"threads": Load(10)})
+    return AttemptsInFlight({"threads": Load(10)})
 
 
 @pytest.fixture
 def unwanted():
-    """Return the attempts that the pools were told not to be wanted."""
+    """Return the attempts that the pools were told to interrupt."""
     return []
 
 
@@ -71,7 +71,7 @@ def attempt(connection, in_flight):
     return attempt
 
 
-def test_what_a_handler_reports_is_stored_with_its_job(heartbeat, attempt):
+def test_progress_is_stored_with_its_job(heartbeat, attempt):
     heartbeat.report()
     assert ActiveJob.objects.get().progress is None
 
@@ -127,7 +127,7 @@ def test_a_lease_is_renewed_only_while_progress_moves(heartbeat, attempt, connec
             minutes=2
         )
 
-    # Waiting for a place, it has not begun and cannot stand still.
+    # It is waiting for a slot, so it has not started and cannot stall.
     was_renewed = [beat()]
     attempt.context.begin(None, timedelta(microseconds=1))
     was_renewed.append(beat())
@@ -170,7 +170,7 @@ def test_a_success_that_the_handler_has_recorded_is_no_loss(heartbeat, attempt, 
     assert not attempt.is_lost
 
 
-def test_of_an_attempt_that_has_ended_nothing_is_asked(heartbeat, attempt, connection, unwanted):
+def test_a_finished_attempt_is_not_checked(heartbeat, attempt, connection, unwanted):
     heartbeat.check()
     attempt.has_ended = True
     connection.execute("DELETE FROM jobs_active")

@@ -1,4 +1,4 @@
-"""Limits are strict, whoever claims, and nobody waits beside one that has room."""
+"""Limits hold across all workers, and no job stays blocked while its limit has permits."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def held() -> dict[str | None, int]:
     return found
 
 
-def test_no_more_run_than_the_limit_says_and_the_next_is_called_at_once(connection):
+def test_a_limit_holds_and_the_next_job_is_unblocked_at_once(connection):
     worker = Turns(connection, registry_of(at_a_time=2))
     jobs = factories.pending_jobs(4)
 
@@ -41,7 +41,7 @@ def test_no_more_run_than_the_limit_says_and_the_next_is_called_at_once(connecti
     assert worker.begin() == []
 
 
-def test_who_steps_aside_has_never_been_claimed(connection):
+def test_a_blocked_job_counts_as_never_claimed(connection):
     worker = Turns(connection, registry_of(**ONE))
     factories.pending_jobs(2)
 
@@ -122,7 +122,7 @@ def test_a_job_gets_all_its_limits_or_none(connection):
     assert connection.execute(query).fetchall() == [("limit narrow", 1), ("limit wide", 1)]
 
 
-def test_who_cannot_begin_when_called_calls_the_next(connection):
+def test_an_unblocked_job_that_cannot_start_unblocks_the_next(connection):
     """Else a line would stand still beside a limit that has room."""
     registry = registry_of(limits=[Limit("shared", at_a_time=1)])
     both = registry_of(limits=[Limit("shared", at_a_time=1), Limit("closed", at_a_time=0)])
@@ -155,7 +155,7 @@ def test_the_oldest_of_a_tenant_comes_before_a_stream_of_new_ones(connection):
     assert begun[0].id == oldest[2].id
 
 
-def test_tenants_take_turns_in_line(connection):
+def test_blocked_tenants_take_turns(connection):
     worker = Turns(connection, registry_of(**ONE))
     factories.pending_jobs(20, tenant_id=7)
     begun = worker.begin(room=50)
@@ -171,7 +171,7 @@ def test_tenants_take_turns_in_line(connection):
     assert tenants == [9, 7, 9, 7, 7]
 
 
-def test_a_zombie_frees_nobody_elses_seat(connection):
+def test_a_zombie_frees_no_other_jobs_permit(connection):
     registry = registry_of(**ONE)
     zombie, second, third = (Turns(connection, registry, f"worker-{name}") for name in "abc")
     factories.pending_jobs(3)
@@ -200,7 +200,7 @@ def test_an_attempt_that_failed_frees_its_limit_while_it_backs_off(connection):
 
 
 class TestRates:
-    """So many in a period, however the period is laid."""
+    """Rate limits hold in every window of the period's length."""
 
     LIMITS = (Limit("api", per_minute=3),)
 
@@ -210,7 +210,7 @@ class TestRates:
             "UPDATE limit_uses SET used_at = used_at - %s * interval '1 s'", [seconds]
         )
 
-    def test_what_was_used_counts_for_a_period_also_when_it_is_over(self, connection):
+    def test_a_finished_job_counts_for_the_whole_period(self, connection):
         worker = Turns(connection, registry_of(limits=self.LIMITS))
         factories.pending_jobs(7)
 
@@ -259,7 +259,7 @@ class TestRates:
 
         assert len(worker.begin()) == 1
 
-    def test_a_worker_looks_again_when_there_is_room(self, connection):
+    def test_a_worker_unblocks_jobs_when_the_limit_has_permits_again(self, connection):
         worker = Turns(connection, registry_of(limits=[Limit("api", per_second=1)]))
         factories.pending_jobs(2)
         worker.end(*worker.begin())
@@ -279,9 +279,7 @@ class TestOperators:
         LimitRow.objects.update(at_a_time_override=at_a_time)
         GateKeeper().run_once(connection, batch_size=10)
 
-    def test_a_limit_that_is_raised_lets_others_in_and_a_lowered_one_throws_out_nobody(
-        self, connection
-    ):
+    def test_raising_a_limit_starts_jobs_and_lowering_it_stops_none(self, connection):
         worker = Turns(connection, registry_of(**ONE))
         factories.pending_jobs(9)
         begun = [worker.begin()]
@@ -302,7 +300,7 @@ class TestOperators:
 
         assert worker.begin() == []
 
-    def test_what_operators_set_outlives_a_worker_that_declares_other_values(self, connection):
+    def test_an_operators_override_survives_a_new_declaration(self, connection):
         Turns(connection, registry_of(**ONE)).begin()
         self.change(connection, 5)
 
@@ -312,7 +310,7 @@ class TestOperators:
         assert (limit.at_a_time, limit.at_a_time_override) == (None, 5)
         assert (limit.per_period, limit.period) == (7, timedelta(hours=1))
 
-    def test_an_operator_who_has_locked_a_limit_holds_up_nobody(self, connect):
+    def test_an_operator_who_has_locked_a_limit_delays_no_other_job(self, connect):
         factories.LimitFactory(name="one")
         factories.pending_job()
         connection = connect(options="-c lock_timeout=50ms")
@@ -353,7 +351,7 @@ class TestMissingRows:
 
         assert LimitRow.objects.get().at_a_time == 1
 
-    def test_no_job_begins_at_a_limit_that_cannot_be_written(self, connect):
+    def test_no_job_starts_at_a_limit_that_cannot_be_written(self, connect):
         connection = connect(options="-c lock_timeout=50ms")
         other = connect()
         worker = Turns(connection, registry_of(**ONE))
@@ -415,7 +413,7 @@ class TestLateDefinitions:
     [([], 3), ([Limit("daily", per_day=1, by="shop")], 3), ([Limit("daily", per_day=1)], 0)],
     ids=["removed", "with a key", "unchanged"],
 )
-def test_nobody_waits_at_a_limit_that_the_code_has_no_longer(connection, limits, begin):
+def test_no_job_stays_blocked_by_a_removed_limit(connection, limits, begin):
     for shop in range(4):
         factories.pending_job(payload={"shop": shop})
     Turns(connection, registry_of(limits=[Limit("daily", per_day=1)])).begin()
@@ -425,7 +423,7 @@ def test_nobody_waits_at_a_limit_that_the_code_has_no_longer(connection, limits,
 
 class TestSweep:
     @pytest.mark.parametrize("obstacle", ["cap", "queue"])
-    def test_jobs_that_nobody_claims_do_not_hold_up_a_line(self, connection, obstacle):
+    def test_unclaimed_jobs_do_not_hold_up_a_gate(self, connection, obstacle):
         worker = Turns(connection, registry_of(**ONE))
         factories.pending_jobs(20, tenant_id=1)
         (running,) = worker.begin(room=20)
@@ -445,7 +443,7 @@ class TestSweep:
 
     """What a worker leaves undone that dies."""
 
-    def test_a_line_that_nobody_called_is_called_by_maintenance(self, connection):
+    def test_maintenance_unblocks_a_gate_that_workers_missed(self, connection):
         worker = Turns(connection, registry_of(**ONE))
         factories.pending_jobs(2)
         (begun,) = worker.begin()
@@ -457,7 +455,7 @@ class TestSweep:
         assert report.notes == {"unblocked": 1}
         assert len(worker.begin()) == 1
 
-    def test_it_goes_through_all_lines(self, connection, monkeypatch):
+    def test_it_covers_all_gates(self, connection, monkeypatch):
         monkeypatch.setattr("django_pgjobs.maintenance.gates.GATES_AT_MOST", 2)
         for number in range(5):
             factories.ActiveJobFactory(status="blocked", held_by=f"limit x/{number}", held_cost=1)
@@ -467,7 +465,7 @@ class TestSweep:
 
         assert unblocked == [{"unblocked": 2}, {"unblocked": 2}, {"unblocked": 1}, None]
 
-    def test_what_a_breaker_holds_is_not_its_business(self, connection):
+    def test_it_ignores_jobs_that_a_breaker_blocks(self, connection):
         factories.ActiveJobFactory(status="blocked", held_by="breaker bank")
 
         assert GateKeeper().run_once(connection, batch_size=10).notes is None
@@ -487,7 +485,7 @@ def test_a_job_that_is_to_be_cancelled_is_released_and_not_left_waiting(connecti
     assert worker.released == [jobs[1]]
 
 
-def test_a_job_whose_lease_is_lost_does_not_begin(connection):
+def test_a_job_whose_lease_is_lost_does_not_start(connection):
     worker = Turns(connection, registry_of(**ONE))
     factories.pending_job()
     jobs = worker.claims.claim(connection, 10)
@@ -497,7 +495,7 @@ def test_a_job_whose_lease_is_lost_does_not_begin(connection):
 
 
 @pytest.mark.parametrize("payload", [{}, {"customer": None}, []])
-def test_odd_arguments_hold_up_nobody(connection, payload):
+def test_odd_arguments_delay_no_other_job(connection, payload):
     limits = [Limit("customers", at_a_time=1, by="customer", cost="customer")]
     worker = Turns(connection, registry_of(limits=limits))
     factories.pending_job(payload=payload)
@@ -505,7 +503,7 @@ def test_odd_arguments_hold_up_nobody(connection, payload):
     assert len(worker.begin()) == 1
 
 
-def test_many_that_have_to_wait_do_not_keep_back_one_that_can_begin(connection):
+def test_many_blocked_jobs_do_not_delay_one_that_can_start(connection):
     worker = Turns(connection, registry_of(at_a_time=0))
     factories.pending_jobs(100)
     free = factories.pending_job(job_name="tests.other")
@@ -518,7 +516,7 @@ def test_many_that_have_to_wait_do_not_keep_back_one_that_can_begin(connection):
     assert claims < 10
 
 
-def test_staging_does_not_call_who_waits(connection):
+def test_staging_does_not_unblock_jobs(connection):
     worker = Turns(connection, registry_of(**ONE))
     factories.pending_jobs(2)
     worker.begin()

@@ -85,7 +85,7 @@ def test_a_lost_attempt_is_counted_without_a_time(attempts, connection):
     assert totals(connection) == (2, 0, 2, 0)
 
 
-def test_what_was_written_is_not_written_again(attempts, connection):
+def test_measurements_are_written_once(attempts, connection):
     measurements = measured(attempts, COMPLETED, COMPLETED)
     measurements.write(connection)
     measurements.write(connection)
@@ -94,7 +94,7 @@ def test_what_was_written_is_not_written_again(attempts, connection):
     assert totals(connection) == (2, 2, 0, 0)
 
 
-def test_what_cannot_be_written_is_kept(attempts, connection, connect):
+def test_measurements_that_cannot_be_written_are_kept(attempts, connection, connect):
     measurements = measured(attempts, COMPLETED, COMPLETED)
     closed = connect()
     closed.close()
@@ -125,7 +125,7 @@ def test_merging_changes_no_sum(attempts, connection):
     assert rows == (len(before),)
 
 
-def test_maintenance_notes_what_is_pending(connection):
+def test_maintenance_records_the_pending_jobs(connection):
     def noted():
         SAMPLER.run_once(connection, batch_size=10)
         (hour,) = read_history(connection)
@@ -142,7 +142,7 @@ def test_maintenance_notes_what_is_pending(connection):
     ("before", "after", "rate"),
     [(0, 0, 10), (5, 30, 15), (30, 5, 5), (500, 0, 0), (None, 3, None), (3, None, None)],
 )
-def test_what_comes_in_is_what_began_and_what_piled_up(before, after, rate):
+def test_arrivals_are_started_jobs_plus_backlog_growth(before, after, rate):
     zeros = [0] * 60
     hour = QueueHistory(
         "default",
@@ -156,7 +156,7 @@ def test_what_comes_in_is_what_began_and_what_piled_up(before, after, rate):
     assert hour.arrived_per_minute == rate
 
 
-def test_maintenance_removes_what_is_older_than_a_day(connection):
+def test_maintenance_deletes_counts_older_than_a_day(connection):
     count_minute(connection, [MinuteCount("default", completed=1)])
     for age in (timedelta(hours=26), timedelta(minutes=1)):
         connection.execute(

@@ -15,7 +15,7 @@ def orphans():
     return OrphanedClaims(worker_id=WORKER, **BACKOFF, statement_timeout=timedelta(minutes=5))
 
 
-def test_they_are_given_back_uncounted(connection):
+def test_orphans_are_requeued_without_counting_the_attempt(connection):
     job = factories.pending_job()
     claim_jobs(connection)
     orphaned = orphans()
@@ -29,7 +29,7 @@ def test_they_are_given_back_uncounted(connection):
     assert check_invariants(connection) == []
 
 
-def test_what_is_in_hand_stays(connection):
+def test_attempts_in_flight_are_left_alone(connection):
     factories.pending_job()
     (claimed,) = claim_jobs(connection).jobs
     orphaned = orphans()

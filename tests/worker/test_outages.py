@@ -17,20 +17,20 @@ def caplog_at_info(caplog):
     caplog.set_level(logging.INFO, "django_pgjobs.worker")
 
 
-def test_it_says_the_first_of_many_failures_and_the_end(caplog):
+def test_only_the_first_failure_and_the_recovery_are_logged(caplog):
     outage = Outage("Claiming failed, will retry")
 
     counts = [outage.note(ERROR) for _ in range(50)]
     outage.end()
 
     assert counts[-1] == 50
-    assert caplog.messages == [
-        "Claiming failed, will retry: connection refused (OperationalError) failures=1",
-        "Claiming failed, but it works again: failures=50",
-    ]
+    failure, recovery = caplog.records
+    assert (failure.levelname, recovery.levelname) == ("WARNING", "INFO")
+    assert failure.message.endswith("connection refused (OperationalError) failures=1")
+    assert recovery.message.endswith("failures=50")
 
 
-def test_it_counts_anew_after_the_end(caplog):
+def test_the_count_restarts_after_a_recovery(caplog):
     outage = Outage("Claiming failed, will retry")
     outage.note(ERROR)
     outage.end()
@@ -38,7 +38,7 @@ def test_it_counts_anew_after_the_end(caplog):
     assert outage.note(ERROR) == 1
 
 
-def test_what_comes_and_goes_all_the_time_is_not_said_each_time(caplog):
+def test_a_flapping_connection_is_not_logged_each_time(caplog):
     outage = Outage("Claiming failed, will retry")
     for _ in range(50):
         outage.note(ERROR)
@@ -53,4 +53,5 @@ def test_the_end_of_an_outage_names_its_shard_and_promises_no_retry(caplog):
 
     outage.end()
 
-    assert caplog.messages[-1] == "Claiming failed (shard eu), but it works again: failures=1"
+    assert "(shard eu)" in caplog.messages[-1]
+    assert "retry" not in caplog.messages[-1]

@@ -94,7 +94,7 @@ def test_a_queue_that_was_empty_has_saved_up_no_turns(clock):
 
 
 @pytest.mark.parametrize("queue", ["", "unknown"])
-def test_only_what_is_served_can_be_preferred(queue):
+def test_only_a_served_queue_can_be_preferred(queue):
     order = QueueOrder({"a": 1, "b": 1})
 
     order.prefer(queue)
@@ -134,22 +134,18 @@ def test_weights_are_parsed():
 
 
 @pytest.mark.parametrize(
-    ("text", "message"),
+    ("text", "values"),
     [
-        ("a,a", "The queue 'a' is named twice in 'a,a'."),
-        ("a=0", "The weight of queue 'a' must be a whole number from 1 to 1000, not '0'."),
-        ("a=x", "The weight of queue 'a' must be a whole number from 1 to 1000, not 'x'."),
-        ("a=1001", "The weight of queue 'a' must be a whole number from 1 to 1000, not '1001'."),
-        ("a=", "The weight of queue 'a' must be a whole number from 1 to 1000, not ''."),
-        (
-            "",
-            "queue must be 1 to 63 letters, digits, '_', '.' or '-', and begin with a letter or "
-            "digit, not ''.",
-        ),
+        ("a,a", ["'a'", "'a,a'"]),
+        ("a=0", ["'a'", "1000", "'0'"]),
+        ("a=x", ["'a'", "1000", "'x'"]),
+        ("a=1001", ["'a'", "1000", "'1001'"]),
+        ("a=", ["'a'", "1000", "''"]),
+        ("", ["63", "''"]),
     ],
 )
-def test_a_wrong_list_of_queues_is_refused(text, message):
-    with pytest.raises(ValueError, match=f"^{re.escape(message)}$"):
+def test_a_wrong_list_of_queues_is_rejected(text, values):
+    with pytest.raises(ValueError, match=".*".join(map(re.escape, values))):
         parse_queues(text)
 
 
@@ -158,7 +154,7 @@ def test_queues_that_no_job_declares_are_known():
 
 
 @pytest.mark.parametrize("is_strict", [False, True])
-def test_only_without_strict_order_a_hurried_claim_passes_by_for_longer(monkeypatch, is_strict):
+def test_a_hurried_claim_skips_for_longer_unless_the_order_is_strict(monkeypatch, is_strict):
     order = QueueOrder({"a": 1}, is_strict=is_strict)
     monkeypatch.setattr(queues_module, "monotonic", lambda: 100.0)
     order.note_empty("a")

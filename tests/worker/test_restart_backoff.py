@@ -1,4 +1,4 @@
-"""Back-off before a dead process is restarted."""
+"""Backoff before a dead process is restarted."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from django_pgjobs.worker.outages import LONGEST_RESTART_PAUSE, pause_before_restart
 
 
-def test_after_a_healthy_life_it_starts_at_once():
+def test_a_healthy_process_is_restarted_at_once():
     assert pause_before_restart(0, Random(1)) == 0
 
 

@@ -60,7 +60,7 @@ def test_a_job_with_one_attempt_still_waits_for_newer_code(db):
     assert ActiveJob.objects.values_list("status", "started_at").get() == ("retryable", None)
 
 
-def test_an_attempt_that_was_released_as_unstarted_cannot_begin(connection):
+def test_an_attempt_that_was_released_as_unstarted_cannot_start(connection):
     noop.using(max_attempts=1).enqueue()
     (job,) = calls.claim_jobs(connection).jobs
     attempt = Attempt(job, context_of(job, "worker-a", Event()), "threads", has_ended=True)

@@ -49,7 +49,7 @@ def supervise(background):
             popen.wait()
 
 
-def test_a_worker_that_cannot_be_watched_is_killed_and_started_anew():
+def test_a_worker_that_cannot_be_watched_is_killed_and_restarted():
     run_without_threads("supervisor")
 
 
@@ -63,7 +63,7 @@ def test_when_all_workers_have_drained_the_exit_code_is_zero(supervise):
     assert [popen.wait(60) for popen in started] == [0, 0]
 
 
-def test_a_worker_that_did_not_drain_is_told_by_the_exit_code(supervise):
+def test_the_exit_code_shows_that_a_worker_did_not_drain(supervise):
     supervisor, started, result = supervise(OBEYS, OBEYS, codes=(0, 3))
     wait_until(lambda: len(started) == 2, "both workers run")
 
@@ -93,7 +93,7 @@ def test_a_second_signal_kills_all_workers(supervise):
     assert [popen.wait(60) for popen in started] == [-signal.SIGKILL] * 2
 
 
-def test_a_worker_that_dies_is_started_again_and_its_neighbour_left_alone(supervise):
+def test_only_the_worker_that_died_is_restarted(supervise):
     supervisor, started, result = supervise(OBEYS, OBEYS)
     wait_until(lambda: len(started) == 2, "both workers run")
 

@@ -66,14 +66,14 @@ def counts(connection):
     return connection.execute(query).fetchall()
 
 
-def test_breakers_are_declared_with_the_first_telling(connection, tally):
+def test_breakers_are_declared_in_the_first_exchange(connection, tally):
     tally.exchange_if_due(connection)
 
     breaker = Breaker.objects.get()
     assert (breaker.name, breaker.job_names, breaker.state) == ("bank", ["pay"], "closed")
 
 
-def test_what_is_declared_later_counts_too(connection, registry, tally):
+def test_jobs_that_are_declared_later_are_counted(connection, registry, tally):
     """Workers import the modules of some jobs with the first of them."""
     tally.exchange_if_due(connection)
     registry.add(JobDefinition(name="post", function=post, breaker="mail"))
@@ -95,7 +95,7 @@ def test_a_job_that_has_no_breaker_any_more_leaves_the_old_one(connection):
     assert not Breaker.objects.exists()
 
 
-def test_outcomes_are_counted_and_told_once(connection, tally):
+def test_outcomes_are_counted_and_written_once(connection, tally):
     tally.note([(claimed("pay"), Success(1, 1, None))])
     tally.note([(claimed("pay"), Recorded(1, 1))])
     tally.note([(claimed("pay"), ending())])
@@ -117,7 +117,7 @@ def test_outcomes_are_counted_and_told_once(connection, tally):
     ],
     ids=str,
 )
-def test_what_says_nothing_about_the_other_side_is_not_counted(connection, tally, outcome):
+def test_outcomes_that_indicate_no_outage_are_not_counted(connection, tally, outcome):
     tally.note([(claimed("pay"), outcome)])
 
     tally.exchange_if_due(connection)
@@ -137,7 +137,7 @@ def test_jobs_without_breaker_and_budget_cost_nothing(connection):
     assert tally.judge(claimed("ship"), ending()) == ending()
 
 
-def test_nobody_is_told_twice_a_second(connection, registry):
+def test_counts_are_written_at_most_once_a_second(connection, registry):
     tally = Tally(registry, "worker-a")
     tally.exchange_if_due(connection)
     tally.note([(claimed("pay"), ending())])
@@ -162,7 +162,7 @@ def test_a_breaker_opens_with_the_failure_that_is_one_too_many(connection, regis
     assert (before, Breaker.objects.get().state) == ("closed", "open")
 
 
-def test_a_breaker_that_is_closed_again_does_not_open_for_what_was_before(connection, tally):
+def test_a_closed_breaker_does_not_reopen_for_earlier_failures(connection, tally):
     tally.exchange_if_due(connection)
     for _ in range(10):
         tally.note([(claimed("pay"), ending())])
@@ -175,7 +175,7 @@ def test_a_breaker_that_is_closed_again_does_not_open_for_what_was_before(connec
     assert Breaker.objects.get().state == "closed"
 
 
-def test_what_could_not_be_told_is_told_later(connection, connect, tally):
+def test_counts_that_could_not_be_written_are_written_later(connection, connect, tally):
     tally.exchange_if_due(connection)
     tally.note([(claimed("pay"), ending())])
     gone = connect()
@@ -221,7 +221,7 @@ def test_successes_of_all_workers_are_in_the_budget(connection, registry, tally)
 
 
 @pytest.mark.parametrize("outcome", [ending(Outcome.SNOOZED), ending(may_retry=False)], ids=str)
-def test_what_is_no_retry_waits_as_it_would(tally, outcome):
+def test_the_budget_delays_only_retries(tally, outcome):
     for _ in range(9):
         tally.note([(claimed("pay"), ending())])
 
@@ -231,7 +231,9 @@ def test_what_is_no_retry_waits_as_it_would(tally, outcome):
 @pytest.mark.parametrize(
     ("act", "state"), [(probe_breaker, "half_open"), (close_breaker, "closed")]
 )
-def test_failures_from_before_an_act_do_not_undo_it(connection, tally, monkeypatch, act, state):
+def test_failures_from_before_an_operator_action_do_not_undo_it(
+    connection, tally, monkeypatch, act, state
+):
     failures = [(claimed("pay"), ending())] * 50
     tally.exchange(connection)
     open_breaker(None, "bank", reason="It is down.")

@@ -33,7 +33,7 @@ def test_the_death_of_a_vital_thread_is_noted_and_logged(caplog, target):
     assert record.exc_info is not None
 
 
-def test_where_there_is_no_worker_a_death_is_what_it_is_elsewhere(monkeypatch):
+def test_without_a_worker_the_error_of_a_thread_propagates(monkeypatch):
     heard = []
     monkeypatch.setattr(threading, "excepthook", lambda death: heard.append(death.thread))
     with thread_deaths(lambda: None):

@@ -4,7 +4,7 @@
 
 In a process of their own: on Python 3.11 a thread that could not be started leaves a record under
 the identity of the thread that tried to start it. A timeout of that thread goes there and is lost,
-until its handler is written off, and so would be the timeouts of later tests.
+until its handler is abandoned, and so would be the timeouts of later tests.
 """
 
 from __future__ import annotations

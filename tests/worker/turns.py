@@ -37,8 +37,8 @@ class Turns:
         connection: of its own.
         registry: the jobs that it knows.
         name: of the worker.
-        released: jobs that it could neither begin nor have wait.
-        places: for jobs that it has.
+        released: jobs that it could neither start nor block.
+        places: its free slots.
     """
 
     connection: psycopg.Connection[Any]
@@ -59,7 +59,7 @@ class Turns:
         )
 
     def begin(self, room: int = 10) -> list[ClaimedJob]:
-        """Claim jobs; return those that begin."""
+        """Claim jobs; return those that start."""
         self.admission.prepare(self.connection)
         self.places = room
         jobs = self.claims.claim(self.connection, self.admission.room("default"))
@@ -82,7 +82,7 @@ class Turns:
         self.unblocker.unblock(self.connection, dict.fromkeys(gates, 0))
 
     def drain(self, most: int = 200) -> list[ClaimedJob]:
-        """Run jobs to their ends until none can begin; return them in that order."""
+        """Run jobs to completion until none can start; return them in that order."""
         done: list[ClaimedJob] = []
         for _ in range(most):
             jobs = self.begin()

@@ -1,20 +1,20 @@
--- check_breakers: look up the keyed circuit breakers of jobs that were claimed just now.
+-- check_breakers: look up the keyed circuit breakers of newly claimed jobs.
 --
 -- ids       bigint[]
--- breakers  text[]    of the same length, as the next: the breaker of each job, with its key
--- declared  text[]    the same without the key
+-- breakers  text[]    one per id: the job's breaker, with its key
+-- declared  text[]    one per id: the same breaker without the key
 --
--- A key has a row only after a failure: see watch_breakers. The declared breaker is not closed only if an
--- operator has opened it, for all keys.
+-- A key only has a row after a failure: see watch_breakers. The declared breaker stays closed unless an
+-- operator opens it for all keys.
 --
--- Returns for each job of which either is true `id`; `is_watched`: its key has a row; `is_held`: it may not
--- begin, because that is not closed and the job is no probe; and `is_probing_all`: it is a probe of the
--- declared breaker.
+-- Returns a row for each job whose key has a row or whose declared breaker is not closed: `id`, `is_watched`
+-- (its key has a row), `is_held` (a breaker is not closed and the job is not a probe, so it may not start)
+-- and `is_probing_all` (it is a probe of the declared breaker).
 -- Index   jobs_active_pkey
 SELECT given.id,
     keyed.name IS NOT NULL AS is_watched,
     coalesce(keyed.state <> 'closed', false)
-        -- Not by EXISTS, for which the planner may read the whole table once.
+        -- With EXISTS, the planner might read the whole table once.
         AND NOT coalesce(
             (SELECT jobs_active.is_probe FROM jobs_active WHERE jobs_active.id = given.id),
             false

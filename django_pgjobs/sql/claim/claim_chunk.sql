@@ -1,19 +1,19 @@
--- claim_chunk: start an attempt on up to `limit` more pending jobs that fit a claimed one.
+-- claim_chunk: claim up to `limit` more pending jobs that can share a handler call with a claimed job.
 --
 -- queue      text
 -- tenant_id  bigint
--- job_name   text      of a job that was claimed just now: these run in the same call of its handler
--- meta       jsonb     its `data` and `language`, each null if it has none; the others must have the same
+-- job_name   text      of the job that was just claimed
+-- meta       jsonb     that job's `data` and `language`, each null if absent; the others must match
 -- worker_id  text
 -- limit      int       at least 1
--- reach      int       looks at so many of the tenant's jobs in the queue, the most urgent first
+-- reach      int       how many of the tenant's jobs in the queue to scan, most urgent first
 -- lease      interval
 --
--- Suspects are left out: they run alone. A job may have `refused_by` although the one that it is to join
--- has not: that may be a probe. What is the same in claim_jobs is explained there.
+-- Suspects are skipped, because they run alone. A job can have `refused_by` even if the job it joins does
+-- not, because that one may be a probe. The parts shared with claim_jobs are explained there.
 --
--- Returns a row for each claimed job, in no order.
--- Locks   jobs_active rows while picking, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
+-- Returns a row for each claimed job, unordered.
+-- Locks   the picked jobs_active rows, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
 --         the lock is free; until commit.
 -- Index   jobs_active_claim
 WITH fronts AS MATERIALIZED (
@@ -32,7 +32,7 @@ cap AS MATERIALIZED (
     WHERE tenant_id = %(tenant_id)s::bigint
         AND max_concurrent_jobs IS NOT NULL
 ),
--- Not locked: most of them may be of other definitions.
+-- These rows are not locked, because most of them may have other job names.
 near AS MATERIALIZED (
     SELECT urgent.ctid, urgent.claim_order, urgent.id, urgent.job_name, urgent.losses, urgent.meta
     FROM fronts
@@ -49,8 +49,8 @@ near AS MATERIALIZED (
         LIMIT %(reach)s::integer
     ) AS urgent
 ),
--- One by one, or they would come in the order of their pages. Another session may have changed them since.
--- The status as text: else the planner may read the whole claim index for it.
+-- Lock one row at a time, or they would come in page order. Recheck the status, which another session may
+-- have changed, and compare it as text so that the planner does not read the whole claim index for it.
 picked AS MATERIALIZED (
     SELECT locked.ctid
     FROM (

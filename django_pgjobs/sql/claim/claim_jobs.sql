@@ -1,39 +1,38 @@
--- claim_jobs: start an attempt on up to `limit` pending jobs of one queue, fairly between tenants.
+-- claim_jobs: start an attempt on up to `limit` pending jobs of one queue, shared fairly between tenants.
 --
--- queue           text      one queue; claims of several queues are several statements
--- worker_id       text      unique for each start of a worker process
+-- queue           text      one queue; each queue is claimed by its own statement
+-- worker_id       text      unique to each run of a worker process
 -- limit           int       at least 1
--- walked          int       most tenants that this claim looks at
--- lease           interval  how long the attempt is believed alive without a renewal
--- after_tenant    bigint    the walk begins behind this tenant; any number at first
--- carry           int       jobs that the tenant numbered after_tenant + 1 may still take from the
---                           last claim's allowance; 0 for none
--- mean_weight     float8    the average weight of tenants, as seen by earlier claims
--- offset          float8    in [0, 1): where the rounding of the shares starts. A sequence
---                           that fills the interval evenly makes the shares exact
--- default_weight  int       of a tenant without a row in tenant_config
--- first_takes_all  boolean  true: the first tenant may take all of the claim, whatever the weights
+-- walked          int       the maximum number of tenants to scan
+-- lease           interval  how long the attempt counts as alive without a renewal
+-- after_tenant    bigint    the walk starts after this tenant; any number for the first claim
+-- carry           int       jobs that tenant after_tenant + 1 has left from its share of the last claim
+-- mean_weight     float8    the average tenant weight that earlier claims saw
+-- offset          float8    where the rounding of shares starts, in [0, 1). The shares are exact over
+--                           time if successive offsets fill that interval evenly
+-- default_weight  int       for a tenant with no row in tenant_config
+-- first_takes_all  boolean  true lets the first tenant take the whole claim, ignoring the weights
 -- now             timestamptz  null for the server's clock; only tests pass a value
 --
--- In four steps, numbered below: find the tenants with pending jobs, share out `limit` among them,
--- lock the most urgent jobs of each, make these running. An epoch is the first column of the claim
--- index, which changes now and then so that claims skip dead entries; there is usually one.
+-- There are four steps, numbered below: find the tenants with pending jobs, divide `limit` among them,
+-- lock each tenant's most urgent jobs, and mark those as running. The epoch is the first column of the
+-- claim index. It advances periodically so that claims skip dead entries, and usually only one is in use.
 -- The functions tenants_with_jobs (a loose index scan) and room_under_cap are in
 -- migrations/sql/0001_initial.up.sql. See docs/explanation/claim-protocol.md and fairness.md.
 --
--- Returns a row for each claimed job, and one with a null id, in no order. That says what the walk
--- saw: `last_tenant` (that took part) and `carry` (what it may still take), `reach` (the sum of the
--- shares, up to where the next claim goes on), `mean_weight` (of those with room, or null),
--- `sole_tenant` (the only one with work, or null), `is_truncated` (perhaps more tenants than were
+-- Returns a row for each claimed job, unordered, plus one with a null id that summarizes the walk:
+-- `last_tenant` (the last that took part), `carry` (what it may still take), `reach` (the sum of the
+-- shares up to where the next claim continues), `mean_weight` (of the tenants with room, or null),
+-- `sole_tenant` (the only one with work, or null), `is_truncated` (there may be more tenants than were
 -- walked) and `capped` (the tenants that have a cap).
--- A job with `refused_by`, a circuit breaker, may not begin: its worker makes it blocked.
--- A job's `meta`, where it has one, comes with `enqueued_at` and `began_at`.
--- Locks   jobs_active rows while picking, SKIP LOCKED, and the advisory locks of tenants with a cap, where
---         they are free; until commit.
+-- `refused_by` names a circuit breaker that keeps the job from starting; the worker then blocks the job.
+-- If a job has `meta`, `enqueued_at` and `began_at` are added to it.
+-- Locks   the picked jobs_active rows, SKIP LOCKED, and the advisory locks of capped tenants if they are
+--         free; until commit.
 -- Index   jobs_active_claim, jobs_active_running (plans asserted in tests/sql/test_plans.py)
 
--- 1. Who has work: each tenant once, in the order of the walk, with the epochs that its jobs are in and where they
--- begin there: the most urgent first. None while the queue is paused.
+-- 1. Find the tenants with work, in walk order. Each has the epochs that its jobs are in and its first job in
+-- each epoch, most urgent first. There are none while the queue is paused.
 WITH tenants AS MATERIALIZED (
     SELECT tenant_id,
         row_number() OVER (ORDER BY tenant_id <= %(after_tenant)s::bigint, tenant_id) AS step,
@@ -54,15 +53,15 @@ clock AS MATERIALIZED (
         (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
     FROM (SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now) AS read
 ),
--- Running jobs have an index and epochs of their own: they are counted in all, and begin in the newest.
+-- Running jobs have their own index and epochs. They are counted across all epochs, and start in the newest.
 running_epochs AS MATERIALIZED (
     SELECT newest.last_value AS newest,
         ARRAY(SELECT generate_series(oldest.last_value, newest.last_value)) AS all_of_them
     FROM jobs_running_epoch_low AS oldest,
         jobs_running_epoch AS newest
 ),
--- 2. How much for each: what a tenant's share depends on. A cap is strict: room_under_cap locks the tenant and counts
--- then, in a snapshot of its own. So it cannot miss another claim.
+-- 2. Compute the shares, starting with their inputs. Caps are strict: room_under_cap locks the tenant and then
+-- counts in a new snapshot, so it cannot miss a concurrent claim.
 entitled AS MATERIALIZED (
     SELECT tenants.tenant_id,
         tenants.step,
@@ -86,9 +85,9 @@ entitled AS MATERIALIZED (
     FROM tenants
     LEFT JOIN tenant_config AS config ON config.tenant_id = tenants.tenant_id
 ),
--- Deficit round robin where there are more tenants than were walked: one of mean weight is due one
--- job a round, or limit / walked if that is more, so that shares are right between tenants that are
--- never seen together. If these are all tenants, they share `limit`.
+-- If all tenants were walked, they share `limit`. Otherwise use deficit round robin: a tenant of mean weight
+-- gets one job per round, or limit / walked if that is more. That keeps shares fair between tenants that no
+-- single claim sees together.
 totals AS MATERIALIZED (
     SELECT count(*) >= %(walked)s::integer AS is_truncated,
         (array_agg(tenant_id ORDER BY step DESC))[1] AS last_tenant,
@@ -105,7 +104,7 @@ totals AS MATERIALIZED (
         END AS jobs
     FROM entitled
 ),
--- Max-min fairness: what a tenant lacks of its weight's part of all that will run then.
+-- Max-min fairness: a tenant needs its weighted part of all jobs that will be running, minus those it has.
 needs AS (
     SELECT entitled.tenant_id,
         entitled.step,
@@ -119,7 +118,7 @@ needs AS (
     CROSS JOIN totals
     WHERE entitled.room > 0
 ),
--- The jobs, divided in proportion to the needs and laid end to end on a line: `reach` is where a share ends.
+-- Divide the jobs in proportion to need, and lay the shares end to end on a line. `reach` is where a share ends.
 shares AS (
     SELECT tenant_id,
         step,
@@ -128,8 +127,7 @@ shares AS (
         sum(need) OVER (ORDER BY step) * jobs / nullif(sum(need) OVER (), 0) AS reach
     FROM needs
 ),
--- Systematic sampling: the line has marks at a distance of one, and a tenant gets as many jobs as
--- there are marks in its share.
+-- Systematic sampling: put marks on the line, one unit apart. A tenant gets one job for each mark in its share.
 quotas AS MATERIALIZED (
     SELECT tenants.tenant_id, tenants.step, tenants.epochs, tenants.claim_orders, tenants.ids,
         shares.share, shares.reach,
@@ -145,9 +143,9 @@ quotas AS MATERIALIZED (
     JOIN tenants ON tenants.step = shares.step
     ORDER BY tenants.step
 ),
--- 3. Which jobs. Rows are locked while they are picked. If they were locked later, concurrent claimers would choose
--- the same ones, and all but one come back empty. From each of its epochs a tenant's jobs are taken
--- up to where those of the next are more urgent.
+-- 3. Pick the jobs, locking them as they are picked. With a later lock, concurrent claimers would pick the same
+-- jobs and all but one would come back empty. A tenant's jobs are taken from each epoch up to the point where
+-- those in its next epoch are more urgent.
 picked AS MATERIALIZED (
     SELECT job.ctid, quotas.step
     FROM quotas
@@ -176,8 +174,8 @@ picked AS MATERIALIZED (
     WHERE quotas.quota > 0
     LIMIT %(limit)s::integer
 ),
--- The tenant that filled the claim, if any did. What it gets no more is carried over to the next. Where
--- all tenants were walked, the next claim shares anew, and has to see them in the same order.
+-- The tenant that filled the claim, if any. The rest of its share carries over to the next claim, unless all
+-- tenants were walked: then the next claim recomputes the shares, and must see the tenants in the same order.
 last AS (
     SELECT quotas.tenant_id, quotas.reach, quotas.share,
         CASE WHEN %(first_takes_all)s::boolean THEN 0 ELSE quotas.quota - taken.jobs END AS carry
@@ -192,9 +190,9 @@ last AS (
     WHERE taken.total = %(limit)s::integer
         AND (%(first_takes_all)s::boolean OR (SELECT is_truncated FROM totals))
 ),
--- 4. Start them. By place (ctid), which the planner can do in one way only: joined with what was picked,
--- it hashes the whole table where it expects many. `locked_at` is a second check that nobody has claimed
--- them; with `status` instead, the planner reads the whole claim index where it expects few.
+-- 4. Mark them as running. Matching by ctid leaves the planner one plan: with a join on `picked`, it hashes the
+-- whole table when it expects many rows. `locked_at` double-checks that they are unclaimed. Checking `status`
+-- instead makes the planner read the whole claim index when it expects few rows.
 claimed AS (
     UPDATE jobs_active AS job
     SET status = 'running',
@@ -206,15 +204,15 @@ claimed AS (
         started_at = coalesce(job.started_at, (SELECT now FROM clock)),
         lease_expires = (SELECT now FROM clock) + %(lease)s::interval,
         fence_token = nextval('jobs_fence') << 16 | floor(random() * 65536)::bigint,
-        -- Changes nothing. Unless a column is written of which claim_order is generated, PostgreSQL 18
-        -- parses that expression anew for each row, which is a sixth of the cost of a claim.
+        -- A no-op. Unless the statement writes a column that claim_order is generated from, PostgreSQL 18
+        -- parses that expression again for each row, which is a sixth of the cost of a claim.
         priority = job.priority
     WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
         AND job.locked_at IS NULL
     RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
         job.fence_token, job.attempt, job.max_attempts, job.claims, job.payload::text AS payload,
         job.payload_version, job.losses, job.group_key,
-        -- The circuit breaker that keeps it from beginning; null for a probe. Read once for the whole claim.
+        -- The circuit breaker that keeps the job from starting, or null for a probe. Read once per claim.
         (
             SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
             FROM breakers
@@ -222,12 +220,12 @@ claimed AS (
             WHERE breakers.state <> 'closed'
                 AND breakers.keyed_by IS NULL
         ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END AS refused_by,
-        -- Tasks alone need these times, and have a meta. Columns of their own would slow down all jobs.
+        -- Only django.tasks jobs need these times, and they have a meta. Separate columns would slow down all jobs.
         CASE
             WHEN job.meta IS NOT NULL
             THEN job.meta || jsonb_build_object('enqueued_at', job.created_at, 'began_at', job.locked_at)
         END::text AS meta,
-        -- In whole numbers, which are cheap: claim_order is made of when it was due.
+        -- Integer arithmetic is cheap, and claim_order is derived from the time the job became due.
         greatest(
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
@@ -239,7 +237,7 @@ SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, clai
     claimed.refused_by, claimed.waited_ms, seen.last_tenant, seen.carry, seen.reach,
     seen.mean_weight, seen.sole_tenant, seen.is_truncated, seen.capped
 FROM claimed
--- Joined ON false, which adds the one row about the walk, also when nothing was claimed.
+-- Joining ON false appends the summary row, even if nothing was claimed.
 FULL JOIN (
     SELECT coalesce(last.tenant_id, totals.last_tenant, %(after_tenant)s::bigint) AS last_tenant,
         coalesce(last.carry, 0) AS carry,

@@ -1,24 +1,23 @@
 -- claim_jobs_of_tenant: start an attempt on up to `limit` pending jobs of one tenant in one queue.
 --
 -- queue      text
--- tenant_id  bigint    the only tenant that had work when claim_jobs looked last
+-- tenant_id  bigint    the only tenant that had work in the previous claim
 -- worker_id  text
 -- limit      int       at least 1
 -- lease      interval
 -- now        timestamptz  null for the server's clock; only tests pass a value
 --
--- What claim_jobs does when it sees one tenant, without the shares. What is the same in both is
--- explained there.
+-- The single-tenant fast path of claim_jobs, without the shares. The shared parts are explained there.
 --
--- Returns a row for each claimed job, and one with a null id, in no order. That says `is_alone` (no
--- other tenant has pending jobs in the queue) and `is_capped` (it has a cap). `refused_by` and `meta` are
--- as in claim_jobs.
--- Locks   jobs_active rows while picking, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
+-- Returns a row for each claimed job, unordered, plus one with a null id that has `is_alone` (no other
+-- tenant has pending jobs in the queue) and `is_capped` (the tenant has a cap). `refused_by` and `meta`
+-- are as in claim_jobs.
+-- Locks   the picked jobs_active rows, SKIP LOCKED, and the tenant's advisory lock if it has a cap and
 --         the lock is free; until commit.
 -- Index   jobs_active_claim
 
--- Where the tenant's jobs begin, and whether anybody else has work: of the tenants from this one on,
--- the first two. From each epoch its jobs are taken up to `last`, where those of the next are more urgent.
+-- Scan two tenants, starting at this one, to find its first jobs and whether another tenant has work.
+-- Jobs are taken from each epoch up to `last`, where those in the next epoch become more urgent.
 WITH fronts AS MATERIALIZED (
     SELECT epoch, tenant_id, claim_order, job_id,
         lead(claim_order, 1, 9223372036854775807) OVER (PARTITION BY tenant_id ORDER BY claim_order, job_id) AS last

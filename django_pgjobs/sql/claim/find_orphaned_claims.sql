@@ -1,11 +1,11 @@
--- find_orphaned_claims: find attempts that their worker does not know.
+-- find_orphaned_claims: find attempts that their own worker does not know about.
 --
 -- worker_id     text
--- fence_tokens  bigint[]  of the attempts that it has in hand
+-- fence_tokens  bigint[]  of the worker's attempts in flight
 -- limit         int       at least 1
 --
--- A claim may commit and its answer get lost. Only the thread that claims may ask: then every
--- attempt that began before is either in hand, or ended, or about to be released, or of such a claim.
+-- A claim can commit and its response be lost. Only the claimer's thread may run this: only there is every
+-- earlier attempt either in flight, finished, about to be requeued, or orphaned.
 --
 -- Returns `id` and `fence_token` of each.
 -- Index   jobs_active_running

@@ -1,10 +1,10 @@
--- find_work_left: find out whether any job could run now, before a worker exits because none can.
+-- find_work_left: check whether any job could run now, before a worker exits because none can.
 --
--- queues  text[]  that the worker serves; null for all
+-- queues  text[]  the queues that the worker serves; null for all
 --
--- A claim, a stage and an unblock each skip locked rows, and each has its own snapshot, so all can come back
--- empty while another process moves a job from one state to the next. This is one snapshot, and skips
--- nothing. It reads the whole table.
+-- Claiming, staging and unblocking each skip locked rows and use their own snapshot, so all three can find
+-- nothing while another process moves a job between states. This uses one snapshot and skips nothing.
+-- It reads the whole table.
 --
 -- Returns one boolean.
 SELECT EXISTS (
@@ -21,14 +21,14 @@ SELECT EXISTS (
                 SELECT count(*) FROM jobs_active AS other WHERE other.tenant_id = config.tenant_id AND other.status = 'running'
             )
         )
-        -- Only maintenance brings back rows that claims or stages no longer read.
+        -- Ignore rows outside the range that claims and staging read: only maintenance brings them back.
         AND CASE
             WHEN job.status = 'pending' THEN job.epoch
                 BETWEEN (SELECT last_value FROM jobs_epoch_low) AND (SELECT last_value FROM jobs_epoch)
             ELSE extract(epoch FROM job.scheduled_at) * 1000000 >= (SELECT last_value FROM jobs_waiting_floor)
         END
 )
--- An open gate counts whatever the queue of its jobs: unblocking empties it, and may enqueue hooks.
+-- An open gate counts regardless of its jobs' queue, because unblocking empties it and may enqueue hooks.
 OR EXISTS (
     SELECT FROM (
         SELECT job.held_by AS gate,

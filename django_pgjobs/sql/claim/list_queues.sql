@@ -1,13 +1,13 @@
--- list_queues: the queues that have pending jobs.
+-- list_queues: list the queues that have pending jobs.
 --
 -- limit  int  at least 1
 --
--- Returns `queue_name` of each. A queue of a kept epoch is listed until its floors are written next,
--- even when its last job has just been claimed.
+-- Returns `queue_name` of each. A queue in a kept epoch stays listed until its floors are next written,
+-- even if its last job has just been claimed.
 -- Index   jobs_active_claim
 
--- Loose index scan: from the first job of one queue to that of the next, a single probe each. It
--- starts from a made-up row before all queues.
+-- Loose index scan: jump from the first job of one queue to that of the next, with one probe each.
+-- It starts from a dummy row that sorts before all queues.
 WITH RECURSIVE live AS (
     SELECT last_value AS epoch, '' AS queue_name
     FROM jobs_epoch_low

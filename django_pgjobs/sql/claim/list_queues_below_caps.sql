@@ -1,9 +1,9 @@
--- list_queues_below_caps: the queues in which an idle worker can start a job of some capped tenants.
+-- list_queues_below_caps: list the queues in which an idle worker could start a job of these capped tenants.
 --
--- tenant_ids  bigint[]  an attempt of each has just ended
+-- tenant_ids  bigint[]  tenants that have just finished an attempt
 --
--- A hint, read without a lock: whoever claims counts again. Costs next to nothing while no worker is
--- idle. Jobs of kept epochs are not looked for.
+-- The result is only a hint, read without a lock: the claim counts again. It costs almost nothing while no
+-- worker is idle. Jobs in kept epochs are ignored.
 --
 -- Returns `queue_name` of each.
 -- Index   jobs_active_claim, jobs_active_running

@@ -1,10 +1,10 @@
--- list_queues_of_others: the queues that only other workers serve, and in which some tenants have jobs pending.
+-- list_queues_of_others: list the queues that only other workers serve and where these tenants have pending jobs.
 --
 -- tenant_ids  bigint[]
--- queues      text[]    that the asking worker serves
--- lost_after  interval  a worker without a heartbeat for so long does not count
+-- queues      text[]    the queues that the calling worker serves
+-- lost_after  interval  workers with no heartbeat for this long are ignored
 --
--- A hint. Paused queues are left out, and jobs of kept epochs are not looked for.
+-- The result is only a hint. Paused queues and jobs in kept epochs are ignored.
 --
 -- Returns `queue_name` of each.
 -- Index   jobs_active_claim

@@ -1,10 +1,10 @@
--- mark_idle: say for which queues a worker has found nothing for a while and may be woken.
+-- mark_idle: set the queues for which a worker is idle and can be woken.
 --
 -- worker_id  text
--- queues     text[]  empty for a worker that has work, or no room
+-- queues     text[]  empty if the worker is busy or has no room
 --
--- Returns `worker_id`; nothing where the heartbeat has not put the worker on the list yet, an
--- unclean restart of the server has emptied it, or somebody has locked the worker's row.
+-- Returns `worker_id`, or no row if the heartbeat has not registered the worker yet, a server crash has
+-- emptied the table, or another session has locked the worker's row.
 -- Locks   the worker's row, SKIP LOCKED, until commit.
 UPDATE job_workers
 SET idle_queues = %(queues)s::text[],

@@ -1,14 +1,14 @@
--- stage_jobs: make up to `limit` waiting jobs pending whose time has come.
+-- stage_jobs: move up to `limit` due jobs from waiting to pending.
 --
 -- limit  int          at least 1
 -- now    timestamptz  null for the server's clock; only tests pass a value
 --
--- Safe to run in any number of processes at once. Rows are written by place: see claim_jobs. Looks
--- from jobs_waiting_floor on: while something holds back vacuum, only dead entries are before it. The
--- array of one floor keeps the planner from taking both bounds for a small range, and sorting it.
+-- Safe to run in any number of processes at once. Rows are updated by ctid: see claim_jobs. The scan starts
+-- at jobs_waiting_floor, to skip the dead entries that pile up while vacuum is held back. The floor is in a
+-- one-element array so that the planner does not take the two bounds for a small range and sort it.
 --
--- Returns one row: `staged` (how many) and `next_due` (until the next waiting job is due, at least
--- zero; null when none waits). While rows due are left, next_due is zero.
+-- Returns one row: `staged` (the number of jobs) and `next_due` (the time until the next waiting job is due:
+-- zero if due jobs remain, null if no job is waiting).
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_waiting
 WITH due AS MATERIALIZED (

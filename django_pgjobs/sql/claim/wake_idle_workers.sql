@@ -1,11 +1,11 @@
 -- wake_idle_workers: notify some idle workers of each queue that has work.
 --
 -- queues  text[]
--- count   int     at most so many workers for each queue
+-- count   int     the maximum number of workers to notify per queue
 --
--- wake_workers is for a known number of new jobs in one queue, this for queues that are only known to
--- have pending jobs. Nobody is notified of a paused queue. Of one that no worker serves any idle worker
--- is: it may be one that looks for queues that nobody declared.
+-- wake_workers is for a known number of new jobs in one queue. This is for queues that are only known to
+-- have pending jobs. Paused queues are skipped. For a queue that no worker serves, any idle worker is
+-- notified, because it may discover undeclared queues.
 --
 -- Returns `channel` of each worker notified, once for each queue.
 WITH chosen AS MATERIALIZED (

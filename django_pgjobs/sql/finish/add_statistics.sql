@@ -1,13 +1,13 @@
--- add_statistics: append what a process has measured since it wrote last.
+-- add_statistics: append what a process has measured since its last write.
 --
 -- kinds         text[]    see job_statistics
--- queues        text[]    of the same length, as all that follow
+-- queues        text[]    all arrays have the same length
 -- job_names     text[]
 -- bounds        float8[]
 -- counts        bigint[]
 -- microseconds  bigint[]
 --
--- Nobody waits for anybody: rows are only added.
+-- Rows are only inserted, so writers never wait for each other.
 --
 -- Returns nothing.
 INSERT INTO job_statistics (kind, queue_name, job_name, bound, count, microseconds)

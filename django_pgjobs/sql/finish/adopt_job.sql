@@ -1,10 +1,10 @@
--- adopt_job: mark as claimed a job that was enqueued only after its first attempt had run.
+-- adopt_job: mark a job as claimed that was enqueued only after its first attempt had run.
 --
 -- id         bigint       enqueued in this transaction
 -- worker_id  text
--- began_at   timestamptz  of the attempt, on the server's clock
+-- began_at   timestamptz  when the attempt started, on the server's clock
 --
--- end_attempts follows in the same transaction, so nobody else sees it pending or running.
+-- end_attempts follows in the same transaction, so no other session sees the job pending or running.
 --
 -- Returns the `fence_token` of the attempt.
 -- Locks   the job's row, which this transaction has written.

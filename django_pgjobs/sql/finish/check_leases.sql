@@ -1,14 +1,13 @@
 -- check_leases: find a worker's attempts whose lease is lost or whose job was cancelled.
 --
 -- ids           bigint[]
--- fence_tokens  bigint[]  of the same length
+-- fence_tokens  bigint[]  one per id
 -- worker_id     text
 --
 -- Cheaper than renew_leases: it writes nothing and locks nothing, so that a worker can poll often.
 --
--- Returns a row for each attempt whose lease is lost or whose job is to be cancelled: `id`,
--- `fence_token`, `is_owned` and `cancel_requested`.
--- LIMIT keeps it a lookup for each attempt.
+-- Returns a row for each attempt whose lease is lost or whose cancellation was requested: `id`,
+-- `fence_token`, `is_owned` and `cancel_requested`. LIMIT forces one index lookup per attempt.
 -- Index   jobs_active_pkey
 SELECT given.id,
     given.fence_token,

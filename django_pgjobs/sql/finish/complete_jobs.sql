@@ -1,18 +1,18 @@
--- complete_jobs: record the success of attempts, and move their jobs to history.
+-- complete_jobs: record successful attempts, and move their jobs to the history.
 --
 -- ids           bigint[]
--- fence_tokens  bigint[]  of the same length
--- results       jsonb[]   of the handlers; null, or missing at the end, for none
--- logs          text[]    what the handlers have logged, where that is kept; likewise
+-- fence_tokens  bigint[]  one per id
+-- results       jsonb[]   the handlers' results; a null or missing element means none
+-- logs          text[]    the captured logs; a null or missing element means none
 -- worker_id     text
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
--- Only the owner of a running attempt moves anything. A job whose cancellation was
--- requested meanwhile ends as cancelled, with its row of job_attempts.
+-- Only the owner of a running attempt can move its job. If cancellation was requested in the meantime,
+-- the job finishes as cancelled and gets a row in job_attempts.
 --
--- Returns `id`, `status` (completed or cancelled) and `batch_id` (null where nobody can wait for it)
--- of each job that was moved. For the others see resolve_attempts.
--- Locks   the jobs' rows, waiting, in ascending id where the plan keeps the order.
+-- Returns `id`, `status` (completed or cancelled) and `batch_id` (null if it cannot have dependents)
+-- of each job that was moved. For the others, see resolve_attempts.
+-- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
 WITH finished AS (
     DELETE FROM jobs_active
@@ -150,7 +150,7 @@ SELECT finished.id,
 FROM finished
 RETURNING id,
     status,
-    -- It has nothing to do for an ordinary success, so the call is saved.
+    -- The function has nothing to do for an ordinary success, so skip the call.
     CASE
         WHEN status <> 'completed' OR batch_id IS NOT NULL OR group_key IS NOT NULL THEN pgjobs_after_end(jobs_completed)
     END AS batch_id

@@ -1,12 +1,12 @@
--- count_minute: add to what queues did in the present minute.
+-- count_minute: add to the queues' counts for the current minute.
 --
--- queues     text[]  ascending, so that no two workers wait for each other
--- completed  int[]   of the same length, as all that follow
+-- queues     text[]  ascending, so that two workers cannot deadlock
+-- completed  int[]   all arrays have the same length
 -- failed     int[]
 -- dead       int[]
 -- started    int[]
 --
--- Not durable: a chart is not worth a wait for the disk.
+-- Not durable: a chart is not worth waiting for the disk.
 --
 -- Returns nothing.
 -- Locks   the queues' rows of this minute, waiting, in the order of their names.

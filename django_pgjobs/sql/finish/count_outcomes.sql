@@ -1,20 +1,20 @@
--- count_outcomes: add a worker's recent outcomes to the counts, and return the sums of all workers.
+-- count_outcomes: add a worker's recent outcomes to the counts, and return the totals of all workers.
 --
--- subjects   text[]    a breaker or a job with a retry budget
--- successes  int[]     of the same length, as all that follow
--- failures   int[]     of a breaker; retries to come, of a job
--- ages       interval[]  since the first of those failures
+-- subjects   text[]    each a breaker, or a job with a retry budget
+-- successes  int[]     all arrays have the same length
+-- failures   int[]     a breaker's failures, or a job's upcoming retries
+-- ages       interval[]  the time since the first of those failures
 -- periods    interval[]
 -- worker_id  text
 --
--- Each call inserts a row of its own, so that no worker waits for another.
+-- Each call inserts its own rows, so that no worker waits for another.
 --
--- Returns for each subject `subject`, and `successes` and `failures` of all workers in its period.
+-- Returns a row per subject: `subject`, and the `successes` and `failures` of all workers in its period.
 WITH given AS MATERIALIZED (
     SELECT named.subject,
         named.successes,
-        -- Workers report once a second. What failed before the probes began, or before somebody closed the
-        -- breaker, must not open it again. The rest of that second is dropped with it.
+        -- Workers report once a second. Failures from before the probes started, or before the breaker was
+        -- closed, must not reopen it. The rest of that second's counts are dropped with them.
         CASE WHEN breakers.changed_at > statement_timestamp() - named.age THEN 0 ELSE named.failures END AS failures,
         named.period
     FROM unnest(

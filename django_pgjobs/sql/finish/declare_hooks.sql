@@ -1,14 +1,14 @@
--- declare_hooks: write which job runs when another one has failed for good, as the code declares it.
+-- declare_hooks: store the declared hooks: the job that runs when another job becomes dead.
 --
--- job_names     text[]      every job of the code, ascending, so that two workers do not deadlock
--- hook_names    text[]      of the same length, as all that follow; null for none
--- arguments     text[]      the names of those that the hook takes, with commas; null for any
--- queues        text[]      of the hook
--- priorities    smallint[]  likewise
--- max_attempts  int[]       likewise
--- versions      smallint[]  likewise, of its arguments
+-- job_names     text[]      every declared job, ascending, so that two workers cannot deadlock
+-- hook_names    text[]      null for no hook; all arrays have the same length
+-- arguments     text[]      the names of the hook's parameters, comma-separated; null if it takes any
+-- queues        text[]      the hook's queue
+-- priorities    smallint[]  the hook's priority
+-- max_attempts  int[]       the hook's maximum number of attempts
+-- versions      smallint[]  the version of the hook's arguments
 --
--- Rows that say the same are not written.
+-- Unchanged rows are not written.
 --
 -- Returns nothing.
 -- Locks   the rows of job_hooks that change, waiting, until commit.

@@ -1,54 +1,54 @@
--- end_attempts: record attempts that did not succeed, and retry or end their jobs.
+-- end_attempts: record attempts that did not succeed, and retry or finish their jobs.
 --
 -- ids             bigint[]
--- fence_tokens    bigint[]    of the same length, as all that follow
+-- fence_tokens    bigint[]    all arrays have the same length
 -- outcomes        text[]      failed, timeout, lost, snoozed, released or cancelled
--- may_retry    boolean[]   false: a failed job is dead at once
--- delays          interval[]  null: the backoff
--- backoff_bases   interval[]  ceiling of the delay after the first failure
--- backoff_caps    interval[]  highest ceiling
--- spreads         interval[]  longest further delay after a failure that counts, drawn at random
+-- may_retry       boolean[]   false makes a failed job dead immediately
+-- delays          interval[]  null to use the backoff
+-- backoff_bases   interval[]  the maximum delay after the first failure
+-- backoff_caps    interval[]  the maximum delay after any failure
+-- spreads         interval[]  the maximum random extra delay after a counted failure
 -- error_classes   text[]
 -- error_messages  text[]
 -- tracebacks      text[]
 -- fingerprints    text[]
--- logs            text[]      what the handlers have logged, where that is kept
--- breakers        text[]      the circuit breaker of each job, where that has keys
--- has_started     boolean[]   of a released attempt: whether its handler was called
+-- logs            text[]      the captured logs
+-- breakers        text[]      each job's circuit breaker, if that is a keyed one
+-- has_started     boolean[]   for a released attempt, whether its handler was called
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
+-- The first matching rule gives the job's new status:
 --     cancel was requested, or outcome is cancelled    -> cancelled  (history)
 --     released before it ever started, and replaced    -> cancelled  (history)
---     released without a delay                         -> pending, the attempt given back
---     snoozed, released                                -> retryable, the attempt given back
---     failed, timeout, lost: not retryable             -> dead       (history)
---     failed, timeout while its breaker is not closed  -> retryable, the attempt given back,
+--     released without a delay                         -> pending, attempt not counted
+--     snoozed, released                                -> retryable, attempt not counted
+--     failed, timeout, lost: may not be retried        -> dead       (history)
+--     failed, timeout while its breaker is not closed  -> retryable, attempt not counted,
 --                                                         unless max_attempts is 1
 --     failed, timeout, lost: the last attempt          -> dead       (history)
---     failed, timeout, lost                            -> failed, backing off
+--     failed, timeout, lost                            -> failed, retried after the backoff
 --
--- The first that applies. A job released without a delay keeps its place among the jobs of its
--- tenant: it was claimed because its turn had come, and its worker had to stop.
+-- A job released without a delay keeps its position among its tenant's jobs: its turn had come, and
+-- its worker had to stop.
 --
 -- The backoff is exponential with full jitter: uniform between zero and
--- least(cap, base * 2^(attempt - 1)), the exponent bounded before the arithmetic, which is
--- done in seconds: a long interval times 2^29 is out of its range.
+-- least(cap, base * 2^(attempt - 1)). The exponent is bounded first, and the arithmetic is done in
+-- seconds, because a long interval times 2^29 would overflow.
 -- See https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
 --
--- Losses of processes add up; see reap_leases. A failure, a timeout or a snooze proves that the
--- job does not kill its process. A release proves nothing: the handler may never have begun.
--- Every ending ends the job's part as a probe of a breaker.
+-- `losses` counts lost processes: see reap_leases. A failure, timeout or snooze resets it, because it proves
+-- that the job does not kill its process. A release proves nothing: the handler may never have started.
+-- After any outcome, the job is no longer a breaker's probe.
 --
--- While a breaker is not closed, a failure says nothing about the job. But a job with a single
--- attempt does not run again after a failure.
+-- While a breaker is not closed, a failure says nothing about the job. Even so, a job with a single
+-- attempt never runs again after a failure.
 --
--- Only the owner of a running attempt writes anything. Each attempt gets its row of
--- job_attempts in this statement.
+-- Only the owner of a running attempt can write anything. Each attempt gets a row in job_attempts.
 --
--- Returns `id`, `status` (the job's new one) and `batch_id` (null for an unfinished job) of each
--- attempt that was recorded. For the others ask resolve_attempts.
--- Locks   the jobs' rows, waiting, in ascending id where the plan keeps the order.
+-- Returns `id`, the new `status` and `batch_id` (null for an unfinished job) of each job whose
+-- attempt was recorded. For the others, see resolve_attempts.
+-- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
     SELECT unordered.id,
@@ -162,7 +162,7 @@ owned AS MATERIALIZED (
             jobs_active.claims,
             jobs_active.generation,
             jobs_active.cancel_requested,
-            -- A replace took this claim for a start, and has added another job: see release_keys.
+            -- An enqueue with replace took this claim for a start, and added another job: see release_keys.
             jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded,
             jobs_active.job_name,
             jobs_active.queue_name

@@ -1,8 +1,8 @@
--- find_row_locked_jobs: find jobs whose rows another session locks.
+-- find_row_locked_jobs: find the jobs whose rows another session has locked.
 --
 -- ids  bigint[]
 --
--- Returns `id` of each; not of jobs that are gone.
+-- Returns `id` of each. Jobs that no longer exist are left out.
 -- Locks   the other rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH free AS MATERIALIZED (

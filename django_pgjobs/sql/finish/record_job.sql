@@ -1,4 +1,4 @@
--- record_job: write into the history a job that has succeeded without ever having had a row.
+-- record_job: add a job to the history that succeeded without ever having a row in jobs_active.
 --
 -- id               bigint    from reserve_ids
 -- job_name         text
@@ -8,7 +8,7 @@
 -- payload          jsonb
 -- payload_version  smallint
 -- max_attempts     int
--- idempotency_key  text      names the message that brought it
+-- idempotency_key  text      identifies the message that the job came from
 -- meta             jsonb     null for none
 -- worker_id        text
 -- began_at         timestamptz  on the server's clock

@@ -1,17 +1,17 @@
 -- renew_leases: extend the leases of attempts, and find those that are lost or cancelled.
 --
 -- ids           bigint[]
--- fence_tokens  bigint[]  of the same length, as all that follow
--- extends       boolean[] false: only check; the handler has stalled, and its lease expires
+-- fence_tokens  bigint[]  all arrays have the same length
+-- extends       boolean[] false only checks, so that the lease of a stalled handler expires
 -- worker_id     text
 -- lease         interval  from now
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
--- One job may be given twice: its worker has lost it, claimed it again, and runs both attempts.
--- Touches no indexed column. A row that is locked, because it is just being finished or
+-- A job can be listed twice, if its worker lost it, claimed it again, and is running both attempts.
+-- No indexed column is written. A row that is locked, because the job is being finished or
 -- cancelled, is skipped: the heartbeat never waits for a lock.
 --
--- Returns a row for each given attempt: `id`, `fence_token`, `is_owned` (false: the lease is lost)
+-- Returns a row for each given attempt: `id`, `fence_token`, `is_owned` (false if the lease is lost)
 -- and `cancel_requested`.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey

@@ -1,12 +1,12 @@
 -- report_progress: store the progress that the handlers of running jobs have reported.
 --
 -- ids           bigint[]
--- fence_tokens  bigint[]  of the same length, as is the next
+-- fence_tokens  bigint[]  all arrays have the same length
 -- progress      jsonb[]
 -- worker_id     text
 --
--- Apart from the renewal of leases, so that people see a job move however rare that is.
--- Touches no indexed column. A row that is locked is skipped, and reported again a second later.
+-- Separate from renew_leases, so that progress stays current however rarely leases are renewed.
+-- No indexed column is written. A locked row is skipped, and reported again a second later.
 --
 -- Returns `fence_token` of each attempt whose progress was stored.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.

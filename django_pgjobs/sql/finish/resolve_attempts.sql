@@ -1,16 +1,15 @@
--- resolve_attempts: distinguish lost responses from lost leases, for outcomes that were refused.
+-- resolve_attempts: tell lost responses from lost leases, for outcomes that were rejected.
 --
 -- ids           bigint[]
--- fence_tokens  bigint[]  of the same length
+-- fence_tokens  bigint[]  one per id
 -- worker_id     text
 --
--- An outcome is refused for one of two reasons: it had been written before and the response
--- got lost, or the lease was lost and another process ended the attempt.
+-- An outcome is rejected for one of two reasons: it was already recorded and the response was
+-- lost, or the lease was lost and another process finished the attempt.
 --
--- Returns `id` and `is_recorded` for each: true when this very attempt's own ending is on
--- record, false when it was lost. The reaper too writes an attempt of this worker as `lost`, with
--- an error class of its own.
--- LIMIT keeps it a lookup for each attempt: EXISTS may become a hash of the whole history.
+-- Returns `id` and `is_recorded` for each: true if this attempt's own outcome is recorded, false if
+-- the lease was lost. The reaper also records this worker's attempts as `lost`, but with its own
+-- error class. LIMIT forces one index lookup per attempt: EXISTS could hash the whole history.
 -- Index   jobs_completed_pkey, job_attempts_pkey, in every partition
 SELECT given.id,
     success.id IS NOT NULL OR ending.job_id IS NOT NULL AS is_recorded

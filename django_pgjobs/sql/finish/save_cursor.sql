@@ -1,13 +1,13 @@
--- save_cursor: move the cursor of a job, in the transaction of its handler.
+-- save_cursor: advance a job's cursor, in its handler's transaction.
 --
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
 -- cursor       jsonb
 --
--- Two fences. The job's row refuses an attempt that has lost the job. The cursor's own is for a
--- statement that has waited for the next attempt to commit: then only the locked row is read again.
+-- There are two fencing checks. The one on the job's row rejects an attempt that has lost the job. The one on the
+-- cursor's row covers a statement that waited for the next attempt to commit, as only the locked row is reread.
 --
--- Returns `job_id`, or no row where the lease is lost or the cursor was never taken.
+-- Returns `job_id`, or no row if the lease is lost or take_cursor was never run.
 -- Locks   the row of job_cursors, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey
 UPDATE job_cursors

@@ -1,12 +1,11 @@
--- take_cursor: read the cursor of a job, and let no earlier attempt move it any more.
+-- take_cursor: read a job's cursor, and keep earlier attempts from advancing it.
 --
 -- job_id       bigint
 -- fence_token  bigint  of the attempt
 --
--- Waits for an earlier attempt that has moved the cursor and not committed: what that has done may
--- still count.
+-- Waits for an earlier attempt that has advanced the cursor but not committed, as its work may still count.
 --
--- Returns `cursor` (JSON text; null before the first save), or no row where the lease is lost.
+-- Returns `cursor` (JSON text; null before the first save), or no row if the lease is lost.
 -- Locks   the row of job_cursors, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey
 INSERT INTO job_cursors AS kept (job_id, fence_token)

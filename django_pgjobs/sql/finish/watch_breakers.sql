@@ -1,13 +1,13 @@
--- watch_breakers: begin to count the outcomes of keys of circuit breakers that have just failed.
+-- watch_breakers: start counting the outcomes of circuit breaker keys that have just failed.
 --
--- names     text[]  with their keys, ascending: two sessions that lock in one order cannot deadlock
--- declared  text[]  of the same length: the breakers that the code declares
--- most      int     keys of one breaker that are watched at a time. Further ones are not, until maintenance
---                   has forgotten others
+-- names     text[]  the breakers with their keys, ascending, so that two sessions cannot deadlock
+-- declared  text[]  one per name: the breaker as the code declares it
+-- most      int     the maximum number of watched keys per breaker. Further keys are not watched until
+--                   maintenance deletes others
 --
 -- A key that never fails has no row and costs nothing.
 --
--- Returns `name` of each that is new.
+-- Returns `name` of each newly watched key.
 -- Locks   the new rows, until commit.
 INSERT INTO breakers (name, keyed_by, job_names, failure_ratio, minimum, period, cooldown, probes)
 SELECT given.name,

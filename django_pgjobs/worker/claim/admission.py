@@ -1,12 +1,12 @@
-"""Admission control: which claimed jobs may begin, by their circuit breaker, group and limits.
+"""Admission control: decide which claimed jobs may start, by group, circuit breaker and limits.
 
 ::
 
-    claim ──> next of its group? ──> breaker closed? ──> room at all its limits? ──> begins
+    claim ──> next in its group? ──> breaker closed? ──> permits from all its limits? ──> starts
                      │ no                 │ no                     │ no
-                     └────────────────────┴──> steps aside <───────┘
+                     └────────────────────┴─────> blocked <────────┘
 
-A job that steps aside is blocked, and in nobody's way, until it is unblocked.
+A blocked job holds no slot, and claims skip it until it is unblocked.
 """
 
 from __future__ import annotations
@@ -42,28 +42,26 @@ from .outdated import update_outdated
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: After a lock timeout at a gate: the wait for the next locks, and for how many seconds.
+#: After a lock timeout at a gate: the shorter timeout for later locks, and its seconds in force.
 _SHORT_LOCK_TIMEOUT: Final = "100ms"
-_IMPATIENT_FOR: Final = 60.0
+_SHORT_TIMEOUT_FOR: Final = 60.0
 
-#: Seconds between two tries to write what the code declares.
+#: Seconds between attempts to store the limits and hooks that the code declares.
 _DECLARE_EVERY: Final = 5.0
 
-#: Most jobs of a claim that looks for one that may begin.
-_REACH_AT_MOST: Final = 200
+#: Maximum size of a claim that is enlarged to get past blocked jobs.
+_MAX_REACH: Final = 200
 
 
 class Admission:
-    """Lets claimed jobs begin, or has them wait in line. For the claimer's thread.
+    """Lets claimed jobs start, or blocks them at a gate. For the claimer's thread.
 
     Args:
-        registry: names the limits of each job. It may grow while the worker runs.
-        worker_id: of the worker.
-        unblocker: looks for others to begin where a job has stepped aside.
-        room: returns how many jobs of a queue the worker may claim, prefetched ones included.
-        release: called with jobs that can neither begin nor wait: their row is locked, or they
-            are to be cancelled.
-        hooks: returns those that the code declares, to be written before their jobs begin.
+        registry: Declares each job's limits. It may grow while the worker runs.
+        room: Returns how many jobs the worker may claim from a queue, including prefetch.
+        release: Requeues jobs that can neither start nor be blocked, because their row is locked
+            or their cancellation was requested.
+        hooks: Returns the declared hooks, which are stored before their jobs start.
     """
 
     def __init__(
@@ -85,10 +83,10 @@ class Admission:
         self._read_hooks = hooks
         self._read_registry()
         self._reach = 0
-        self._impatient_until = 0.0
+        self._short_timeout_until = 0.0
 
     def _read_registry(self) -> None:
-        # First: what is added from now on is read the next time.
+        # Read the version first, so that anything added from now on is picked up next time.
         self._version = self._registry.version
         self._limited = {one.name: one for one in self._registry if one.limits}
         self._debounced = {one.name for one in self._registry if one.debounce}
@@ -100,7 +98,7 @@ class Admission:
         self._declare_at = 0.0
 
     def prepare(self, connection: psycopg.Connection[Any]) -> None:
-        """Write what the code declares of limits and hooks, once; unblock jobs at limits."""
+        """Store newly declared limits and hooks, and unblock jobs whose limits have permits."""
         if (self._limits or self._hooks) and monotonic() >= self._declare_at:
             self._declare_at = monotonic() + _DECLARE_EVERY
             self._declare(connection)
@@ -108,7 +106,7 @@ class Admission:
         self._strays.look(connection)
 
     def _declare(self, connection: psycopg.Connection[Any]) -> None:
-        # Somebody may have locked a row: until it can be written, what is there holds.
+        # If another session has locked a row, its stored values apply until it can be written.
         if self._limits:
             with suppress(errors.LockNotAvailable):
                 locked = declare_limits(connection, self._limits)
@@ -119,18 +117,18 @@ class Admission:
                 self._hooks = []
 
     def opens_in(self) -> float | None:
-        """Return the seconds until a limit has room again, if one is waited for."""
+        """Return the seconds until a rate limit with blocked jobs has permits again, or None."""
         return self._unblocker.due_in()
 
     def unblock_all(self, connection: psycopg.Connection[Any]) -> bool:
-        """Unblock jobs at every gate; return whether there were any."""
+        """Unblock jobs at every gate. Return whether there were any."""
         return self._unblocker.unblock_all(connection) > 0
 
     def room(self, queue: str) -> int:
         """Return how many jobs to claim from ``queue``.
 
-        More than there are places for where no job of the last claim could begin: else thousands
-        that have to wait would be looked at one by one.
+        If no job of the last claim could start, this is more than the worker has slots for.
+        Otherwise it would work through thousands of jobs to be blocked one at a time.
         """
         room = self._room(queue)
         return max(room, self._reach) if room > 0 else room
@@ -138,12 +136,7 @@ class Admission:
     def admit(
         self, connection: psycopg.Connection[Any], jobs: list[ClaimedJob]
     ) -> list[ClaimedJob]:
-        """Return which of some jobs, just claimed, may begin; have the others wait.
-
-        Args:
-            connection: of the claimer.
-            jobs: the most urgent first.
-        """
+        """Return the jobs that may start, and block the rest. ``jobs`` is ordered by urgency."""
         refusals = self._ask(connection, jobs)
         if self._reach:
             refusals |= {job.id: Refusal(job.id, None) for job in self._surplus(jobs, refusals)}
@@ -151,7 +144,7 @@ class Admission:
         if refusals:
             self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
             admitted = [job for job in jobs if job.id not in refusals]
-        self._reach = 0 if admitted else min(2 * len(jobs), _REACH_AT_MOST)
+        self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
         if self._debounced:
             update_outdated(
                 connection, [job.id for job in jobs if job.job_name in self._debounced]
@@ -161,7 +154,7 @@ class Admission:
     def _surplus(
         self, jobs: Sequence[ClaimedJob], refusals: Container[JobId]
     ) -> Iterator[ClaimedJob]:
-        """Yield the jobs without gates for which the worker has no place: others may have one."""
+        """Yield the ungated jobs that this worker has no slot for, so that others can run them."""
         room = {queue: self._room(queue) for queue in {job.queue_name for job in jobs}}
         for job in jobs:
             if job.id not in refusals:
@@ -170,9 +163,9 @@ class Admission:
                     yield job
 
     def _load(self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:
-        """Import the modules of jobs that are not known yet, and write what they declare.
+        """Import the modules of unknown jobs, and store the limits and hooks they declare.
 
-        Here and not in the thread that runs the handler: there it is too late for a limit.
+        The handler's thread would import them too, but too late to apply a limit.
         """
         for name in {job.job_name for job in jobs}:
             self._registry.load(name)
@@ -186,7 +179,7 @@ class Admission:
         self._load(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
-        # Also behind an open breaker: only the next of a group could be its probe.
+        # Check groups even behind an open breaker: only a group's next job can be the probe.
         groups = [
             Entry(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
             for job in jobs
@@ -203,7 +196,7 @@ class Admission:
         _note_gates(jobs, groups + limits)
         if groups:
             refusals |= self._ask_gates(admit_by_groups, connection, jobs, groups)
-        # Only who has its turn: nobody holds a limit while it waits for its group.
+        # Limits come after groups, so that no job holds a permit while it waits for its group.
         limits = [entry for entry in limits if entry.id not in refusals]
         if limits:
             closed = self._ask_gates(admit_by_limits, connection, jobs, limits)
@@ -219,27 +212,27 @@ class Admission:
         jobs: Sequence[ClaimedJob],
         entries: Sequence[Entry],
     ) -> dict[JobId, Refusal]:
-        """Return the refusals of gates; of all entries, if another session keeps their locks."""
-        is_patient = monotonic() >= self._impatient_until
-        timeout = GATE_LOCK_TIMEOUT if is_patient else _SHORT_LOCK_TIMEOUT
+        """Return the gates' refusals. If another session holds their locks, refuse all entries."""
+        uses_full_timeout = monotonic() >= self._short_timeout_until
+        timeout = GATE_LOCK_TIMEOUT if uses_full_timeout else _SHORT_LOCK_TIMEOUT
         try:
             return {one.id: one for one in admit(connection, entries, timeout=timeout)}
         except errors.LockNotAvailable:
-            self._impatient_until = monotonic() + _IMPATIENT_FOR
-        if is_patient:
+            self._short_timeout_until = monotonic() + _SHORT_TIMEOUT_FOR
+        if uses_full_timeout:
             logger.warning(
-                "Jobs with limits or groups wait for a lock of another session. Look in pg_locks "
-                "for advisory locks with the classid 1785160052, and for locked tables."
+                "Jobs with limits or groups are waiting for a lock held by another session. Check "
+                "pg_locks for advisory locks with classid 1785160052, and for locked tables."
             )
         refusals = {one.id: Refusal(one.id, one.gate) for one in entries}
-        # Left to maintenance: this worker would unblock them at once, and in vain.
+        # Leave unblocking to the maintenance process: retrying right away would hit the same lock.
         _note_gates([job for job in jobs if job.id in refusals], [])
         return refusals
 
     def _check_breakers(
         self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
     ) -> None:
-        """Find the breakers with keys: a claim knows only those that hold all jobs of a name."""
+        """Check keyed breakers. The claim only checks breakers that cover all jobs of a name."""
         guarded = {
             job.id: job for job in jobs if job.job_name in self._guarded and not job.refused_by
         }
@@ -259,9 +252,9 @@ class Admission:
                 job.refused_by = f"{BREAKER}{job.breaker}"
 
     def _note_missing(self, jobs: Sequence[ClaimedJob], refusals: Mapping[JobId, Refusal]) -> None:
-        """Write limits again that have no row; leave the jobs there to maintenance.
+        """Redeclare limits that have no row, and leave their jobs to the maintenance process.
 
-        It unblocks them a second later. This worker would do so at once, and in vain.
+        It unblocks them a second later. This worker would do so right away, to no effect.
         """
         missing = {one.id: one.gate for one in refusals.values() if not one.has_row}
         if not missing:
@@ -269,7 +262,7 @@ class Admission:
         for job in jobs:
             job.gates = [gate for gate in job.gates if gate != missing.get(job.id)]
         if not self._limits:
-            # Somebody has deleted the row.
+            # The row was stored earlier, so it has been deleted since.
             self._limits, self._declare_at = self._declared, 0.0
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
@@ -291,7 +284,7 @@ class Admission:
         jobs: Sequence[ClaimedJob],
         refusals: dict[JobId, Refusal],
     ) -> None:
-        aside = set(
+        blocked = set(
             block_jobs(
                 connection,
                 [refusals[job.id] for job in jobs],
@@ -299,19 +292,19 @@ class Admission:
                 worker_id=self._worker_id,
             )
         )
-        left = [job for job in jobs if job.id not in aside]
+        left = [job for job in jobs if job.id not in blocked]
         if left:
             self._release(left)
-        # There may have been room before they were in line; and what one of them could not use,
-        # another may.
+        # A gate may have opened just before these jobs were blocked, and another job may be able
+        # to use a permit that they could not.
         self._unblocker.unblock_after(connection, jobs)
 
 
 def _reserve(
     connection: psycopg.Connection[Any], limits: Sequence[Entry], closed: Mapping[JobId, Refusal]
 ) -> None:
-    """Keep refused jobs with several limits from starving."""
-    # Without a cost, it is not a limit that has refused the job, but a lock timeout.
+    """Reserve permits for blocked jobs that have several limits, so that they do not starve."""
+    # A refusal without a cost came from a lock timeout, not from a limit.
     refused = [one for one in limits if one.id in closed and closed[one.id].cost is not None]
     counts = Counter(one.id for one in refused)
     if entries := [one for one in refused if counts[one.id] > 1]:

@@ -1,4 +1,4 @@
-"""Chunking: claim further jobs of the same kind, and group attempts into handler calls."""
+"""Chunking: claim more jobs of the same kind, and group their attempts into handler calls."""
 
 from __future__ import annotations
 
@@ -6,25 +6,23 @@ import json
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from datetime import timedelta
-from typing import Any, Final, NamedTuple
-
-import psycopg
+from typing import Final, NamedTuple
 
 from ...definitions.arguments.payloads import encode
 from ...definitions.registry import Registry
 from ...store.claim import ClaimedJob, claim_chunk
-from ...store.execute import WorkerId
+from ...store.execute import Executor, WorkerId
 from ..attempts import SUSPECT_AFTER, Attempt
 
-#: For each job that a chunk lacks, so many of its queue are looked at.
+#: How many pending jobs are scanned for each job that a chunk is missing.
 _REACH: Final = 10
 
 
 class Kind(NamedTuple):
-    """Grouping key: jobs share a call only if it is equal.
+    """The grouping key: only jobs of the same kind share a handler call.
 
-    Middleware sets up a call by the tenant and the meta of its job: the schema of a tenant, for
-    instance. That must never be there for a job that has others.
+    Middleware sets up a call from its job's tenant and meta, for example by selecting the tenant's
+    schema. A job must never run under another job's setup.
     """
 
     queue: str
@@ -34,13 +32,7 @@ class Kind(NamedTuple):
 
 
 class Chunks:
-    """Decides which jobs share a call of their handler, where that takes several.
-
-    Args:
-        registry: of definitions.
-        worker_id: of the worker.
-        lease: how long an attempt lives without a renewal.
-    """
+    """Decides which jobs share a call, for handlers that take several jobs at once."""
 
     def __init__(self, registry: Registry, worker_id: WorkerId, lease: timedelta) -> None:
         self._registry = registry
@@ -48,32 +40,26 @@ class Chunks:
         self._lease = lease
 
     def size_of(self, job_name: str) -> int | None:
-        """Return how many jobs share a call; None for a job that runs by itself."""
+        """Return the job's chunk size, or None if it runs alone."""
         definition = self._registry.find(job_name)
         return None if definition is None else definition.chunk
 
-    def fill(
-        self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
-    ) -> list[ClaimedJob]:
-        """Claim and return further jobs for the chunks that ``jobs`` begin.
+    def fill(self, connection: Executor, jobs: Sequence[ClaimedJob]) -> list[ClaimedJob]:
+        """Claim and return the jobs needed to fill the chunks of the newly claimed ``jobs``.
 
-        The worker has a place for each of these. A whole chunk needs only one.
-
-        Args:
-            connection: of the claimer.
-            jobs: that were claimed just now.
+        They need no extra slots, because a whole chunk takes only one.
         """
         sizes = {name: self.size_of(name) for name in {job.job_name for job in jobs}}
         if not any(sizes.values()):
             return []
-        begun = Counter(
+        counts = Counter(
             _kind_of(job)
             for job in jobs
             if sizes[job.job_name] and job.losses < SUSPECT_AFTER and job.refused_by is None
         )
         more = [
             job
-            for kind, count in begun.items()
+            for kind, count in counts.items()
             if (missing := -count % (sizes[kind.job_name] or 1))
             for job in self._claim(connection, kind, missing)
         ]
@@ -82,9 +68,7 @@ class Chunks:
             job.is_capped = job.tenant_id in capped
         return more
 
-    def _claim(
-        self, connection: psycopg.Connection[Any], kind: Kind, limit: int
-    ) -> list[ClaimedJob]:
+    def _claim(self, connection: Executor, kind: Kind, limit: int) -> list[ClaimedJob]:
         return claim_chunk(
             connection,
             queue=kind.queue,
@@ -98,7 +82,7 @@ class Chunks:
         )
 
     def form(self, attempts: Sequence[Attempt]) -> None:
-        """Group attempts that are about to begin into chunks."""
+        """Group attempts that are about to start into chunks."""
         if not any(map(self.size_of, {attempt.job.job_name for attempt in attempts})):
             return
         groups: defaultdict[Kind, list[Attempt]] = defaultdict(list)

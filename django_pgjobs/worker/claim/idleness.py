@@ -1,21 +1,21 @@
-"""Idle back-off: how a worker without work waits, when producers are to wake it, and LISTEN.
+"""Idle backoff: how a worker with no work waits, and how producers wake it with NOTIFY.
 
 ::
 
-    polls every 10 ms ──> marks itself idle ──> polls on every 10 ms ──> sleeps until woken
+    polls every 10 ms ──> marks itself idle ──> keeps polling briefly ──> sleeps until woken
 
-A producer that has just seen no idle worker relies on that for a moment and does not notify. So
-that its job is not missed, a worker polls for longer than that moment after it has marked itself
-idle; only then it sleeps up to the poll interval.
+A producer that has just seen no idle worker caches that for a moment and does not notify. So that
+its job is not missed, a worker keeps polling for longer than that after it marks itself idle. Only
+then does it sleep for up to the poll interval.
 
-A worker that is marked idle may be woken for each job, which costs the producer a little. So it
-withdraws the mark when it has work all the time, and for those queues of which it cannot take
-another job; not when a job comes now and then, for then it would update the mark twice for each.
+A marked worker may be notified of every job, which costs the producer a little. So the worker
+withdraws the mark when it is continuously busy, and for queues whose pools are full. It keeps the
+mark when jobs arrive only occasionally, or it would update the mark twice for each job.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from datetime import timedelta
 from random import Random
 from time import monotonic
@@ -24,148 +24,180 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
+from ...store.claim import MAX_QUEUES, list_queues, mark_idle, wake_idle_workers
 from ...store.connections.sessions import Session
 from ..service_thread import ServiceThread
+from .context import ClaimContext
 
-#: Seconds between two polls until the worker may sleep; doubled each time if it cannot be woken.
+#: Seconds between polls until the worker may sleep. Doubles each time if it does not listen.
 POLL_EVERY: Final = 0.01
 
-#: A worker marks itself idle when it has found nothing for so many seconds.
+#: Seconds without work before a worker marks itself idle.
 IDLE_AFTER: Final = 0.03
 
-#: It polls on for so many seconds after that: longer than a producer relies on having seen no idle
-#: worker, with room for a slow machine (producer/waking.py).
+#: Seconds that it keeps polling after that. Longer than a producer caches "no worker is idle"
+#: (producer/waking.py), with a margin for a slow machine.
 POLL_ON_FOR: Final = 0.75
 
-#: It marks itself again after so many seconds: who was silent for long is dropped from the list of
-#: workers, and comes back to it without a mark.
+#: Seconds between refreshes of the mark. A worker that was unresponsive for long is deleted from
+#: the table of workers, and comes back without its mark.
 MARK_EVERY: Final = 60.0
 
-#: A worker withdraws its idle mark after so many seconds of work without a gap of IDLE_AFTER.
+#: Seconds of work, with no gap of IDLE_AFTER, before a worker withdraws its mark.
 BUSY_AFTER: Final = 0.3
 
-#: It withdraws the mark for a queue after so many seconds in which no job of it could begin.
+#: Seconds without a free slot for a queue before a worker withdraws its mark for that queue.
 FULL_AFTER: Final = 0.005
 
-#: Seconds between two stagings of a busy worker.
-STAGE_EVERY: Final = 0.1
+#: Seconds that the listener waits for a notification before it checks whether to stop.
+_LISTEN_TIMEOUT: Final = 1.0
 
-#: Seconds to wait for a notification before checking whether to stop.
-_TURN: Final = 1.0
-
-#: Seconds between two checks that the server is still there.
+#: Seconds between the listener's checks that its connection is still alive.
 _CHECK_EVERY: Final = 30.0
 
 
-class Idleness:
-    """The worker's idle mark, its waits between polls, and when its next chores are due.
+class IdleBackoff:
+    """Decides when to set and withdraw the idle mark, and how long to sleep. Does no I/O.
 
-    Args:
-        poll_interval: longest sleep.
-        listens: False for a worker that cannot be woken: it is never marked, and polls less and
-            less often.
+    A worker that does not listen cannot be woken: it is never marked, and polls less and less
+    often, down to once per ``poll_interval``.
     """
 
     def __init__(self, poll_interval: timedelta, *, listens: bool = True) -> None:
         self._longest = poll_interval.total_seconds()
         self._listens = listens
         self._wait = POLL_EVERY
-        self._due_at: float | None = None
         self._worked_at = self._busy_since = monotonic()
-        #: The queues in the worker's mark; None while that is not known.
-        self._advertised: frozenset[str] | None = frozenset()
-        self._advertised_at = 0.0
-        self._marked_at = 0.0
-        self.stage_at = 0.0
-        self.discover_at = 0.0
+        #: The queues in the mark, or None while that is unknown.
+        self._marked: frozenset[str] | None = frozenset()
+        self._marked_at = self._queue_added_at = 0.0
 
     @property
-    def is_advertised(self) -> bool:
-        """True when the worker is marked idle for any queue, or may be."""
-        return self._advertised is None or bool(self._advertised)
+    def is_marked(self) -> bool:
+        """True if the worker is, or may be, marked idle for any queue."""
+        return self._marked is None or bool(self._marked)
 
-    def is_advertised_for(self, queues: frozenset[str]) -> bool:
-        """Return whether the worker is marked idle for one of ``queues``, or may be."""
-        return bool(queues) and (self._advertised is None or bool(self._advertised & queues))
+    def is_marked_for(self, queues: frozenset[str]) -> bool:
+        """Return whether the worker is, or may be, marked idle for one of ``queues``."""
+        return bool(queues) and (self._marked is None or bool(self._marked & queues))
 
     def note_work(self) -> None:
-        """Note that there is work."""
+        """Note that a claim has found jobs."""
         now = monotonic()
         if now - self._worked_at >= IDLE_AFTER:
             self._busy_since = now
         self._worked_at = now
         self._wait = POLL_EVERY
 
-    def should_advertise(self, queues: frozenset[str]) -> bool:
-        """Return whether it is time to mark the worker idle for ``queues``.
-
-        Args:
-            queues: for which it has room and has found nothing.
-        """
+    def should_mark(self, queues: frozenset[str]) -> bool:
+        """Return whether to mark the worker idle for ``queues``, which have slots but no jobs."""
         now = monotonic()
-        is_due = self._advertised != queues or now - self._marked_at >= MARK_EVERY
+        is_due = self._marked != queues or now - self._marked_at >= MARK_EVERY
         return self._listens and bool(queues) and is_due and now - self._worked_at >= IDLE_AFTER
 
-    def note_advertised(self, queues: frozenset[str]) -> None:
-        """Note for which queues the worker has just been marked idle; empty for none."""
+    def note_marked(self, queues: frozenset[str]) -> None:
+        """Note that the mark was just set to exactly ``queues``."""
         self._marked_at = monotonic()
-        if self._advertised is None or not queues <= self._advertised:
-            self._advertised_at = self._marked_at
-        self._advertised = queues
+        if self._marked is None or not queues <= self._marked:
+            self._queue_added_at = self._marked_at
+        self._marked = queues
 
     def note_woken(self, queue: str) -> None:
-        """Note that the worker was woken for ``queue``.
+        """Note that the worker was notified of a job in ``queue``.
 
-        A producer may have seen the mark long before it commits. If the mark is gone by then, the
-        worker has to withdraw it once more, and so passes the wake-up on.
+        A producer may read the mark long before it commits. If the mark is gone by then, the
+        worker must withdraw it again, which passes the notification on to another worker.
         """
-        if self._advertised is not None and queue not in self._advertised:
-            self._advertised = None
+        if self._marked is not None and queue not in self._marked:
+            self._marked = None
 
     def note_unsure(self) -> None:
-        """Note that the mark may be lost, or may never have been written."""
+        """Note that the mark may have been lost, or never written."""
         if self._listens:
-            self._advertised = None
+            self._marked = None
 
     def should_withdraw(self) -> bool:
-        """Return whether the mark is to be withdrawn: the worker has had work all the time."""
-        return self.is_advertised and self._worked_at - self._busy_since >= BUSY_AFTER
-
-    def note_staged(self, next_due: timedelta | None) -> None:
-        """Note that jobs were just staged; the next waiting one is due in ``next_due``."""
-        now = monotonic()
-        self.stage_at = now + STAGE_EVERY
-        self._due_at = None if next_due is None else now + next_due.total_seconds()
+        """Return whether the worker has been busy long enough to withdraw its mark."""
+        return self.is_marked and self._worked_at - self._busy_since >= BUSY_AFTER
 
     def next_wait(self, queues: frozenset[str]) -> float:
-        """Return the seconds to wait, no longer than until a waiting job is due.
-
-        Args:
-            queues: for which the worker has room. It is woken only for those in its mark.
-        """
-        if self._advertised == queues and monotonic() - self._advertised_at >= POLL_ON_FOR:
+        """Return the seconds to sleep. Long only if the mark covers the queues with free slots."""
+        if self._marked == queues and monotonic() - self._queue_added_at >= POLL_ON_FOR:
             wait = self._longest
         else:
             wait = min(self._wait, self._longest)
         if not self._listens:
             self._wait = min(2 * self._wait, self._longest)
-        if self._due_at is not None:
-            wait = min(wait, max(0.0, self._due_at - monotonic()))
         return wait
 
 
+class Sleeper(IdleBackoff):
+    """Carries out the backoff for a claimer: writes the idle mark, and sleeps."""
+
+    def __init__(self, context: ClaimContext) -> None:
+        super().__init__(context.settings.poll_interval, listens=context.settings.listen)
+        self._context = context
+        #: Queues that the listener's thread has received a notification for.
+        self.notified: set[str] = set()
+
+    def apply_notifications(self) -> None:
+        """Stop treating the notified queues as empty."""
+        while self.notified:
+            queue = self.notified.pop()
+            self.note_woken(queue)
+            self._context.order.note_refilled(queue)
+
+    def sleep(self, timers: Iterable[Callable[[], float]], on_sleep: Callable[[], None]) -> None:
+        """Sleep until woken, until a full pool frees a slot, or until a poll or a timer is due.
+
+        Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
+        """
+        capacity, order = self._context.capacity, self._context.order
+        free = frozenset(queue for queue in order.names if capacity.free(queue))
+        full = frozenset(order.names) - free
+
+        def has_new_slot() -> bool:
+            return any(capacity.free(queue) for queue in full)
+
+        if self.is_marked_for(full):
+            # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.
+            if not self._context.in_flight.wait_for(has_new_slot, timeout=FULL_AFTER):
+                self.withdraw(keep=free)
+            return
+        if self.should_mark(free):
+            self._mark(free)
+        timeout = min(self.next_wait(free), *(timer() for timer in timers))
+        on_sleep()
+        self._context.in_flight.wait_for(has_new_slot, timeout=timeout)
+
+    def withdraw_if_busy(self) -> None:
+        """Withdraw the mark if the worker has been continuously busy."""
+        if self.should_withdraw():
+            self.withdraw()
+
+    def withdraw(self, keep: frozenset[str] = frozenset()) -> None:
+        """Withdraw the mark for all queues but ``keep``, and wake other workers.
+
+        This worker may have been woken for a job it has no slot for, or for more than it claimed.
+        """
+        if self.is_marked:
+            self._mark(keep)
+            connection = self._context.session.connection
+            if queues := list_queues(connection, limit=MAX_QUEUES):
+                wake_idle_workers(connection, queues, count=1)
+
+    def _mark(self, queues: frozenset[str]) -> None:
+        connection, worker_id = self._context.session.connection, self._context.worker_id
+        is_listed = mark_idle(connection, worker_id=worker_id, queues=queues)
+        self.note_marked(queues if is_listed else frozenset())
+
+
 class Listener(ServiceThread):
-    """A thread that calls ``wake`` for each notification on the worker's own channel.
+    """The thread that calls ``wake`` with the queue of each notification on ``channel``.
 
-    It never stays in a transaction: a listener that did would fill the server's notification
-    queue. After every (re)connect it wakes the worker once, for what was missed.
-
-    Args:
-        session: a connection of its own.
-        channel: a plain name.
-        wake: called in this thread with the name of a queue that has work, or with an empty text;
-            must return at once.
-        random: source of jitter.
+    ``wake`` must not block. It is also called with an empty name after each (re)connect, because
+    notifications may have been missed. The listener never stays in a transaction: that would
+    fill up the server's notification queue.
     """
 
     def __init__(
@@ -174,7 +206,7 @@ class Listener(ServiceThread):
         super().__init__(
             "pgjobs-listener",
             session=session,
-            complaint="Listening failed, will retry",
+            failure_message="Listening failed, will retry",
             random=random,
         )
         self._channel = channel
@@ -182,8 +214,8 @@ class Listener(ServiceThread):
         self._listening: psycopg.Connection[Any] | None = None
         self._check_at = 0.0
 
-    def stop(self, *, timeout: float = 2 * _TURN) -> None:
-        """End the thread."""
+    def stop(self, *, timeout: float = 2 * _LISTEN_TIMEOUT) -> None:
+        """Stop the thread."""
         super().stop(timeout=timeout)
 
     def _step(self) -> None:
@@ -193,10 +225,10 @@ class Listener(ServiceThread):
             self._listening = connection
             self._check_at = monotonic() + _CHECK_EVERY
             self._wake("")
-        for notification in connection.notifies(timeout=_TURN, stop_after=1):
+        for notification in connection.notifies(timeout=_LISTEN_TIMEOUT, stop_after=1):
             self._wake(notification.payload)
         if monotonic() >= self._check_at:
-            # Nothing else would detect a connection that was cut silently.
+            # Nothing else would detect a connection that was dropped silently.
             connection.execute("SELECT 1")
             self._check_at = monotonic() + _CHECK_EVERY
 

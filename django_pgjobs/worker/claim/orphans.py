@@ -1,9 +1,9 @@
-"""Orphaned claims: release jobs whose claim was committed, but whose response was lost.
+"""Orphaned claims: requeue jobs whose claim was committed but never reached the worker.
 
-The connection broke between the commit and the response, or while the worker asked whether the
-jobs may begin (admission.py). Nobody runs them, and once their lease had expired that would cost
-an attempt. So after an error the worker searches for attempts of its own that it does not have in
-hand, and once more when every statement from before the error must have ended.
+This happens when the connection breaks between the commit and the response, or during admission.
+Nothing runs these jobs, and letting their leases expire would cost each an attempt. So after an
+error, the worker searches for attempts that it owns but does not have in flight. It searches
+again once every statement sent before the error must have finished.
 """
 
 from __future__ import annotations
@@ -13,34 +13,25 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic
-from typing import Any, Final
-
-import psycopg
+from typing import Final
 
 from ...states import Outcome
 from ...store.claim import find_orphaned_claims
-from ...store.execute import FenceToken, WorkerId
+from ...store.execute import Executor, FenceToken, WorkerId
 from ...store.finish import Ending, end_attempts
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds after which no statement from before an error can still reach the server: longer than
-#: the tcp_user_timeout of sessions.
+#: Seconds after which a statement sent before an error can no longer reach the server. Longer than
+#: the sessions' tcp_user_timeout.
 _ARRIVED_AFTER: Final = 30.0
 
-_AT_MOST: Final = 1_000
+_BATCH_SIZE: Final = 1_000
 
 
 @dataclass(slots=True, kw_only=True)
 class OrphanedClaims:
-    """Finds and releases orphaned claims of one worker. For the claimer's thread.
-
-    Args:
-        worker_id: of the worker.
-        backoff_base: see sql/finish/end_attempts.sql.
-        backoff_cap: see there.
-        statement_timeout: when the server gives up a statement.
-    """
+    """Finds and requeues one worker's orphaned claims. For the claimer's thread."""
 
     worker_id: WorkerId
     backoff_base: timedelta
@@ -54,24 +45,17 @@ class OrphanedClaims:
         return bool(self._search_at) and monotonic() >= self._search_at[0]
 
     def note_error(self) -> None:
-        """Note that a statement failed, which may have claimed jobs nevertheless."""
+        """Note that a statement failed, and may have claimed jobs anyway."""
         now = monotonic()
         self._search_at = [now, now + _ARRIVED_AFTER + self.statement_timeout.total_seconds()]
 
-    def release(
-        self, connection: psycopg.Connection[Any], in_flight: Iterable[FenceToken]
-    ) -> list[int]:
-        """Release every attempt that is not in hand, uncounted; return the jobs.
+    def release(self, connection: Executor, in_flight: Iterable[FenceToken]) -> list[int]:
+        """Requeue the worker's jobs that are not ``in_flight``, and return their IDs.
 
-        Args:
-            connection: of the thread that claims.
-            in_flight: tokens of all attempts whose outcome is not written.
-
-        Raises:
-            psycopg.Error: the search failed, and is still due.
+        The attempts are not counted. If this raises a database error, the search stays due.
         """
         lost = find_orphaned_claims(
-            connection, worker_id=self.worker_id, fence_tokens=list(in_flight), limit=_AT_MOST
+            connection, worker_id=self.worker_id, fence_tokens=list(in_flight), limit=_BATCH_SIZE
         )
         if lost:
             ended = end_attempts(
@@ -95,6 +79,6 @@ class OrphanedClaims:
                 len(ended),
                 self.worker_id,
             )
-        if len(lost) < _AT_MOST:
+        if len(lost) < _BATCH_SIZE:
             del self._search_at[:1]
         return [attempt.id for attempt in lost]

@@ -1,4 +1,4 @@
-"""Debounce: give the arguments of the latest job to earlier ones with its key that still wait."""
+"""Debounce: copy the latest job's arguments to earlier jobs with its key that still wait."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from ...store.keys import Outdated, lock_outdated, replace_jobs
 
 
 def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -> None:
-    """Make sure that no job with the keys of these runs last with older arguments."""
-    # There are hardly ever any, so the first look saves the transaction.
+    """Ensure that a job with older arguments cannot be the last to run for these jobs' keys."""
+    # Outdated jobs are rare, so check once before paying for a transaction.
     if not ids or not lock_outdated(connection, ids):
         return
     with connection.transaction():
@@ -25,7 +25,7 @@ def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -
 
 
 def _as_replacement(job: Outdated) -> NewJob:
-    # A replacement keeps its queue, priority and attempts.
+    # These placeholders are ignored: a replaced job keeps its queue, priority and attempts.
     return NewJob(
         job_name=job.job_name,
         queue="",

@@ -8,28 +8,23 @@ from typing import Final
 
 from ...definitions.definition import queue_problems
 
-#: Weight of a queue that is served without a weight of its own.
+#: The weight of a queue that was not given one.
 DEFAULT_WEIGHT: Final = 1
 
-#: Largest weight of a queue.
-MOST_WEIGHT: Final = 1000
+MAX_WEIGHT: Final = 1000
 
-#: Seconds for which a queue that had nothing is tried after the others. To look into it takes as
-#: long as to claim dozens of jobs, and a busy worker has more work than that in hand.
+#: Seconds that an empty queue is tried after the others. Checking a queue takes as long as
+#: claiming dozens of jobs, and a busy worker has more than this much work in flight.
 EMPTY_FOR: Final = 0.05
 
 
 class QueueOrder:
-    """Serves queues in proportion to their weights, or strictly one before another.
+    """Serves queues in proportion to their weights, or in the given order if ``is_strict``.
 
-    Stride scheduling: each queue has a position that moves by jobs / weight when jobs are
-    taken from it, and the queue that is furthest behind goes first. A queue that was
-    empty gets no credit for that time. See Waldspurger and Weihl, "Stride Scheduling:
-    Deterministic Proportional-Share Resource Management", MIT, 1995.
-
-    Args:
-        weights: of each queue, above zero. For strict order their values do not matter.
-        is_strict: always try the queues in the order given.
+    Stride scheduling: each queue has a position that advances by jobs / weight when jobs are
+    claimed from it, and the queue that is furthest behind goes first. A queue earns no credit
+    while it is empty. See Waldspurger and Weihl, "Stride Scheduling: Deterministic
+    Proportional-Share Resource Management", MIT, 1995.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
@@ -51,27 +46,24 @@ class QueueOrder:
 
     @property
     def is_empty(self) -> bool:
-        """True when every queue had nothing a moment ago."""
+        """True if every queue was empty a moment ago."""
         now = monotonic()
         return all(now < until for until in self._empty_until.values())
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
-        # In strict order, no queue may be left for a later one for longer than otherwise.
+        # In strict order, skipping must not favor a later queue for longer than EMPTY_FOR.
         return monotonic() < self._empty_until[queue] + (0.0 if self._is_strict else EMPTY_FOR)
 
     def candidates(self) -> list[str]:
-        """Return the queues in the order in which to try them.
-
-        All of them: those that had nothing a moment ago come last.
-        """
+        """Return all queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
         preferred, self._preferred = self._preferred, None
         if preferred is not None:
             self.note_refilled(preferred)
         if self._is_strict:
             return sorted(self._weights, key=lambda queue: now < self._empty_until[queue])
-        # Not twice in a row: a group whose jobs follow each other would starve all other queues.
+        # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
         if self._has_just_preferred:
             preferred = None
         self._has_just_preferred = preferred is not None
@@ -85,28 +77,28 @@ class QueueOrder:
         )
 
     def prefer(self, queue: str) -> None:
-        """Try ``queue`` first, once, where the order is not strict. For any thread."""
+        """Try ``queue`` first in the next claim, unless the order is strict. Thread-safe."""
         self._preferred = queue
 
     def charge(self, queue: str, jobs: int) -> None:
-        """Note that ``jobs`` were taken from ``queue``."""
+        """Note that this many jobs were claimed from ``queue``."""
         self._empty_until[queue] = 0.0
-        # Start-time fair queueing. A queue that lags goes first once, which keeps queues that
-        # share a tenant's cap from starving. Then it goes on from now: it has saved up no turns.
+        # Start-time fair queuing. A lagging queue goes first once, so queues that share a tenant's
+        # cap do not starve. It then continues from the current time, with no turns saved up.
         self._virtual_time = max(self._virtual_time, self._positions[queue])
         self._positions[queue] = self._virtual_time + jobs / self._weights[queue]
 
     def note_empty(self, queue: str) -> None:
-        """Note that ``queue`` had nothing."""
+        """Note that a claim found ``queue`` empty."""
         self._empty_until[queue] = monotonic() + EMPTY_FOR
 
     def note_refilled(self, queue: str) -> None:
-        """Note that ``queue`` may have jobs again: it does not come last any more."""
+        """Note that ``queue`` may have jobs again, so that it no longer comes last."""
         if queue in self:
             self._empty_until[queue] = 0.0
 
     def add(self, queues: Iterable[str]) -> None:
-        """Serve further queues, with the default weight."""
+        """Serve these queues too, with the default weight."""
         for queue in queues:
             if queue not in self._weights:
                 self._weights[queue] = DEFAULT_WEIGHT
@@ -115,29 +107,25 @@ class QueueOrder:
 
 
 def undeclared(queues: Iterable[str], declared: Iterable[str]) -> list[str]:
-    """Return the ``queues`` that no job declares: perhaps a slip of the pen."""
+    """Return the ``queues`` that no job declares, which may be typos."""
     known = set(declared)
     return [queue for queue in queues if queue not in known]
 
 
 def parse_queues(text: str) -> dict[str, int]:
-    """Return the weights of ``critical=5,default=3,bulk``.
-
-    Raises:
-        ValueError: that is not a list of queues.
-    """
+    """Parse ``critical=5,default=3,bulk`` into weights. Raise ValueError if it is invalid."""
     weights: dict[str, int] = {}
     for part in text.split(","):
         name, equals, weight = part.strip().partition("=")
         for problem in queue_problems(name):
             raise ValueError(problem)
         if name in weights:
-            raise ValueError(f"The queue {name!r} is named twice in {text!r}.")
+            raise ValueError(f"The queue {name!r} is listed twice in {text!r}.")
         if equals and not (
-            weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MOST_WEIGHT
+            weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MAX_WEIGHT
         ):
             raise ValueError(
-                f"The weight of queue {name!r} must be a whole number from 1 to {MOST_WEIGHT}, "
+                f"The weight of queue {name!r} must be a whole number from 1 to {MAX_WEIGHT}, "
                 f"not {weight!r}."
             )
         weights[name] = int(weight) if equals else DEFAULT_WEIGHT

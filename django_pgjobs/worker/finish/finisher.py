@@ -1,4 +1,4 @@
-"""Finisher: write the outcomes of attempts, at once when idle and in batches under load."""
+"""Finisher: record the outcomes of attempts, immediately when idle and in batches under load."""
 
 from __future__ import annotations
 
@@ -29,56 +29,44 @@ from ...store.finish import (
     complete_jobs,
     end_attempts,
     find_row_locked_jobs,
-    resolve_attempts,
 )
 from ...store.gates.dependencies import gates_of
-from ..attempts import Attempt, AttemptsInHand
+from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe, is_transient
 from ..run.endings import is_interrupted, released, settled
-from ..run.reporting import cancel_lost, report_interrupted
+from ..run.reporting import report_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker
 from .handover import Ended, Handover
+from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
 from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Most outcomes in one statement.
+#: Maximum number of outcomes in one statement.
 BATCH: Final = 500
 
-#: Seconds between two tries to write outcomes of jobs whose rows are locked by others.
+#: Seconds between retries for outcomes whose rows another session has locked.
 RETRY_LOCKED_EVERY: Final = 0.5
 
-#: Recorded instead of a result.
-_REFUSED: Final = encode_unkept("The database refused it: see the log of the worker.")
+#: Stored in place of a result that the database rejects.
+_REJECTED_RESULT: Final = encode_unkept("The database rejected the result. See the worker's log.")
 
 
 class Finisher(ServiceThread):
-    """A thread that writes the outcomes of attempts, under their fences.
+    """The thread that records outcomes, and then unblocks the jobs that were waiting for them.
 
-    While one batch is written the next one gathers, so batches grow with the load. An outcome is
-    kept through an outage and written again. That is safe because of the fence, and
-    resolve_attempts distinguishes a lost response from a lost lease.
+    The next batch accumulates while one is being written, so batches grow with the load. During an
+    outage, outcomes stay in memory and are retried. The fencing token makes that safe, and
+    ``resolve_attempts`` tells a lost response from a lost lease.
 
-    A statement that meets a locked row gives up after the session's lock_timeout. Then the
-    outcomes of locked jobs are set aside, so that a transaction that stays open holds up its own
-    jobs only.
-
-    Args:
-        session: a connection of its own.
-        worker_id: of the worker.
-        in_flight: attempts are removed from it when written or refused.
-        backoff_base: see sql/finish/end_attempts.sql.
-        backoff_cap: see there.
-        random: source of jitter.
-        tally: counts what was written; delays retries beyond a budget.
-        measurements: notes what was written.
-        unblocker: makes jobs pending that waited for those whose outcomes are written.
+    A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
+    the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
 
     Attributes:
-        deaths: jobs that are dead by an outcome that was written here.
-        handover: lets the claimer record successes under a cap.
+        deaths: The number of jobs that became dead through an outcome recorded here.
+        handover: Lets the claimer record the successes of capped tenants.
     """
 
     def __init__(
@@ -86,7 +74,7 @@ class Finisher(ServiceThread):
         *,
         session: Session,
         worker_id: WorkerId,
-        in_flight: AttemptsInHand,
+        in_flight: AttemptsInFlight,
         backoff_base: timedelta,
         backoff_cap: timedelta,
         random: Random,
@@ -97,7 +85,7 @@ class Finisher(ServiceThread):
         super().__init__(
             "pgjobs-finisher",
             session=session,
-            complaint="Writing outcomes failed, will retry",
+            failure_message="Writing outcomes failed, will retry",
             random=random,
         )
         self._worker_id = worker_id
@@ -118,10 +106,9 @@ class Finisher(ServiceThread):
         self.handover = Handover(worker_id, in_flight.wake_claimer, self._submitted.put)
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
-        """Queue an outcome for writing.
+        """Queue an outcome to be recorded.
 
-        Only the first outcome of an attempt counts: a handler may return after the worker
-        has released its job.
+        Only an attempt's first outcome counts: a handler may return after its job was requeued.
         """
         with self._submitting:
             is_first, attempt.has_ended = not attempt.has_ended, True
@@ -131,17 +118,17 @@ class Finisher(ServiceThread):
             self._submitted.put((attempt, outcome))
 
     def submit_all(self, ended: Iterable[Ended]) -> None:
-        """Queue outcomes for writing, like ``submit``."""
+        """Queue several outcomes, like ``submit``."""
         for attempt, outcome in ended:
             self.submit(attempt, outcome)
 
     def stop(self, *, timeout: float) -> None:
-        """Write the submitted outcomes, then end; give up after ``timeout`` seconds.
+        """Record the submitted outcomes and stop. Give up after ``timeout`` seconds.
 
-        What could not be written by then is lost, for instance because a row stays locked: such a
-        job runs again when its lease has expired.
+        An outcome that is still unrecorded by then, for example because its row stays locked, is
+        lost. That job runs again when its lease expires.
         """
-        # The claimer may hang, and not have closed it.
+        # The claimer normally closes the handover, but it may be hung.
         self.handover.close()
         self._submitted.put(None)
         self.join(timeout)
@@ -160,16 +147,15 @@ class Finisher(ServiceThread):
             self._write_first()
 
     def _write_first(self) -> None:
-        """Write the first batch; if the server refuses it, replace it by smaller ones."""
+        """Write the first batch. If the server rejects it, replace it with smaller batches."""
         batch = self._batches[0]
-        instead: list[Sequence[Ended]] = []
         try:
             self._write(batch)
         except errors.LockNotAvailable:
-            others = self._set_locked_aside(batch)
-            if len(others) == len(batch):
-                raise  # The table is locked, or the row was and is free by now: try again.
-            instead = [others] if others else []
+            unlocked = self._set_locked_aside(batch)
+            if len(unlocked) == len(batch):
+                raise  # The whole table is locked, or the row lock is gone by now: retry.
+            instead = [unlocked] if unlocked else []
         except psycopg.Error as error:
             if is_transient(error):
                 raise
@@ -178,7 +164,7 @@ class Finisher(ServiceThread):
         else:
             self._batches.popleft()
             self._in_flight.remove([attempt for attempt, _ in batch])
-            # A hint: if it fails, maintenance does it.
+            # Best effort: if this fails, the maintenance process unblocks the jobs.
             self._unblocker.unblock_after(
                 self._session.connection, [attempt.job for attempt, _ in batch]
             )
@@ -187,7 +173,7 @@ class Finisher(ServiceThread):
         self._batches.extendleft(reversed(instead))
 
     def _gather(self) -> list[Ended]:
-        """Wait for an outcome; return it with all others that were submitted meanwhile."""
+        """Wait for an outcome, and return it with any others that are already queued."""
         self._note_waiting()
         batch: list[Ended] = []
         with suppress(Empty):
@@ -201,18 +187,18 @@ class Finisher(ServiceThread):
         return batch
 
     def _set_locked_aside(self, batch: Sequence[Ended]) -> Sequence[Ended]:
-        """Keep the outcomes of locked jobs for later; return the others."""
+        """Keep the outcomes of locked jobs for later, and return the rest."""
         locked = self._find_locked(batch)
         aside = [item for item in batch if item[0].job.id in locked]
         if aside:
             self._in_flight.set_aside([attempt for attempt, _ in aside])
             self._locked += aside
             self._retry_locked_at = monotonic() + RETRY_LOCKED_EVERY
-            logger.info("outcomes wait for locked rows: jobs=%s", sorted(locked))
+            logger.info("outcomes are waiting for locked rows: jobs=%s", sorted(locked))
         return [item for item in batch if item[0].job.id not in locked]
 
     def _take_unlocked(self) -> list[Ended]:
-        """Return outcomes that were set aside and can be written now."""
+        """Return the outcomes that were set aside and are no longer locked."""
         if not self._locked or monotonic() < self._retry_locked_at:
             return []
         locked = self._find_locked(self._locked)
@@ -226,15 +212,15 @@ class Finisher(ServiceThread):
         return set(find_row_locked_jobs(self._session.connection, ids))
 
     def _write(self, batch: Sequence[Ended]) -> None:
-        """Write successes or other endings, never both: see parts_of. Report those refused."""
+        """Write a batch of successes or of other endings, never both. See ``parts_of``."""
         _, first = batch[0]
         ended = self._end(batch) if isinstance(first, Ending) else self._complete(batch)
         written = {job.id: job for job in ended}
-        recorded, noted, refused = [], [], []
+        recorded, noted, rejected = [], [], []
         for attempt, outcome in batch:
             job = written.get(attempt.job.id)
             if job is None:
-                refused.append(attempt)
+                rejected.append(attempt)
                 continue
             recorded.append((attempt.job, outcome))
             how = outcome.outcome if isinstance(outcome, Ending) else Outcome.COMPLETED
@@ -243,14 +229,14 @@ class Finisher(ServiceThread):
                 attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
         self._tally.note(recorded)
         self._measurements.note_endings(noted)
-        if refused:
-            self._resolve(refused)
+        if rejected:
+            cancel_unrecorded(self._session.connection, rejected, self._worker_id)
 
     def _complete(self, batch: Sequence[Ended]) -> list[EndedJob]:
-        """Write successes; return the jobs for which one is on record."""
+        """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # Atomic jobs have recorded their success themselves, and the claimer those handed over.
+        # Atomic jobs record their own success, and the claimer records those handed over to it.
         if len(successes) < len(batch):
             recorded = [
                 EndedJob(outcome.id, outcome.status, outcome.batch_id)
@@ -263,7 +249,7 @@ class Finisher(ServiceThread):
         return recorded + complete_jobs(connection, successes, worker_id=self._worker_id)
 
     def _end(self, batch: Sequence[Ended]) -> list[EndedJob]:
-        """Write endings that are no successes; return the jobs for which one is on record."""
+        """Write unsuccessful endings. Return the jobs whose ending is now recorded."""
         ended = end_attempts(
             self._session.connection,
             [
@@ -282,32 +268,22 @@ class Finisher(ServiceThread):
                 report_interrupted(attempt, statuses[attempt.job.id], self._worker_id)
         return ended
 
-    def _resolve(self, refused: Sequence[Attempt]) -> None:
-        """Report refused attempts as lost, unless they are on record: then a response got lost."""
-        resolved = resolve_attempts(
-            self._session.connection,
-            [attempt.key for attempt in refused],
-            worker_id=self._worker_id,
-        )
-        recorded = {attempt.id for attempt in resolved if attempt.is_recorded}
-        for attempt in refused:
-            if attempt.job.id not in recorded:
-                cancel_lost(attempt)
-
     def _reduce(self, batch: Sequence[Ended], error: psycopg.Error) -> list[Sequence[Ended]]:
         """Return smaller batches to replace one that the server will never accept.
 
-        One outcome that cannot be written must not hold up the others.
+        One outcome that cannot be written must not hold back the others.
         """
         if len(batch) > 1:
             return [[item] for item in batch]
         ((attempt, outcome),) = batch
-        logger.error("The outcome of job id=%s was refused: %s", attempt.job.id, describe(error))
-        if isinstance(outcome, Success) and outcome.result not in {None, _REFUSED}:
-            # Without its result the success can be recorded.
-            return [[(attempt, Success(*attempt.key, _REFUSED))]]
+        logger.error(
+            "The database rejected the outcome of job id=%s: %s", attempt.job.id, describe(error)
+        )
+        if isinstance(outcome, Success) and outcome.result not in {None, _REJECTED_RESULT}:
+            # The success can still be recorded without its result.
+            return [[(attempt, Success(*attempt.key, _REJECTED_RESULT))]]
         if isinstance(outcome, Ending) and outcome.error_message is not None:
-            # A failure without its error would be unexplained: the job runs again, much later.
+            # A failure without its error would explain nothing, so requeue with a long delay.
             instead = settled(attempt, released(attempt, delay=self._backoff_cap))
             if instead != outcome:
                 return [[(attempt, instead)]]
@@ -316,11 +292,11 @@ class Finisher(ServiceThread):
 
 
 def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:
-    """Split ``batch``, in order, into parts that one statement each can write.
+    """Split ``batch``, in order, into parts that can each be written by one statement.
 
-    So a part has no two attempts of one job, which a worker may have after a lost lease:
-    statements return ids of jobs. And it has either successes or other endings: what one
-    statement has recorded is noted before another one can fail.
+    A part never has two attempts of one job (possible after a lost lease), because statements
+    return job IDs. It has either successes or other endings, so that what one statement recorded
+    is counted before the next statement can fail.
     """
     successes: list[Ended] = []
     endings: list[Ended] = []

@@ -1,15 +1,13 @@
-"""Handover: record a success under a cap in the same transaction as the next claim.
+"""Handover: record a capped tenant's success in the same transaction as the next claim.
 
-Under a cap nothing can be claimed ahead, so a place is empty from the end of one handler to the
-beginning of the next. By way of the finisher that takes two commits, one after the other:
-
-::
+Nothing can be prefetched under a cap, so a slot sits empty from the end of one handler to the
+start of the next. Going through the finisher takes two commits in a row. A handover takes one::
 
     handler ──> finisher: complete, commit ──> claimer: claim, commit ──> handler
     handler ──> claimer: complete, claim, commit ──> handler
 
-The claimer tries once, and only if it claims anyway. Either way the finisher gets every outcome:
-as recorded, to count it, or as it was, to write it with all its patience.
+The claimer tries once, and only if it is claiming anyway. The finisher still gets every outcome:
+either already recorded, to count it, or unrecorded, to write it with retries.
 """
 
 from __future__ import annotations
@@ -26,19 +24,15 @@ from ...store.execute import Executor, JobId, WorkerId
 from ...store.finish import AttemptOutcome, CompletingFirst, Recorded, Success
 from ..attempts import Attempt
 
-#: An attempt that has ended, and how.
+#: A finished attempt and its outcome.
 Ended = tuple[Attempt, AttemptOutcome]
 
 
 class Handover:
-    """A mailbox of successes under a cap: handlers fill it, the claimer records them.
+    """A mailbox for successes of capped tenants. Handlers fill it and the claimer records them.
 
-    ``take``, ``completing`` and ``pass_on`` are for the claimer's thread; the rest for any.
-
-    Args:
-        worker_id: of the worker.
-        wake_claimer: called when there is something to take.
-        finish: gives an outcome to the finisher.
+    Only the claimer's thread may call ``take``, ``completing`` and ``pass_on``. ``finish`` gives
+    an outcome to the finisher.
     """
 
     def __init__(
@@ -59,11 +53,11 @@ class Handover:
 
     @property
     def is_waiting(self) -> bool:
-        """True when a success waits for the claimer."""
+        """True if a success is waiting for the claimer."""
         return bool(self._offered)
 
     def open(self) -> None:
-        """Accept offers: the claimer is at work."""
+        """Accept offers, now that the claimer is running normally."""
         self._is_open = True
 
     def close(self) -> None:
@@ -75,11 +69,11 @@ class Handover:
             self._finish(ended)
 
     def offer(self, attempt: Attempt, outcome: AttemptOutcome) -> bool:
-        """Keep an outcome for the claimer; return False if it is the finisher's."""
+        """Keep an outcome for the claimer. Return False if the finisher must write it."""
         if not (attempt.job.is_capped and isinstance(outcome, Success)):
             return False
         with self._lock:
-            # After a lost lease a job may have two attempts here, and the statement returns ids.
+            # After a lost lease a job can have two attempts here, but the statement returns IDs.
             if not self._is_open or outcome.id in self._offered:
                 return False
             self._offered[outcome.id] = (attempt, outcome)
@@ -87,7 +81,7 @@ class Handover:
         return True
 
     def close_if_neglected(self) -> None:
-        """Time out offers: close if one has waited since the last call."""
+        """Close the mailbox if an offer has been waiting since the previous call."""
         with self._lock:
             offered = {attempt for attempt, _ in self._offered.values()}
         if offered & self._seen:
@@ -95,7 +89,7 @@ class Handover:
         self._seen = offered
 
     def take(self) -> set[int]:
-        """Reserve the offered successes for the next claim; return their tenants."""
+        """Reserve the offered successes for the next claim, and return their tenants."""
         with self._lock:
             self._taken = list(self._offered.values())
             self._offered.clear()
@@ -110,11 +104,7 @@ class Handover:
         return self._completing
 
     def pass_on(self, claimed: Iterable[ClaimedJob] = ()) -> None:
-        """Give the taken outcomes to the finisher.
-
-        Args:
-            claimed: the jobs that have begun since ``take``.
-        """
+        """Give the taken outcomes to the finisher. ``claimed`` has started since ``take``."""
         if not self._taken:
             return
         ended = {job.id: job for job in self._completing.ended} if self._completing else {}

@@ -1,4 +1,4 @@
-"""Heartbeat: renew leases, store progress, and interrupt handlers that are not wanted any more."""
+"""Heartbeat: renew leases, store progress, and interrupt lost or cancelled attempts."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from contextlib import suppress
 from datetime import timedelta
 from random import Random
 from time import monotonic
-from typing import Any, Final
+from typing import Final
 
-import psycopg
 from psycopg import errors
 
+from ...definitions.attempts.context import mark_cancelled, reported_progress
 from ...store.connections.sessions import Session
-from ...store.execute import FenceToken, JobId, WorkerId
+from ...store.execute import Executor, FenceToken, JobId, WorkerId
 from ...store.finish import (
     Renewal,
     check_leases,
@@ -24,7 +24,7 @@ from ...store.finish import (
     resolve_attempts,
 )
 from ...store.maintenance.upkeep import forget_worker, record_worker
-from ..attempts import Attempt, AttemptsInHand
+from ..attempts import Attempt, AttemptsInFlight
 from ..run.reporting import cancel_lost
 from ..service_thread import ServiceThread
 from ..watchdog import resident_bytes
@@ -33,37 +33,22 @@ from .measurements import Measurements
 #: Seconds that a stopping worker waits for the current beat.
 _LAST_BEAT: Final = 5.0
 
-#: Seconds between two reports of progress: at most one small write for all handlers of a worker.
+#: Seconds between progress writes. One small statement covers all of a worker's handlers.
 _REPORT_EVERY: Final = 1.0
 
 
 class Heartbeat(ServiceThread):
-    """A thread that keeps the worker's leases alive.
+    """The thread that keeps the worker's leases alive.
 
-    It never shares a transaction with a handler and never waits for a row lock. Between two
-    beats it checks whether attempts that take long are still wanted, and stores the progress of
-    handlers where it has moved.
+    It never shares a transaction with a handler and never waits for a job's row lock. Every
+    ``interval`` it renews the leases and updates the worker's row with ``queues``,
+    ``concurrency``, ``slots``, the LISTEN ``channel`` and the code ``release``. In between, it
+    checks long-running attempts every ``check_interval`` and stores the progress of handlers.
 
     Args:
-        session: a connection of its own.
-        worker_id: of the worker.
-        in_flight: the attempts to renew.
-        lease: how long a lease lasts.
-        interval: between two beats.
-        check_interval: between two checks.
-        queues: returns the queues that the worker serves, for the list of workers.
-        concurrency: jobs it runs at a time, for the list of workers.
-        slots: returns those that a queue can use, likewise.
-        channel: on which it listens, or None.
-        release: of the code, for the list of workers.
-        measurements: written with each beat.
-        on_drain: called with each beat: whether an operator wants the worker to claim nothing
-            more.
-        on_unwanted: called with each attempt whose lease is lost or whose cancellation was
-            requested, and again with each beat and check until it has ended.
-        on_isolation: called when the server could not be reached for a whole lease, and again
-            with each try until the worker stops.
-        random: source of jitter.
+        on_drain: Called on each beat with whether an operator has drained the worker.
+        on_unwanted: Called with a lost or cancelled attempt on each beat and check, until it ends.
+        on_isolation: Called on each retry once the server has been unreachable for a whole lease.
     """
 
     def __init__(
@@ -71,7 +56,7 @@ class Heartbeat(ServiceThread):
         *,
         session: Session,
         worker_id: WorkerId,
-        in_flight: AttemptsInHand,
+        in_flight: AttemptsInFlight,
         lease: timedelta,
         interval: timedelta,
         check_interval: timedelta,
@@ -89,9 +74,9 @@ class Heartbeat(ServiceThread):
         super().__init__(
             "pgjobs-heartbeat",
             session=session,
-            complaint="The heartbeat failed, will retry",
+            failure_message="The heartbeat failed, will retry",
             random=random,
-            # Sooner than the next beat: every lease is getting shorter.
+            # Retry before the next beat is due, because the leases are running out.
             longest_pause=min(1.0, interval.total_seconds()),
         )
         self._worker_id = worker_id
@@ -116,11 +101,11 @@ class Heartbeat(ServiceThread):
         self._stored: dict[tuple[JobId, FenceToken], str] = {}
 
     def stop(self, *, timeout: float = _LAST_BEAT) -> None:
-        """End the thread and remove the worker from the list of workers."""
+        """Stop the thread and delete the worker's row."""
         super().stop(timeout=timeout)
 
     def _step(self) -> None:
-        # At once for a queue that was discovered: until then it is said to have no worker.
+        # Beat right away for a newly discovered queue, or it would be shown as having no worker.
         if monotonic() >= self._beat_at or self._queues() != self._recorded_queues:
             self.beat()
             self._beat_at = monotonic() + self._interval
@@ -135,19 +120,15 @@ class Heartbeat(ServiceThread):
         self._stopping.wait(max(0.0, due_at - monotonic()))
 
     def beat(self) -> None:
-        """Renew every lease in hand and record the worker.
-
-        Raises:
-            psycopg.Error: the statement failed.
-        """
+        """Renew the lease of every attempt in flight, and update the worker's row."""
         attempts = self._in_flight.all()
         self._recorded_queues = queues = self._queues()
         connection = self._session.connection
-        began = monotonic()
+        started_at = monotonic()
         if attempts:
             self._renew(connection, attempts)
-            self._renewed_at = began
-        # Another session may have locked the worker's row. That holds up its presence, not leases.
+            self._renewed_at = started_at
+        # A lock on the worker's row delays its "last seen" time, but must not affect leases.
         with suppress(errors.LockNotAvailable):
             self._is_draining = record_worker(
                 connection,
@@ -165,15 +146,12 @@ class Heartbeat(ServiceThread):
             )
             self._measurements.write(connection)
             self._on_drain(self._is_draining)
-        self._renewed_at = began
+        self._renewed_at = started_at
 
     def check(self) -> None:
-        """Check for lost leases and cancellations, of attempts that were in hand last time, too.
+        """Look for lost leases and cancellations among attempts that the last check also saw.
 
-        Most attempts end between two checks, so that fast jobs cost nothing.
-
-        Raises:
-            psycopg.Error: the statement failed.
+        Most attempts finish between two checks, so fast jobs cost nothing here.
         """
         attempts = [attempt for attempt in self._in_flight.all() if not attempt.has_ended]
         long = [attempt for attempt in attempts if attempt.job.fence_token in self._checked]
@@ -186,26 +164,22 @@ class Heartbeat(ServiceThread):
             )
 
     def report(self) -> None:
-        """Store the progress of handlers that have reported something new.
-
-        Raises:
-            psycopg.Error: the statement failed.
-        """
+        """Store the progress that has changed since the last call."""
         reported = {
             attempt.key: text
             for attempt in self._in_flight.all()
             if not (attempt.has_ended or attempt.is_lost)
-            and (progress := attempt.context.last_progress) is not None
+            and (progress := reported_progress(attempt.context)) is not None
             and (text := progress.encode()) is not None
         }
         stored = {key: text for key, text in reported.items() if self._stored.get(key) == text}
-        moved = {key: text for key, text in reported.items() if key not in stored}
-        if moved:
-            written = report_progress(self._session.connection, moved, worker_id=self._worker_id)
-            stored |= {key: text for key, text in moved.items() if key[1] in written}
+        changed = {key: text for key, text in reported.items() if key not in stored}
+        if changed:
+            written = report_progress(self._session.connection, changed, worker_id=self._worker_id)
+            stored |= {key: text for key, text in changed.items() if key[1] in written}
         self._stored = stored
 
-    def _renew(self, connection: psycopg.Connection[Any], attempts: Sequence[Attempt]) -> None:
+    def _renew(self, connection: Executor, attempts: Sequence[Attempt]) -> None:
         renewals = renew_leases(
             connection,
             [attempt.key for attempt in attempts],
@@ -214,48 +188,30 @@ class Heartbeat(ServiceThread):
             stalled={
                 attempt.job.fence_token
                 for attempt in attempts
-                if (progress := attempt.context.last_progress) is not None and progress.has_stalled
+                if (progress := reported_progress(attempt.context)) is not None
+                and progress.has_stalled
             },
         )
         self._apply(connection, attempts, renewals)
 
     def _apply(
-        self,
-        connection: psycopg.Connection[Any],
-        attempts: Sequence[Attempt],
-        renewals: Sequence[Renewal],
+        self, connection: Executor, attempts: Sequence[Attempt], renewals: Sequence[Renewal]
     ) -> None:
         """Interrupt the handlers of attempts that are lost or cancelled."""
         by_token = {attempt.job.fence_token: attempt for attempt in attempts}
         answers = [(by_token[renewal.fence_token], renewal) for renewal in renewals]
-        # The finisher resolves attempts that have ended.
+        # Attempts that already have an outcome are left to the finisher.
         lost = [
             attempt
             for attempt, renewal in answers
             if not (renewal.is_owned or attempt.has_ended or attempt.is_lost)
         ]
-        self._report_lost(connection, lost)
+        cancel_unrecorded(connection, lost, self._worker_id)
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
-                attempt.context.cancel()
+                mark_cancelled(attempt.context)
             if not attempt.has_ended and (attempt.is_lost or attempt.context.is_cancelled):
                 self._on_unwanted(attempt)
-
-    def _report_lost(
-        self, connection: psycopg.Connection[Any], attempts: Sequence[Attempt]
-    ) -> None:
-        if not attempts:
-            return
-        keys = [attempt.key for attempt in attempts]
-        # An atomic job commits its success before this process learns of it.
-        recorded = {
-            attempt.id
-            for attempt in resolve_attempts(connection, keys, worker_id=self._worker_id)
-            if attempt.is_recorded
-        }
-        for attempt in attempts:
-            if attempt.job.id not in recorded:
-                cancel_lost(attempt)
 
     def _after_error(self) -> None:
         self._beat_at = 0.0
@@ -268,3 +224,20 @@ class Heartbeat(ServiceThread):
     def _before_end(self) -> None:
         forget_worker(self._session.connection, worker_id=self._worker_id)
         self._measurements.write(self._session.connection)
+
+
+def cancel_unrecorded(
+    connection: Executor, attempts: Sequence[Attempt], worker_id: WorkerId
+) -> None:
+    """Treat attempts that no longer own their job as lost, unless their outcome is recorded.
+
+    It can be recorded without the worker knowing yet: the response to the write was lost, or an
+    atomic job has just committed its own success.
+    """
+    if not attempts:
+        return
+    resolved = resolve_attempts(connection, [one.key for one in attempts], worker_id=worker_id)
+    recorded = {one.id for one in resolved if one.is_recorded}
+    for attempt in attempts:
+        if attempt.job.id not in recorded:
+            cancel_lost(attempt)

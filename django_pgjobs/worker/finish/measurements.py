@@ -1,7 +1,7 @@
-"""Measurements of a worker: histograms of times, and what its queues do in each minute.
+"""Worker metrics: histograms of wait and run times, and per-minute counts for each queue.
 
-They are added up in memory, a batch of jobs at a time, and written with each heartbeat, so that a
-job costs no statement for them. What a worker has not written yet is lost when it dies.
+They are aggregated in memory, one batch of jobs at a time, and written with each heartbeat, so
+they add no statement per job. A worker that dies loses what it has not written yet.
 """
 
 from __future__ import annotations
@@ -28,8 +28,7 @@ from ...store.monitoring.statistics import (
 )
 from ..attempts import Attempt
 
-#: What an attempt counts as in the charts, by the status that it leaves its job in. Others count
-#: as nothing.
+#: The chart column for each status that an attempt can leave its job in. Others are not counted.
 _COLUMNS: Final[Mapping[str, str]] = {
     JobStatus.COMPLETED: "completed",
     JobStatus.FAILED: "failed",
@@ -41,7 +40,7 @@ _Key = tuple[str, str, str]
 
 
 class _Times:
-    """A histogram: how many times fell into each bucket, and the seconds of these together."""
+    """A histogram: the number of durations in each bucket, and their sum in seconds."""
 
     __slots__ = ("counts", "seconds")
 
@@ -50,7 +49,7 @@ class _Times:
         self.seconds = [0.0] * len(BOUNDS)
 
     def add(self, times: Iterable[float]) -> None:
-        # Sorted, so that a batch costs one search for each bucket and not for each time.
+        # Sorted, so that a batch costs one search per bucket instead of one per duration.
         ordered = sorted(times)
         start = 0
         while start < len(ordered):
@@ -72,13 +71,7 @@ class Measurements:
         self._unwritten: list[Statistic] = []
 
     def note_claim(self, queue: str, jobs: Sequence[ClaimedJob], seconds: float) -> None:
-        """Note how long a claim took, and how long its jobs had been due.
-
-        Args:
-            queue: of the jobs.
-            jobs: that begin.
-            seconds: until the server had answered.
-        """
+        """Note how long a claim's statement took, and how long its admitted jobs had been due."""
         waits: defaultdict[str, list[float]] = defaultdict(list)
         started = 0
         for job in jobs:
@@ -92,7 +85,7 @@ class Measurements:
             self._minutes[queue, "started"] += started
 
     def note_endings(self, ended: Iterable[tuple[Attempt, Outcome, str]]) -> None:
-        """Note attempts that are on record, each with its outcome and its job's new status."""
+        """Note recorded attempts, each with its outcome and its job's new status."""
         groups: defaultdict[tuple[str, str, Outcome, str], list[float | None]] = defaultdict(list)
         for attempt, outcome, status in ended:
             job = attempt.job
@@ -109,11 +102,7 @@ class Measurements:
                     self._minutes[queue, column] += len(seconds)
 
     def write(self, connection: psycopg.Connection[Any]) -> None:
-        """Add everything to the tables.
-
-        Raises:
-            psycopg.Error: it could not be written, and is kept.
-        """
+        """Write the measurements. After a database error they are kept for the next call."""
         self._write_minutes(connection)
         with self._lock:
             times, self._times = self._times, defaultdict(_Times)

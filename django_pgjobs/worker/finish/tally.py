@@ -35,17 +35,16 @@ from ...store.gates.names import BREAKER
 
 logger = logging.getLogger("django_pgjobs.worker")
 
-#: Seconds between two exchanges of counts with the tables.
+#: Seconds between exchanges of counts with the database.
 _EVERY: Final = 1.0
 
-#: Seconds between two declarations of the breakers. A worker with older code may have started
-#: after this one, and have declared others for the same jobs.
+#: Seconds between declarations of the breakers. A worker with older code may have started after
+#: this one and declared different breakers for the same jobs.
 _DECLARE_EVERY: Final = 600.0
 
 _FAILURES: Final = frozenset({Outcome.FAILED, Outcome.TIMEOUT})
 
-
-#: Keys of one breaker whose outcomes are counted at a time.
+#: Maximum number of keys of one breaker whose outcomes are counted.
 _KEYS_AT_MOST: Final = 1_000
 
 
@@ -53,24 +52,18 @@ _KEYS_AT_MOST: Final = 1_000
 class _Count:
     successes: int = 0
     failures: int = 0
-    #: Of the first failure, on the monotonic clock.
+    #: When the first failure happened, on the monotonic clock.
     failed_at: float = 0.0
-    #: The declared breaker, of a key.
+    #: For a key, the breaker it belongs to.
     declared: Breaker | None = None
 
 
 class Tally:
-    """Counts outcomes of this worker, and caches the sums of all workers. Thread-safe.
+    """Counts this worker's outcomes, and caches the totals of all workers. Thread-safe.
 
-    It also opens circuit breakers, because each failure until then costs a job an attempt. The
-    rest of a breaker's life is left to maintenance.
-
-    The counts of the last second are lost with a worker that dies. They are statistics.
-
-    Args:
-        registry: declares the breaker and the retry budget of each job. It may grow while the
-            worker runs.
-        worker_id: of the worker.
+    It also opens circuit breakers, because until one opens, each failure costs a job an attempt.
+    The maintenance process makes all other state changes. A worker that dies loses the last
+    second's counts, which is acceptable for statistics.
     """
 
     def __init__(self, registry: Registry, worker_id: WorkerId) -> None:
@@ -80,12 +73,12 @@ class Tally:
         self._declared_version: int | None = None
         self._declare_at = 0.0
         self._counts: defaultdict[str, _Count] = defaultdict(_Count)
-        self._of_all: dict[str, Outcomes] = {}
+        self._totals: dict[str, Outcomes] = {}
         self._lock = threading.Lock()
         self._due_at = 0.0
 
     def _read_registry(self) -> None:
-        # First: what is added from now on is read the next time.
+        # Read the version first, so that anything added from now on is picked up next time.
         version = self._registry.version
         self._definitions = {
             definition.name: definition
@@ -112,13 +105,13 @@ class Tally:
         subject = f"job {job.job_name}"
         with self._lock:
             here = self._counts[subject]
-            known = self._of_all.get(subject, Outcomes(subject, 0, 0))
+            known = self._totals.get(subject, Outcomes(subject, 0, 0))
             successes = known.successes + here.successes
             retries = known.failures + here.failures + 1
         return replace(ending, spread=budget.spread(successes=successes, retries=retries))
 
     def note(self, recorded: Iterable[tuple[ClaimedJob, AttemptOutcome]]) -> None:
-        """Count outcomes that are on record."""
+        """Count recorded outcomes."""
         definitions = self._counted()
         for job, outcome in recorded:
             if job.job_name in definitions:
@@ -139,7 +132,7 @@ class Tally:
             if not breaker.has_keys:
                 count = self._count(f"{BREAKER}{breaker.name}", has_failed=has_failed)
             elif job.breaker is not None and (has_failed or job.is_watched):
-                # Only from the first failure of a key on: most keys never fail, and cost nothing.
+                # A key is counted only from its first failure: most never fail, and cost nothing.
                 count = self._count(f"{BREAKER}{job.breaker}", has_failed=has_failed)
                 count.declared = breaker
             else:
@@ -157,19 +150,15 @@ class Tally:
         return count
 
     def exchange_if_due(self, connection: psycopg.Connection[Any]) -> None:
-        """Add this worker's counts to the tables, and read the sums of all workers.
-
-        Raises:
-            psycopg.Error: the counts could not be written. They are kept.
-        """
+        """Call ``exchange`` once a second, or right away when a breaker may have to open."""
         if monotonic() < self._due_at:
             return
         self._due_at = monotonic() + _EVERY
         self.exchange(connection)
 
     def exchange(self, connection: psycopg.Connection[Any]) -> None:
-        """As ``exchange_if_due``, whether or not it is due."""
-        # Another session may have locked a breaker's row: claims go on without the exchange.
+        """Write this worker's counts and read the totals. After an error the counts are kept."""
+        # If another session has locked a breaker's row, skip the exchange and keep claiming.
         with suppress(errors.LockNotAvailable):
             self._exchange(connection)
 
@@ -182,7 +171,7 @@ class Tally:
         given = [
             Outcomes(subject, counts[subject].successes, counts[subject].failures)
             for subject in every
-            if subject in counts or subject in self._of_all
+            if subject in counts or subject in self._totals
         ]
         if given:
             periods = [every[count.subject] for count in given]
@@ -197,8 +186,8 @@ class Tally:
                 self._restore(counts)
                 raise
             with self._lock:
-                # A subject without an outcome in its period is not read again.
-                self._of_all = {one.subject: one for one in found if one.successes or one.failures}
+                # A subject with no outcome in its period is not read again.
+                self._totals = {one.subject: one for one in found if one.successes or one.failures}
         if any(count.failures for count in given):
             _open_breakers(connection)
 
@@ -206,7 +195,7 @@ class Tally:
         version, now = self._registry.version, monotonic()
         if self._declared_version == version and now < self._declare_at:
             return
-        # Without any, too: its jobs may be in a breaker that was declared by older code.
+        # Even with no breakers: older code may have declared one for this worker's jobs.
         breakers, known = self._registry.breakers(), self._registry.names
         if not declare_breakers(connection, breakers, known=known):
             self._declared_version, self._declare_at = version, now + _DECLARE_EVERY
@@ -222,7 +211,7 @@ class Tally:
 
 
 def _watch(connection: psycopg.Connection[Any], failed: Mapping[str, Breaker]) -> None:
-    """Have the outcomes of keys counted from now on, by all workers."""
+    """Make all workers count the outcomes of these keys from now on."""
     if failed:
         declared = {
             subject.removeprefix(BREAKER): breaker.name for subject, breaker in failed.items()
@@ -239,7 +228,7 @@ def _open_breakers(connection: psycopg.Connection[Any]) -> None:
 
 
 def _is_failure(ending: Ending) -> bool:
-    # A bug in the job, or a snooze, is no sign of an outage of the service it calls.
+    # A bug in the job, or a snooze, does not indicate an outage of the service it calls.
     return ending.outcome in _FAILURES and ending.may_retry
 
 

@@ -1,0 +1,96 @@
+"""Tenant caps: refill a capped tenant's slots as soon as they free up, or wake another worker.
+
+The claim statement enforces the caps. This module only keeps their slots from sitting empty. It
+learns of a free slot in two ways: the finisher has recorded an attempt (``below_caps``), or a
+handler has left its success for the next claim to record (finish/handover.py).
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from time import monotonic
+from typing import Final
+
+from ...store.claim import (
+    ClaimedJob,
+    list_queues_below_caps,
+    list_queues_of_others,
+    wake_idle_workers,
+)
+from ..finish.handover import Handover
+from .context import ClaimContext
+from .tenant_walk import TenantWalker
+
+#: Seconds between checks for other workers that need a capped tenant's slots.
+SHARE_EVERY: Final = 0.5
+
+#: Seconds that the claimer then pauses, so that they can take the slots.
+SHARE_FOR: Final = 0.025
+
+
+@dataclass(slots=True)
+class CapSlots:
+    """Tracks the capped tenants that have a free slot. For the claimer's thread."""
+
+    context: ClaimContext
+    handover: Handover
+    walker: TenantWalker
+    #: Tenants with a free slot in the current claim, and those whose slot the finisher freed.
+    _refilling: set[int] = field(default_factory=set)
+    _recorded: set[int] = field(default_factory=set)
+    _share_at: float = 0.0
+
+    def has_new_slot(self) -> bool:
+        """Return whether a slot has freed up since ``before_claim``."""
+        return self.handover.is_waiting or bool(self.context.in_flight.below_caps)
+
+    def needs_refill(self) -> bool:
+        """Return whether a slot was free when the current claim started, or has freed up since."""
+        return bool(self._refilling) or self.has_new_slot()
+
+    def before_claim(self) -> None:
+        """Collect the free slots, and move the queues of capped tenants ahead of empty ones."""
+        self._recorded = self.context.in_flight.take_below_caps()
+        self._refilling = self._recorded | self.handover.take()
+        if self._refilling:
+            self.walker.note_room_under_caps()
+            if monotonic() >= self._share_at:
+                self._share()
+                self._share_at = monotonic() + SHARE_EVERY
+        elif not self.context.in_flight:
+            # The worker holds no slot. If it gets one, it may keep it for a full interval.
+            self._share_at = monotonic() + SHARE_EVERY
+
+    def note_blocked(self, jobs: list[ClaimedJob], admitted: list[ClaimedJob]) -> None:
+        """Free the slots of jobs that a gate has blocked: other workers may be waiting."""
+        if len(admitted) < len(jobs):
+            running = {job.id for job in admitted}
+            self.context.in_flight.note_below_caps(
+                {job.tenant_id for job in jobs if job.is_capped and job.id not in running}
+            )
+
+    def after_claim(self, jobs: list[ClaimedJob]) -> None:
+        """Wake other workers for the free slots that this worker is not going to fill."""
+        context = self.context
+        unfilled = self._recorded - context.in_flight.below_caps - {job.tenant_id for job in jobs}
+        if unfilled and context.settings.listen:
+            connection = context.session.connection
+            if queues := list_queues_below_caps(connection, unfilled):
+                wake_idle_workers(connection, queues, count=1)
+
+    def _share(self) -> None:
+        """Leave the free slots to other workers if the tenants have jobs in their queues.
+
+        Otherwise this worker would keep the slots for as long as its own queues have such jobs.
+        """
+        connection = self.context.session.connection
+        queues = list_queues_of_others(
+            connection,
+            self._refilling,
+            queues=self.context.order.names,
+            lost_after=self.walker.lease,
+        )
+        if queues:
+            wake_idle_workers(self.handover.completing(connection), queues, count=1)
+            self.handover.pass_on()
+            self.context.stopping.wait(SHARE_FOR)

@@ -1,0 +1,103 @@
+"""Chores: the periodic work that the claimer does between claims."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from datetime import datetime
+from math import inf
+from time import monotonic
+from typing import Final
+
+from ...store.claim import MAX_QUEUES, find_work_left, list_queues, stage_jobs
+from ..finish.tally import Tally
+from .admission import Admission
+from .context import ClaimContext
+from .orphans import OrphanedClaims
+
+#: Seconds between checks for prefetched jobs that have waited too long.
+CHECK_PREFETCH_EVERY: Final = 0.5
+
+#: Seconds between searches for undeclared queues.
+DISCOVER_EVERY: Final = 5.0
+
+#: Seconds between staging runs of a busy worker.
+STAGE_EVERY: Final = 0.1
+
+_MAX_STAGED: Final = 1_000
+
+
+@dataclass(slots=True, kw_only=True)
+class Chores:
+    """The housekeeping before each claim. Most of it is not due most of the time."""
+
+    context: ClaimContext
+    orphans: OrphanedClaims
+    tally: Tally
+    admission: Admission
+    release_stalled: Callable[[], None]
+    _check_prefetch_at: float = 0.0
+
+    def run(self) -> None:
+        """Requeue orphaned and stalled jobs, sync breaker counts, and prepare the gates."""
+        self.release_orphans()
+        if monotonic() >= self._check_prefetch_at:
+            self.release_stalled()
+            self._check_prefetch_at = monotonic() + CHECK_PREFETCH_EVERY
+        self.tally.exchange_if_due(self.context.session.connection)
+        self.admission.prepare(self.context.session.connection)
+
+    def release_orphans(self) -> None:
+        """Requeue jobs whose claim response was lost, if a recent error makes that possible."""
+        if self.orphans.is_due:
+            self.orphans.release(self.context.session.connection, self.context.in_flight.tokens())
+
+    def due_in(self) -> float:
+        """Return the seconds that an idle claimer may sleep without delaying a chore."""
+        longest = CHECK_PREFETCH_EVERY if self.context.capacity.has_prefetched else inf
+        opens_in = self.admission.opens_in()
+        return longest if opens_in is None else min(longest, max(0.0, opens_in))
+
+
+@dataclass(slots=True, kw_only=True)
+class WorkFinder:
+    """Finds work that a claim cannot see: waiting jobs that are due, and undeclared queues."""
+
+    context: ClaimContext
+    discovers_queues: bool
+    discover_at: float = 0.0
+    _stage_at: float = 0.0
+    _next_job_at: float = inf
+
+    def stage(self, now: datetime | None) -> bool:
+        """Make the jobs pending that are due by ``now``. Return whether there were any."""
+        result = stage_jobs(self.context.session.connection, limit=_MAX_STAGED, now=now)
+        clock = monotonic()
+        self._stage_at = clock + STAGE_EVERY
+        next_due = result.next_due
+        self._next_job_at = inf if next_due is None else clock + next_due.total_seconds()
+        return result.staged > 0
+
+    def stage_if_due(self, now: datetime | None) -> None:
+        """Call ``stage``, at most once in ``STAGE_EVERY`` seconds."""
+        if monotonic() >= self._stage_at:
+            self.stage(now)
+
+    def due_in(self) -> float:
+        """Return the seconds until the next waiting job is due."""
+        return max(0.0, self._next_job_at - monotonic())
+
+    def discover_if_due(self, *, force: bool) -> bool:
+        """Start serving undeclared queues that have jobs. Return whether any are new."""
+        if not (self.discovers_queues and (force or monotonic() >= self.discover_at)):
+            return False
+        order = self.context.order
+        known = len(order.names)
+        order.add(list_queues(self.context.session.connection, limit=MAX_QUEUES))
+        self.discover_at = monotonic() + DISCOVER_EVERY
+        return len(order.names) > known
+
+    def has_work_left(self) -> bool:
+        """Return whether a job could run now even though no claim has found it."""
+        queues = None if self.discovers_queues else self.context.order.names
+        return find_work_left(self.context.session.connection, queues)
