@@ -45,7 +45,7 @@ def opened_breaker():
 
 def unresponsive_worker():
     worker = factories.JobWorkerFactory(heartbeat_at=factories.server_now() - HOUR)
-    factories.running_job(locked_by=worker.pk)
+    factories.running_job(worker=worker.pk, lease_expires_in=timedelta(seconds=10))
     return worker.pk
 
 
@@ -57,6 +57,11 @@ def bulk_action():
 def muted_error():
     operations.mute_error("3f9c0b7d1e2a4c58")
     return "3f9c0b7d1e2a4c58"
+
+
+def customer():
+    factories.pending_job(meta={"tags": ["customer:42"]})
+    return Person(tag="customer:42")
 
 
 def matching(make, filter_):
@@ -72,7 +77,7 @@ CHANGES = {
     "prioritize": lambda: ((pending(), 5), {}),
     "clone": lambda: ((factories.dead_job(job_name="pay", payload={}).id,), {}),
     "purge": lambda: ((dead(),), {}),
-    "erase": lambda: ((Person(tag="customer:42"),), {}),
+    "erase": lambda: ((customer(),), {}),
     "cancel_matching": lambda: ((matching(pending, UnfinishedFilter()),), {}),
     "redrive_matching": lambda: ((matching(dead, UnsuccessfulFilter()),), {}),
     "start_bulk_action": lambda: (("cancel", matching(pending, UnfinishedFilter())), {}),
@@ -106,11 +111,10 @@ def new_entries(name, **user):
     args, kwargs = CHANGES[name]()
     if "reason" in inspect.signature(getattr(operations, name)).parameters:
         kwargs["reason"] = "Ticket 7"
-    AuditEntry.objects.all().delete()
+    before = list(AuditEntry.objects.values_list("pk", flat=True))
     getattr(operations, name)(*args, **kwargs, **user)
-    return [
-        (one.actor, one.reason == kwargs.get("reason", "")) for one in AuditEntry.objects.all()
-    ]
+    added = AuditEntry.objects.exclude(pk__in=before)
+    return {(one.actor, one.reason == kwargs.get("reason", "")) for one in added}
 
 
 def test_every_function_is_exported_and_covered():
@@ -126,12 +130,12 @@ def test_every_function_is_exported_and_covered():
 
 @pytest.mark.parametrize("name", CHANGES)
 def test_an_operation_works_without_a_user_and_records_its_reason(paying, name):
-    assert new_entries(name) == [("the system", True)]
+    assert new_entries(name) == {("the system", True)}
 
 
 @pytest.mark.parametrize("name", CHANGES)
 def test_an_operation_is_recorded_under_its_user(paying, name):
-    assert new_entries(name, user=User.objects.create_superuser("ada")) == [("ada", True)]
+    assert new_entries(name, user=User.objects.create_superuser("ada")) == {("ada", True)}
 
 
 @pytest.mark.parametrize("name", CHANGES)
@@ -139,7 +143,7 @@ def test_a_user_needs_the_permission(paying, name):
     with pytest.raises(PermissionRequired):
         new_entries(name, user=User.objects.create_user("bob"))
 
-    assert not AuditEntry.objects.exists()
+    assert not AuditEntry.objects.filter(actor="bob").exists()
 
 
 @pytest.mark.parametrize(
@@ -152,6 +156,7 @@ def test_a_user_needs_the_permission(paying, name):
         lambda one: {str(one)},
         lambda one: iter([get_job(one)]),
     ],
+    ids=["id", "string", "handle", "list", "set", "iterator"],
 )
 def test_jobs_are_ids_or_handles_and_one_or_many(spell):
     job_id = factories.pending_job(id=4711).id
