@@ -20,11 +20,11 @@ pytestmark = pytest.mark.django_db
 
 def add_one_of_everything(number, job):
     """Add a row to every list, with its own queue, tenant and names."""
-    name = f"name{number}"
+    name, worker = f"name{number}", f"host{number}:1:a1b2"
     for queue in ("default", name):
         own = {"tenant_id": number, "queue_name": queue, "job_name": name}
         factories.pending_job(**own)
-        factories.running_job(worker=name, **own)
+        factories.running_job(worker=worker, **own)
         factories.scheduled_job(**own)
         factories.failed_job(**own)
         factories.waiting_job("retryable", due_in=timedelta(hours=1), **own)
@@ -33,7 +33,7 @@ def add_one_of_everything(number, job):
         factories.cancelled_job(**own)
         dead = factories.dead_job(fingerprint=name, **own)
     factories.JobAttemptFactory(job_id=job.pk, claim=100 + number, fingerprint=name)
-    factories.JobWorkerFactory(worker_id=name, hostname=name, queues=["default"])
+    factories.JobWorkerFactory(worker_id=worker, queues=["default"])
     factories.PausedQueueFactory(queue_name=name)
     factories.TenantConfigFactory(tenant_id=number)
     factories.CronScheduleFactory(name=name, last_job_id=dead.pk)

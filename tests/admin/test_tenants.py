@@ -158,7 +158,7 @@ def test_what_all_tenants_share_is_out_of_reach(limited):
         lambda: operations.open_breaker(limited, "bank"),
         lambda: schedules.put_schedule(limited, "tests.noop", name="a", cron="@daily", tenant=8),
     ):
-        with pytest.raises(PermissionRequired, match="limited to"):
+        with pytest.raises(PermissionRequired, match=r"limited to|tenant 8"):
             action()
     with pytest.raises(ScheduleNotFound):
         schedules.run_schedule(limited, other.pk)
@@ -279,7 +279,7 @@ def test_a_diagnosis_stops_at_the_jobs_of_others(connection, connect):
             for tenants in (None, frozenset({OWN}))
         ]
 
-    for words in (f"{parent.pk} is running", f"process {locker_pid}"):
+    for words in (f"{parent.pk} has been running", f"process {locker_pid}"):
         assert [words in text for text in told] == [True, False]
     assert "locked" in told[1]
 

@@ -282,7 +282,7 @@ class ConfigAdmin(GuardedAdmin):
             )
         tenant = getattr(obj, "tenant_id", None)
         if tenant and (home := shard_of_tenant(tenant)) != alias:
-            text = _("This has no effect, because tenant %(tenant)s is on shard %(shard)s.")
+            text = _("Tenant %(tenant)s is on shard %(shard)s, so this has no effect.")
             self.message_user(request, text % {"tenant": tenant, "shard": home}, messages.WARNING)
 
     def written_fields(self, form: forms.ModelForm[Any]) -> list[str]:

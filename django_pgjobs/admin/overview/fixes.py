@@ -109,7 +109,7 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
             query = {"status": "dead", "fingerprint": name, "since": since}
             return Fix(_("Redrive…"), address_of(request, "completedjob", "redrive", **query))
         case Subject.WORKER if may(user, MANAGE_WORKER):
-            return Fix(_("Run its jobs now…"), address_of(request, "jobworker", "run", id=name))
+            return Fix(_("Recover jobs now…"), address_of(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER):
             return Fix(_("Probe now"), address_of(request, "breaker"), "probe_breakers", name)
     return None

@@ -129,7 +129,9 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
 
 def _read_health() -> Symptoms:
     settings = get_settings()
-    return read_symptoms(connections[settings.database], settings)
+    wrapper = connections[settings.database]
+    with wrapper.wrap_database_errors:
+        return read_symptoms(wrapper.connection, settings)
 
 
 def _read_own_problems(tenants: frozenset[int]) -> list[Problem]:

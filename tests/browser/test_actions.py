@@ -1,7 +1,8 @@
-"""Every act in a browser, from the button that leads to it to its entry in the audit log."""
+"""Every action in a browser, from the button that leads to it to its entry in the audit log."""
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -12,13 +13,13 @@ from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig, TenantConfi
 from tests import factories
 from tests.night import ADMIN
 
-#: The page, the buttons to press one after the other, and the act in the log.
-ACTS = [
-    ("overview", ["Pause…", "Pause billing"], "pause queue"),
-    ("overview", ["Run them now…", "Run them now"], "run jobs of silent worker"),
+#: The page, the buttons to press one after the other, and the action name in the audit log.
+ACTIONS = [
+    ("overview", ["Pause…", "Pause queue"], "pause queue"),
+    ("overview", ["Recover jobs now…", "Recover jobs"], "run jobs of silent worker"),
     ("job blocked", ["Probe now"], "probe breaker"),
     ("job failed", ["Run now"], "reschedule jobs"),
-    ("job running", ["Cancel…", "Cancel"], "cancel jobs"),
+    ("job running", ["Cancel job…", "Cancel job"], "cancel jobs"),
     ("job pending", ["Change priority…", "Change priority"], "change priority"),
     ("job scheduled", ["Reschedule…", "Reschedule"], "reschedule jobs"),
     ("job dead", ["Redrive"], "redrive jobs"),
@@ -29,12 +30,12 @@ ACTS = [
     ("jobs cancelled", ["Delete all 1…", "Delete 1 job"], "purge jobs"),
     ("jobs retryable", ["Reschedule all 1…", "Reschedule 1 job"], "reschedule jobs"),
     ("jobs scheduled", ["Cancel all 16…", "Cancel 16 jobs"], "cancel jobs"),
-    ("workers", ["Drain…", "Drain it"], "drain worker"),
-    ("workers", ["Claim again"], "resume worker"),
-    ("limits", ["Close…", "Close it"], "close breaker"),
-    ("limits", ["Open…", "Open it"], "open breaker"),
+    ("workers", ["Drain…", "Drain worker"], "drain worker"),
+    ("workers", ["Resume"], "resume worker"),
+    ("limits", ["Close…", "Close breaker"], "close breaker"),
+    ("limits", ["Open…", "Open breaker"], "open breaker"),
     ("schedules", ["Run now"], "run schedule"),
-    ("schedules", ["Pause…", "Pause it"], "pause schedule"),
+    ("schedules", ["Pause…", "Pause schedule"], "pause schedule"),
     ("schedules", ["Resume"], "resume schedule"),
     ("queue", ["Save"], "change queue"),
 ]
@@ -45,18 +46,18 @@ ANSWERS = {"reason": "A test.", "at": "2099-01-01T03:14", "priority": "5", "targ
 
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
-def test_every_act_is_done_without_scripts(visitor, pages, subtests, settings):
+def test_every_action_works_without_scripts(visitor, pages, subtests, settings):
     settings.PGJOBS = {"LEASE_DURATION": timedelta(hours=2)}
-    # That theme shows nothing at all without its own.
+    # django-unfold shows nothing without its own scripts.
     page = visitor.open(pages["log"], scripts=apps.is_installed("unfold"))
 
-    for name, buttons, act in ACTS:
+    for name, buttons, action in ACTIONS:
         with subtests.test(f"{name}: {buttons[0]}"):
             later = AuditEntry.objects.filter(pk__gt=AuditEntry.objects.latest("pk").pk)
             page.goto(pages[name])
             for button in buttons:
                 answer_and_press(page, button)
-            assert set(later.values_list("act", "actor")) == {(act, "visitor 0")}
+            assert set(later.values_list("act", "actor")) == {(action, "visitor 0")}
 
 
 def answer_and_press(page, button):
@@ -82,23 +83,23 @@ def test_a_job_is_cloned_with_other_arguments(visitor):
     job = factories.completed_job(payload={"number": 1})
     page = visitor.open(f"{ADMIN}completedjob/{job.pk}/change/")
 
-    page.get_by_text("Clone with other arguments").click()
+    page.get_by_text("Clone with different arguments").click()
     page.get_by_label("number").fill("2")
     page.get_by_role("button", name="Enqueue the clone").click()
 
-    expect(page.get_by_text("This is the clone")).to_be_visible()
+    expect(page.get_by_text("This is a clone")).to_be_visible()
     assert ActiveJob.objects.get().payload == {"number": 2}
 
 
 def test_a_queue_is_resumed_by_keyboard(visitor, pages):
     page = visitor.open(pages["overview"])
 
-    for text in ("Resume email…", "Resume email"):
+    for text in ("Resume email…", "Resume queue"):
         press_tab_until(page, text)
         with page.expect_navigation():
             page.keyboard.press("Enter")
 
-    expect(page.get_by_text("Queue email goes on.")).to_be_visible()
+    expect(page.get_by_text(re.compile("email.* resumed|resumed.*email", re.I))).to_be_visible()
     assert not QueueConfig.objects.get(pk="email").paused
 
 
@@ -106,7 +107,7 @@ def press_tab_until(page, text):
     """Move the focus forward until it is on the element with that text.
 
     Raises:
-        AssertionError: it cannot get there.
+        AssertionError: No such element gets the focus.
     """
     for _ in range(60):
         page.keyboard.press("Tab")
