@@ -60,7 +60,7 @@ def muted_error():
 
 
 def customer():
-    factories.pending_job(meta={"tags": ["customer:42"]})
+    factories.completed_job(meta={"tags": ["customer:42"]})
     return Person(tag="customer:42")
 
 
