@@ -142,8 +142,8 @@ MUTANTS = {
     ),
     "dead jobs of other tenants": Mutant(
         "observability/health.py",
-        "_add_dead_jobs(bundle, settings, tenants)",
-        "_add_dead_jobs(bundle, settings)",
+        "_read_dead_jobs(connection, settings, tenants)",
+        "_read_dead_jobs(connection, settings)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
     "problems without the permission to view their subject": Mutant(

@@ -241,5 +241,5 @@ def _progress_of(action: BulkAct) -> Progress:
     watched = action.watched
     outcomes = count_ends(connection, watched, since=action.asked_at) if watched else Ends()
     left = action.total - action.done - action.skipped
-    is_timed = action.rate and action.ended_at is None and left > 0
-    return Progress(action, outcomes, timedelta(seconds=left / action.rate) if is_timed else None)
+    rate = action.rate if action.ended_at is None and left > 0 else None
+    return Progress(action, outcomes, timedelta(seconds=left / rate) if rate else None)

@@ -119,17 +119,17 @@ def _line_of(
         schedule,
         describe_cron(schedule.cron_expression),
         is_late=is_live and due_at is not None and due_at < timezone.now() - _LATE_AFTER,
-        further=_further(schedule) if is_live and due_at is not None else "",
+        further=_further(schedule, due_at) if is_live and due_at is not None else "",
         last=Run(runs[0], _label_of(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),
     )
 
 
-def _further(schedule: CronSchedule) -> str:
+def _further(schedule: CronSchedule, due_at: datetime) -> str:
     """Format the times after the next one: as times within 12 hours of it, otherwise as dates."""
     # Without USE_TZ, the datetime is naive.
-    due_at = schedule.next_run_at.astimezone()
+    due_at = due_at.astimezone()
     try:
         slots = preview(schedule.cron_expression, schedule.timezone, count=_FURTHER, after=due_at)
     except InvalidSchedule:
