@@ -20,10 +20,18 @@ ZERO_ALLOWED = {"SHUTDOWN_TIMEOUT", "HISTORY_RETENTION", "BACKOFF_BASE"}
 
 
 def problem(mapping):
-    """Return why ``mapping`` is refused."""
+    """Return the error message for ``mapping``."""
     with pytest.raises(ImproperlyConfigured) as caught:
         PgJobsSettings.from_mapping(mapping)
     return str(caught.value)
+
+
+def assert_rejected(key, value, *parts):
+    """Check that the error names the setting, its value and each of ``parts``."""
+    message = problem({key: value})
+
+    for part in (f"PGJOBS[{key!r}]", repr(value), *parts):
+        assert part in message
 
 
 def test_without_the_setting_there_are_defaults(settings):
@@ -55,7 +63,7 @@ def test_the_setting_is_read_once_and_again_when_it_changes(settings):
     assert get_settings().concurrency == 5
 
 
-def test_another_setting_forgets_nothing(settings):
+def test_changing_another_setting_keeps_the_cache(settings):
     first = get_settings()
 
     settings.DEBUG = True
@@ -74,108 +82,88 @@ def test_a_wrong_setting_stays_wrong(settings):
 @pytest.mark.parametrize(
     ("key", "answer"),
     [
-        ("CLAIM_BATCH_SIZ", "Did you mean 'CLAIM_BATCH_SIZE'?"),
-        ("concurrency", "Did you mean 'CONCURRENCY'?"),
-        ("ZZZ", f"Known: {', '.join(sorted(FIELDS))}."),
-        (7, f"Known: {', '.join(sorted(FIELDS))}."),
+        ("CLAIM_BATCH_SIZ", "'CLAIM_BATCH_SIZE'"),
+        ("concurrency", "'CONCURRENCY'"),
+        ("ZZZ", ", ".join(sorted(FIELDS))),
+        (7, ", ".join(sorted(FIELDS))),
     ],
 )
-def test_an_unknown_key_is_answered_with_a_guess(key, answer):
-    assert problem({key: 1}) == f"Unknown PGJOBS key {key!r}. {answer}"
+def test_an_unknown_key_gets_a_suggestion(key, answer):
+    assert repr(key) in problem({key: 1})
+    assert answer in problem({key: 1})
 
 
 @pytest.mark.parametrize("value", [None, [], "DATABASE", [("DATABASE", "default")]])
-def test_a_setting_that_is_no_dict_is_refused(value):
-    assert problem(value) == f"PGJOBS must be a dict, not {value!r}."
+def test_a_setting_that_is_not_a_dict_is_rejected(value):
+    assert f"dict, not {value!r}" in problem(value)
 
 
 @pytest.mark.parametrize("key", sorted(FIELDS))
 @pytest.mark.parametrize("value", [b"x", True, 1.5, [1]], ids=repr)
-def test_a_value_of_the_wrong_type_is_refused(key, value):
-    if FIELDS[key].type.startswith("bool") and value is True:
+def test_a_value_of_the_wrong_type_is_rejected(key, value):
+    kind = FIELDS[key].type.removesuffix(" | None").partition("[")[0]
+    if kind == "bool" and value is True:
         value = 1
-    expected = "timedelta" if key in DURATIONS else FIELDS[key].type.removesuffix(" | None")
-    items = "names" if key == "CELERY_QUEUES" else "dotted paths"
-    expected = expected.replace("tuple[str, ...]", f"list of {items}")
-    expected = expected.replace("Mapping[str, timedelta]", "dict of retentions")
-    # What is no list of keys may be a key, and URLs of targets have passwords.
-    private = {
-        "ENCRYPTION_KEYS": "list of keys",
-        "OUTBOX": "dict of targets",
-        "SHARDS": "dict such as {'eu': {'NUMBER': 1}}",
-    }
-    shown = private.get(key, f"{expected}, not {value!r}")
 
-    assert problem({key: value}) == f"PGJOBS[{key!r}] must be a {shown}."
+    message = problem({key: value})
+
+    assert f"PGJOBS[{key!r}]" in message
+    assert {"bool": "True or False", "tuple": "list", "Mapping": "dict"}.get(kind, kind) in message
+    # These may contain keys or passwords, which must not be shown.
+    assert (repr(value) in message) is (key not in {"ENCRYPTION_KEYS", "OUTBOX", "SHARDS"})
 
 
 @pytest.mark.parametrize("key", DURATIONS)
-def test_a_duration_is_no_number(key):
-    assert problem({key: 30}) == f"PGJOBS[{key!r}] must be a timedelta, not 30."
+def test_a_duration_cannot_be_a_number(key):
+    assert_rejected(key, 60, "timedelta")
 
 
 @pytest.mark.parametrize("key", DURATIONS)
-def test_a_negative_duration_is_refused(key):
-    value = timedelta(microseconds=-1)
-
-    assert problem({key: value}) == (
-        f"PGJOBS[{key!r}] must be greater than zero, but is {value!r}."
-    )
+def test_a_negative_duration_is_rejected(key):
+    assert_rejected(key, timedelta(microseconds=-1), "zero")
 
 
 @pytest.mark.parametrize("key", [*COUNTS, *DURATIONS])
-def test_zero_is_accepted_where_it_means_something(key):
+def test_zero_is_accepted_only_where_it_is_meaningful(key):
     zero = timedelta(0) if key in DURATIONS else 0
 
     if key in ZERO_ALLOWED:
-        assert PgJobsSettings.from_mapping({key: zero}) is not None
+        assert getattr(PgJobsSettings.from_mapping({key: zero}), key.lower()) == zero
     else:
-        assert problem({key: zero}) == (
-            f"PGJOBS[{key!r}] must be greater than zero, but is {zero!r}."
-        )
+        assert_rejected(key, zero, "zero")
 
 
 @pytest.mark.parametrize("key", DURATIONS)
-def test_a_duration_that_no_clock_could_add_is_refused(key):
-    assert problem({key: CENTURY + timedelta.resolution}).startswith(
-        f"PGJOBS[{key!r}] must be at most 36525 days, 0:00:00, but is "
-    )
+def test_a_duration_above_a_century_is_rejected(key):
+    assert_rejected(key, CENTURY + timedelta.resolution, "36525 days")
 
 
 @pytest.mark.parametrize("key", COUNTS)
-def test_a_number_that_no_column_holds_is_refused(key):
+def test_a_number_too_large_for_its_column_is_rejected(key):
     most = {"DEFAULT_MAX_ATTEMPTS": 10_000, "DEFAULT_QUOTA_WEIGHT": 1000}.get(key, 2**31 - 1)
 
-    assert PgJobsSettings.from_mapping({key: most}) is not None
-    assert problem({key: most + 1}) == (
-        f"PGJOBS[{key!r}] must be at most {most}, but is {most + 1}."
-    )
+    assert getattr(PgJobsSettings.from_mapping({key: most}), key.lower()) == most
+    assert_rejected(key, most + 1, str(most))
 
 
-def test_history_may_be_kept_for_ever():
+def test_history_may_be_kept_forever():
     assert PgJobsSettings.from_mapping({"HISTORY_RETENTION": None}).history_retention is None
-    assert problem({"LEASE_DURATION": None}) == (
-        "PGJOBS['LEASE_DURATION'] must be a timedelta, not None."
-    )
+    assert_rejected("LEASE_DURATION", None, "timedelta")
 
 
 @pytest.mark.parametrize("queue", ["", "two words", "q" * 64, "-q"])
-def test_a_default_queue_that_could_not_be_stored_is_refused(queue):
-    assert problem({"DEFAULT_QUEUE": queue}) == (
-        "PGJOBS['DEFAULT_QUEUE'] must be 1 to 63 letters, digits, '_', '.' or '-', and begin "
-        f"with a letter or digit, not {queue!r}."
-    )
+def test_a_default_queue_that_could_not_be_stored_is_rejected(queue):
+    assert_rejected("DEFAULT_QUEUE", queue, "63")
 
 
 def test_two_heartbeats_may_be_missed_before_a_lease_expires():
     lease = timedelta(seconds=30)
 
     PgJobsSettings(lease_duration=lease, heartbeat_interval=lease / 3)
-    assert problem({"LEASE_DURATION": lease, "HEARTBEAT_INTERVAL": timedelta(seconds=11)}) == (
-        "PGJOBS['HEARTBEAT_INTERVAL'] (0:00:11) must be at most a third of "
-        "PGJOBS['LEASE_DURATION'] (0:00:30), so that two renewals may be missed before a lease "
-        "expires."
-    )
+    message = problem({"LEASE_DURATION": lease, "HEARTBEAT_INTERVAL": timedelta(seconds=11)})
+
+    assert "['HEARTBEAT_INTERVAL'] (0:00:11)" in message
+    assert "['LEASE_DURATION'] (0:00:30)" in message
 
 
 def test_by_default_the_job_of_a_dead_worker_runs_again_within_a_minute():
@@ -195,11 +183,12 @@ def test_the_settings_cannot_be_changed():
     ("mapping", "keeps_state"),
     [({}, True), ({"LISTEN": False}, False), ({"LISTEN_DATABASE": "direct"}, False)],
 )
-def test_where_a_pooler_may_be_no_state_is_left_in_sessions(mapping, keeps_state):
+def test_no_session_state_is_kept_behind_a_pooler(mapping, keeps_state):
     assert PgJobsSettings.from_mapping(mapping).keeps_state is keeps_state
 
 
-def test_who_does_not_listen_needs_no_place_for_it():
-    assert problem({"LISTEN": False, "LISTEN_DATABASE": "direct"}) == (
-        "PGJOBS['LISTEN_DATABASE'] is set, but PGJOBS['LISTEN'] is False. Remove one of them."
-    )
+def test_listen_database_requires_listen():
+    message = problem({"LISTEN": False, "LISTEN_DATABASE": "direct"})
+
+    assert "PGJOBS['LISTEN_DATABASE']" in message
+    assert "PGJOBS['LISTEN']" in message

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
-from .arguments.payloads import MAX_DEPTH, decode_payload, encode_payload
+from .arguments.codec import MAX_DEPTH
+from .arguments.payloads import decode_payload, encode_payload
 
 __all__ = ["MAX_DEPTH", "decode_payload", "encode_payload"]

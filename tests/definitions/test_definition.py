@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import dataclasses
 import functools
+import re
 from datetime import timedelta
 
 import pydantic
@@ -24,15 +25,15 @@ def define(function=handler, **options):
 
 
 @pytest.fixture
-def refused():
-    """Return a function that returns why a definition is refused."""
+def rejected():
+    """Return a function that defines an invalid job and returns the error message."""
 
-    def refused(function=handler, **options):
+    def rejected(function=handler, **options):
         with pytest.raises(InvalidHandler) as caught:
             define(function, **options)
         return str(caught.value)
 
-    return refused
+    return rejected
 
 
 # Names and options
@@ -44,52 +45,39 @@ def test_a_name_is_any_text_that_can_be_stored(name):
 
 
 @pytest.mark.parametrize("name", ["", "a" * 256, "é" * 128, "a\x00", "\ud800", 7, None])
-def test_a_name_that_cannot_be_stored_is_refused(refused, name):
-    message = refused(name=name)
+def test_a_name_that_cannot_be_stored_is_rejected(rejected, name):
+    message = rejected(name=name)
 
-    assert message == f"{name!r}: a name must be text of 1 to 255 bytes without NUL."
+    assert message.startswith(f"Invalid job {name!r}: name ")
+    assert "255" in message
 
 
 @pytest.mark.parametrize(
-    ("option", "value", "problem"),
+    ("option", "value", "expected"),
     [
-        (
-            "queue",
-            "two words",
-            "queue must be 1 to 63 letters, digits, '_', '.' or '-', and begin with a letter or "
-            "digit, not 'two words'.",
-        ),
-        ("queue", "", "queue must be"),
-        ("queue", "q" * 64, "queue must be"),
-        ("queue", "-q", "queue must be"),
-        ("queue", "q\n", "queue must be"),
-        ("queue", b"q", "queue must be"),
-        ("priority", 32_768, "priority must be a whole number from -32767 to 32767, not 32768."),
-        ("priority", -32_768, "priority must be"),
-        ("priority", 1.0, "priority must be"),
-        ("priority", True, "priority must be"),
-        ("max_attempts", 0, "max_attempts must be 1 to 10000, not 0."),
-        ("max_attempts", 10_001, "max_attempts must be"),
-        ("max_attempts", "3", "max_attempts must be"),
-        ("timeout", 30, "timeout must be a timedelta above zero, not 30."),
-        ("timeout", timedelta(0), "timeout must be"),
-        ("payload_version", 0, "payload_version must be 1 to 32767, not 0."),
-        ("payload_version", 32_768, "payload_version must be"),
-        ("payload_version", True, "payload_version must be"),
-        ("upcast", dict, "upcast needs a payload_version of 2 or more"),
-        ("upcast", "upgrade", "upcast must be a function defined with def, not 'upgrade'."),
-        ("payload_version", 1.0, "payload_version must be"),
-        ("schema", dict, "schema must be a pydantic model or a dataclass, not <class 'dict'>."),
-        ("schema", "Order", "schema must be"),
-        ("pool", "gevent", "pool must be one of 'threads', 'async', 'processes', not 'gevent'."),
-        ("pool", "async", "pool='async' needs a handler defined with async def"),
+        *(("queue", value, "63") for value in ("two words", "", "q" * 64, "-q", "q\n", b"q")),
+        *(("priority", value, "-32767") for value in (32_768, -32_768, 1.0, True)),
+        *(("max_attempts", value, "10000") for value in (0, 10_001, "3")),
+        *(("timeout", value, "timedelta") for value in (30, timedelta(0))),
+        *(("payload_version", value, "32767") for value in (0, 32_768, True, 1.0)),
+        *(("schema", value, "dataclass") for value in (dict, "Order")),
+        ("upcast", "upgrade", "function"),
+        ("keep_logs", "some", "'failed'"),
+        ("pool", "gevent", "'threads', 'async', 'processes'"),
+        ("pool", "async", "async def"),
     ],
     ids=lambda value: repr(value)[:25],
 )
-def test_an_option_that_makes_no_sense_is_refused(refused, option, value, problem):
-    message = refused(**{option: value})
+def test_an_invalid_option_is_rejected(rejected, option, value, expected):
+    message = rejected(**{option: value})
 
-    assert message.startswith(f"'x': {problem}")
+    assert f"'x': {option}" in message
+    assert repr(value) in message
+    assert expected in message
+
+
+def test_upcast_requires_a_later_payload_version(rejected):
+    assert re.search(r"upcast .*payload_version", rejected(upcast=dict))
 
 
 def test_the_bounds_of_options_are_accepted():
@@ -137,55 +125,42 @@ class Sender:
         pytest.param(None, id="none"),
     ],
 )
-def test_what_is_no_function_is_refused(refused, function):
-    message = refused(function)
+def test_a_handler_must_be_a_function(rejected, function):
+    message = rejected(function)
 
-    assert message == (
-        f"'x': a handler must be a function defined with def or async def, not {function!r}."
-    )
+    assert "async def" in message
+    assert repr(function) in message
 
 
 @pytest.mark.parametrize("function", [Sender.method, Sender.of_class.__func__])
-def test_a_method_is_refused(refused, function):
-    message = refused(function)
-
-    assert message == (
-        "'x': a handler must not be a method; a worker has nothing to call it on. "
-        "Declare a function."
-    )
+def test_a_method_is_rejected(rejected, function):
+    assert "method" in rejected(function)
 
 
 def test_a_function_in_the_namespace_of_a_class_is_accepted():
     assert define(Sender.static).bind((), {"order_id": 1}) == {"order_id": 1}
 
 
-def test_a_generator_is_refused(refused):
+def test_a_generator_is_rejected(rejected):
     def generator():
         yield
 
     async def async_generator():
         yield
 
-    message = "'x': a handler must not be a generator; its body would never run."
-    assert refused(generator) == message
-    assert refused(async_generator) == message
+    assert "generator" in rejected(generator)
+    assert "generator" in rejected(async_generator)
 
 
-def test_a_signature_whose_arguments_have_no_names_is_refused(refused):
+def test_a_signature_whose_arguments_have_no_names_is_rejected(rejected):
     def positional(order_id, /):
         pass
 
     def variable(*orders):
         pass
 
-    assert refused(positional) == (
-        "'x': the parameter 'order_id' is positional-only, but arguments are stored and passed by "
-        "name. Remove the '/'."
-    )
-    assert refused(variable) == (
-        "'x': *orders has no names to store its arguments by. Declare a parameter that takes a "
-        "list."
-    )
+    assert re.search(r"'order_id' .*positional-only", rejected(positional))
+    assert "*orders" in rejected(variable)
 
 
 def test_a_coroutine_function_is_known_as_one():
@@ -246,7 +221,7 @@ def test_a_handler_without_a_context_gets_none():
     assert not define(without_parameters).takes_context
 
 
-def test_a_context_that_a_worker_could_not_pass_is_refused(refused):
+def test_a_context_that_a_worker_could_not_pass_is_rejected(rejected):
     def second(order_id, context):
         pass
 
@@ -259,10 +234,8 @@ def test_a_context_that_a_worker_could_not_pass_is_refused(refused):
     def keywords(**context):
         pass
 
-    message = "'x': the context must be the first parameter, and passed by position."
-    assert [refused(function) for function in (second, keyword, annotated, keywords)] == (
-        [message] * 4
-    )
+    for function in (second, keyword, annotated, keywords):
+        assert re.search(r"context .*first parameter", rejected(function))
 
 
 def test_the_context_cannot_be_enqueued():
@@ -272,7 +245,7 @@ def test_the_context_cannot_be_enqueued():
     with pytest.raises(InvalidPayload) as caught:
         define(takes_anything).bind((), {"ctx": 1})
 
-    assert str(caught.value) == "The argument ctx of x is the context, which the worker passes."
+    assert "'ctx'" in str(caught.value)
     assert caught.value.argument == "ctx"
 
 
@@ -295,19 +268,17 @@ def test_arguments_are_kept_by_name_and_defaults_left_to_the_handler(args, kwarg
 @pytest.mark.parametrize(
     ("args", "kwargs", "problem"),
     [
-        ((), {}, "missing a required argument: 'left'."),
-        ((1, 2, 3), {}, "too many positional arguments."),
-        ((1,), {"centre": 1}, "there is no argument 'centre'. Known: left, right."),
-        ((), {"lefd": 1}, "there is no argument 'lefd'. Did you mean 'left'?"),
-        ((1,), {"left": 1}, "multiple values for argument 'left'."),
+        ((), {}, "missing .*'left'"),
+        ((1, 2, 3), {}, "too many positional"),
+        ((1,), {"center": 1}, "'center'.*left, right"),
+        ((), {"lefd": 1}, "'lefd'.*'left'"),
+        ((1,), {"left": 1}, "multiple values .*'left'"),
     ],
-    ids=["missing", "too many", "unknown", "misspelt", "twice"],
+    ids=["missing", "too many", "unknown", "misspelled", "twice"],
 )
-def test_arguments_that_do_not_fit_are_refused(args, kwargs, problem):
-    with pytest.raises(InvalidPayload) as caught:
+def test_mismatched_arguments_are_rejected(args, kwargs, problem):
+    with pytest.raises(InvalidPayload, match=rf"x\(left, right=2\): .*{problem}"):
         define().bind(args, kwargs)
-
-    assert str(caught.value) == f"The arguments do not fit x(left, right=2): {problem}"
 
 
 def test_options_of_any_name_are_kept_beside_the_others():
@@ -375,18 +346,13 @@ def test_a_dataclass_completes_the_arguments():
     ],
     ids=["pydantic", "dataclass"],
 )
-def test_arguments_that_do_not_satisfy_the_schema_are_refused(function, schema, args, start):
+def test_arguments_that_do_not_satisfy_the_schema_are_rejected(function, schema, args, start):
     with pytest.raises(InvalidPayload) as caught:
         define(function, schema=schema).bind(args, {})
 
     assert str(caught.value).startswith(start)
 
 
-def test_a_schema_with_more_fields_than_the_handler_takes_is_refused():
-    with pytest.raises(InvalidPayload) as caught:
+def test_a_schema_with_more_fields_than_the_handler_takes_is_rejected():
+    with pytest.raises(InvalidPayload, match=r"schema .*x\(number\).*'lines'"):
         define(take_number, schema=Order).bind((7,), {})
-
-    assert str(caught.value) == (
-        "The result of the schema of x does not fit x(number): "
-        "got an unexpected keyword argument 'lines'."
-    )

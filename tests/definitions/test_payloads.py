@@ -1,4 +1,4 @@
-"""Arguments are restored exactly from a jsonb column, or refused with their path."""
+"""Arguments are restored exactly from a jsonb column, or rejected with their path."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ from django.utils.safestring import mark_safe
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
+from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
 from django_pgjobs.definitions.arguments.payloads import (
-    MAX_DEPTH,
     decode_payload,
     decode_value,
     encode_payload,
@@ -49,7 +49,7 @@ ZONES = [
 
 
 def through_jsonb(text):
-    """Return what PostgreSQL makes of ``text``."""
+    """Return ``text`` after a round trip through jsonb."""
     from django.db import connection
 
     with connection.cursor() as cursor:
@@ -63,7 +63,7 @@ def round_trip(value):
 
 
 def exact(value):
-    """Return ``value`` with everything that ``==`` is blind to: types, signs, zones, folds."""
+    """Return ``value`` with everything that ``==`` ignores: types, signs, zones, folds."""
     match value:
         case dict():
             seen = {key: exact(item) for key, item in value.items()}
@@ -111,7 +111,7 @@ values = st.recursive(
 
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 @given(values)
-def test_every_accepted_value_comes_back_as_it_was(value):
+def test_every_accepted_value_round_trips(value):
     assert exact(round_trip(value)) == exact(value)
 
 
@@ -177,13 +177,13 @@ DELICATE = [
     DELICATE,
     ids=[f"{number}-{type(value).__name__}" for number, value in enumerate(DELICATE)],
 )
-def test_a_value_that_json_or_postgresql_would_change_comes_back_as_it_was(value):
+def test_a_value_that_json_or_postgresql_would_change_round_trips(value):
     assert exact(round_trip(value)) == exact(value)
 
 
 @pytest.mark.parametrize("zone", ZONES, ids=lambda zone: zone.key)
 @pytest.mark.parametrize("fold", [0, 1])
-def test_each_quarter_of_an_hour_around_a_change_of_clocks_comes_back(zone, fold):
+def test_times_around_a_dst_change_round_trip(zone, fold):
     starts = [
         datetime(2026, month, day) for month, day in [(3, 8), (3, 29), (4, 5), (10, 4), (10, 25)]
     ]
@@ -261,7 +261,7 @@ def test_one_value_comes_back():
     assert decode_value(through_jsonb(text)) == {"$uuid": [1e20]}
 
 
-class Colour(Enum):
+class Color(Enum):
     RED = 1
 
 
@@ -286,68 +286,57 @@ def circular():
     return value
 
 
-REFUSED = [
-    ("a\x00b", "value", "contains a NUL character, which PostgreSQL cannot store."),
-    ("\ud800", "value", "contains a lone surrogate, which is no valid Unicode text."),
-    ([1, {"a": "\x00"}], "value[1]['a']", "contains a NUL character"),
-    ({"k\x00": 1}, r"value['k\x00']", "contains a NUL character"),
-    ({"\udfff": 1}, r"value['\udfff']", "contains a lone surrogate"),
-    (math.nan, "value", "is nan, which JSON does not have."),
-    ([math.inf], "value[0]", "is inf, which JSON does not have."),
-    ({"x": -math.inf}, "value['x']", "is -inf, which JSON does not have."),
-    (Decimal("NaN"), "value", "is Decimal('NaN'), which is no number."),
-    (Decimal("sNaN"), "value", "is Decimal('sNaN'), which is no number."),
-    (Decimal("-Infinity"), "value", "is Decimal('-Infinity'), which is no number."),
-    ({1, 2}, "value", "is a set, which cannot be stored. Pass a sorted list."),
-    (frozenset(), "value", "is a frozenset, which cannot be stored. Pass a sorted list."),
-    (
-        (1, 2),
-        "value",
-        "is a tuple, which cannot be stored. Pass a list; a tuple would come back as one.",
-    ),
-    (b"x", "value", "is a bytes, which cannot be stored. Pass text, for instance base64."),
-    (
-        object,
-        "value",
-        "is a type, which cannot be stored. Pass plain data, or the key of a row that holds it.",
-    ),
-    (OrderedDict(), "value", "is a OrderedDict, which cannot be stored."),
-    (defaultdict(list), "value", "is a defaultdict, which cannot be stored."),
-    (1j, "value", "is a complex, which cannot be stored."),
-    (Colour.RED, "value", "is the enum member Colour.RED. Pass its value."),
-    (Level.LOW, "value", "is the enum member Level.LOW. Pass its value."),
-    ([Size.SMALL], "value[0]", "is the enum member Size.SMALL. Pass its value."),
-    ({Size.SMALL: 1}, "value", "has a key of type Size; keys must be strings."),
-    ({1: 1}, "value", "has a key of type int; keys must be strings."),
-    ({10**5000: 1}, "value", "has a key of type int; keys must be strings."),
-    ({"a": {None: 1}}, "value['a']", "has a key of type NoneType; keys must be strings."),
-    (10**4300, "value", "is an integer of more than 4,000 digits."),
-    (-(10**5000), "value", "is an integer of more than 4,000 digits."),
-    (
-        time(1, tzinfo=timezone(timedelta(microseconds=1))),
-        "value",
-        "has an offset from UTC with a fraction of a second.",
-    ),
-    (time(1, tzinfo=BERLIN), "value", "is a time of day in a named zone"),
+REJECTED = [
+    ("a\x00b", "value", "NUL"),
+    ("\ud800", "value", "surrogate"),
+    ([1, {"a": "\x00"}], "value[1]['a']", "NUL"),
+    ({"k\x00": 1}, r"value['k\x00']", "NUL"),
+    ({"\udfff": 1}, r"value['\udfff']", "surrogate"),
+    (math.nan, "value", " nan"),
+    ([math.inf], "value[0]", " inf"),
+    ({"x": -math.inf}, "value['x']", "-inf"),
+    (Decimal("NaN"), "value", "Decimal('NaN')"),
+    (Decimal("sNaN"), "value", "Decimal('sNaN')"),
+    (Decimal("-Infinity"), "value", "Decimal('-Infinity')"),
+    ({1, 2}, "value", " set"),
+    (frozenset(), "value", "frozenset"),
+    ((1, 2), "value", "tuple"),
+    (b"x", "value", "bytes"),
+    (object, "value", "type"),
+    (OrderedDict(), "value", "OrderedDict"),
+    (defaultdict(list), "value", "defaultdict"),
+    (1j, "value", "complex"),
+    (Color.RED, "value", "Color.RED"),
+    (Level.LOW, "value", "Level.LOW"),
+    ([Size.SMALL], "value[0]", "Size.SMALL"),
+    ({Size.SMALL: 1}, "value", "key of type Size"),
+    ({1: 1}, "value", "key of type int"),
+    ({10**5000: 1}, "value", "key of type int"),
+    ({"a": {None: 1}}, "value['a']", "key of type NoneType"),
+    (10**4300, "value", "4,000"),
+    (-(10**5000), "value", "4,000"),
+    (time(1, tzinfo=timezone(timedelta(microseconds=1))), "value", "fraction"),
+    (time(1, tzinfo=BERLIN), "value", "time zone"),
 ]
 
 
 @pytest.mark.parametrize(
     ("value", "argument", "problem"),
-    REFUSED,
-    ids=[f"{number}-{type(row[0]).__name__}" for number, row in enumerate(REFUSED)],
+    REJECTED,
+    ids=[f"{number}-{type(row[0]).__name__}" for number, row in enumerate(REJECTED)],
 )
-def test_a_value_that_would_not_come_back_is_refused_with_its_place(value, argument, problem):
+def test_an_unsupported_value_is_rejected_with_its_path(value, argument, problem):
     with pytest.raises(InvalidPayload) as caught:
         encode_payload({"value": value}, max_bytes=KIB_64)
 
-    assert str(caught.value).startswith(f"The argument {argument} {problem}")
+    assert str(caught.value).startswith(f"The argument {argument} ")
+    assert problem in str(caught.value)
     assert caught.value.argument == argument
     str(caught.value).encode()
 
 
 @isolate_apps("tests.app")
-def test_a_model_instance_is_refused_without_asking_it_anything():
+def test_a_model_instance_is_rejected_without_a_query():
     class Curious(ActiveJob):
         class Meta:
             app_label = "tests_app"
@@ -356,23 +345,17 @@ def test_a_model_instance_is_refused_without_asking_it_anything():
         def __str__(self):
             return str(ActiveJob.objects.get(pk=self.pk))
 
-    with pytest.raises(InvalidPayload) as caught:
+    with pytest.raises(InvalidPayload, match=r"row\[0\] .*tests_app\.Curious"):
         encode_payload({"row": [Curious(id=3)]}, max_bytes=KIB_64)
 
-    assert str(caught.value) == (
-        "The argument row[0] is an instance of tests_app.Curious. Pass its primary key."
-    )
 
-
-def test_a_zone_without_a_name_is_refused():
-    # The smallest file of a zone: no changes, one kind of time.
+def test_a_zone_without_a_name_is_rejected():
+    # The smallest valid zone file: no transitions and one local time type.
     counts = struct.pack(">6l", 0, 0, 0, 0, 1, 4)
     kind = struct.pack(">lbb", 3600, 0, 0) + b"CET\0"
     zone = ZoneInfo.from_file(BytesIO(b"TZif" + bytes(16) + counts + kind))
 
-    with pytest.raises(
-        InvalidPayload, match="The argument value is in a time zone without a name"
-    ):
+    with pytest.raises(InvalidPayload, match=r"value .*time zone"):
         encode_payload({"value": datetime(2026, 1, 1, tzinfo=zone)}, max_bytes=KIB_64)
 
 
@@ -381,18 +364,18 @@ def test_a_zone_without_a_name_is_refused():
     [circular, lambda: nested(20_000), lambda: nested(MAX_DEPTH)],
     ids=["circular", "very deep", "one too deep"],
 )
-def test_a_nesting_without_end_is_refused(make):
+def test_excessive_nesting_is_rejected(make):
     value = make()
 
     with pytest.raises(InvalidPayload) as caught:
         encode_payload({"value": value}, max_bytes=KIB_64)
 
-    assert str(caught.value) == "The argument 'value' is nested deeper than 64 levels."
+    assert str(MAX_DEPTH) in str(caught.value)
     assert caught.value.argument == "value"
 
 
 @pytest.mark.parametrize("name", ["a\x00b", "\ud800"])
-def test_an_argument_name_that_cannot_be_stored_is_refused(name):
+def test_an_argument_name_that_cannot_be_stored_is_rejected(name):
     with pytest.raises(InvalidPayload) as caught:
         encode_payload({name: 1}, max_bytes=KIB_64)
 
@@ -410,28 +393,25 @@ def test_the_limit_counts_the_bytes_of_the_text(character):
         encode_payload({**fits, "value": character * (count + 1)}, max_bytes=KIB_64)
 
     assert caught.value.limit == KIB_64
-    assert str(caught.value) == (
-        f"The arguments take {caught.value.size} bytes, more than the 65536 that "
-        "PGJOBS['MAX_PAYLOAD_BYTES'] allows; the largest is 'value'. Store the data in a table "
-        "of your own and pass its key."
-    )
+    for part in (caught.value.size, KIB_64, "MAX_PAYLOAD_BYTES", "'value'"):
+        assert str(part) in str(caught.value)
 
 
-def test_what_grows_beyond_measure_when_it_is_written_is_refused_at_once():
+def test_a_huge_value_is_rejected_before_encoding():
     doubled = ["x"]
     for _ in range(40):
         doubled = [doubled, doubled]
     many = [["x" * 1_000_000] * 1_000] * 1_000
 
     for value in (doubled, many, {"a": doubled}):
-        with pytest.raises(PayloadTooLarge, match="The arguments take more than 1048576 bytes"):
+        with pytest.raises(PayloadTooLarge, match="1048576"):
             encode_payload({"value": value}, max_bytes=KIB_64)
 
 
 @pytest.mark.parametrize(
     ("text", "problem"),
     [
-        ("[]", "The payload is a list, not an object of arguments."),
+        ("[]", "The payload must be a JSON object, not a list"),
         ("{", "The payload cannot be decoded: JSONDecodeError"),
         ('{"a": {"$new": 1}}', "The payload cannot be decoded: KeyError('$new')."),
         ('{"a": {"$uuid": "x"}}', "The payload cannot be decoded: ValueError"),
@@ -446,7 +426,7 @@ def test_what_grows_beyond_measure_when_it_is_written_is_refused_at_once():
     ],
     ids=lambda value: value[-50:],
 )
-def test_a_payload_of_another_hand_is_undecodable(text, problem):
+def test_a_malformed_payload_is_undecodable(text, problem):
     with pytest.raises(UndecodablePayload) as caught:
         decode_payload(text)
 

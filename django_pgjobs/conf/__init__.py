@@ -1,0 +1,150 @@
+"""Load and cache the PGJOBS setting."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Mapping
+from contextvars import ContextVar
+from functools import cache
+from itertools import combinations
+from typing import Any, Final
+
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.core.signals import setting_changed
+from django.utils.module_loading import import_string
+
+from ..suggestions import suggest
+from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
+from .values import PgJobsSettings
+
+__all__ = [
+    "LOGS_KEPT",
+    "LONGEST_DURATION",
+    "MAX_ATTEMPTS",
+    "MOST_SHARDS",
+    "QUEUE_NAME",
+    "QUEUE_NAME_RULE",
+    "PgJobsSettings",
+    "Shard",
+    "chosen_shard",
+    "find_function",
+    "get_settings",
+    "get_shards",
+]
+
+
+#: Shard numbers must be below this, because they are the last two digits of an id.
+MOST_SHARDS: Final = 100
+
+#: The database alias selected by ``shards.on_shard``.
+chosen_shard: Final[ContextVar[str | None]] = ContextVar("pgjobs_shard", default=None)
+
+_SHARD_KEYS: Final = ("NUMBER", "TENANTS", "QUEUES", "LISTEN_DATABASE")
+
+
+@dataclasses.dataclass(frozen=True, slots=True)
+class Shard:
+    """A database that holds job tables.
+
+    Attributes:
+        settings: the project's settings, with this shard as ``database``.
+        number: the last two digits of the ids that it generates.
+        tenants: the tenants whose jobs it receives.
+        queues: the queues whose jobs it receives, regardless of tenant.
+    """
+
+    settings: PgJobsSettings
+    number: int = 0
+    tenants: frozenset[int] = frozenset()
+    queues: frozenset[str] = frozenset()
+
+
+def get_settings() -> PgJobsSettings:
+    """Return the settings. Inside ``shards.on_shard``, ``database`` is the selected shard.
+
+    Raises:
+        ImproperlyConfigured: PGJOBS has an unknown key or an invalid value.
+    """
+    return _settings_of(chosen_shard.get())
+
+
+@cache
+def _settings_of(alias: str | None) -> PgJobsSettings:
+    shards = get_shards()
+    return shards[alias or next(iter(shards))].settings
+
+
+@cache
+def get_shards() -> Mapping[str, Shard]:
+    """Return the job databases by alias, ``PGJOBS["DATABASE"]`` first. Most projects have one."""
+    project = PgJobsSettings.from_mapping(getattr(settings, "PGJOBS", {}))
+    if project.shard_of_tenant and not project.shards:
+        raise ImproperlyConfigured("PGJOBS['SHARD_OF_TENANT'] requires PGJOBS['SHARDS'].")
+    shards = {project.database: Shard(project)}
+    for alias, given in (project.shards or {}).items():
+        shards[alias] = _read_shard(project, alias, given)
+    for (first, one), (second, other) in combinations(shards.items(), 2):
+        for key, common in (
+            ("NUMBER", {one.number} & {other.number}),
+            ("TENANTS", one.tenants & other.tenants),
+            ("QUEUES", one.queues & other.queues),
+        ):
+            if common:
+                raise ImproperlyConfigured(
+                    f"The shards {first!r} and {second!r} both have {min(common)!r} in {key}. "
+                    "Each value can belong to only one shard."
+                )
+    return shards
+
+
+def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -> Shard:
+    name = f"PGJOBS['SHARDS'][{alias!r}]"
+    if not isinstance(given, Mapping):
+        raise ImproperlyConfigured(f"{name} must be a dict with a 'NUMBER', not {given!r}.")
+    for key in given.keys() - _SHARD_KEYS:
+        hint = suggest(str(key).upper(), _SHARD_KEYS)
+        raise ImproperlyConfigured(f"{name} has the unknown key {key!r}. {hint}")
+    is_first, number = alias == project.database, given.get("NUMBER", 0)
+    if type(number) is not int or not 0 <= number < MOST_SHARDS or (number == 0) != is_first:
+        raise ImproperlyConfigured(
+            f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MOST_SHARDS - 1} "
+            f"for other shards, not {given.get('NUMBER')!r}."
+        )
+    lists = []
+    for key, kind in (("TENANTS", int), ("QUEUES", str)):
+        values = given.get(key, ())
+        is_list = isinstance(values, list | tuple | set | frozenset | range)
+        if not (is_list and all(type(value) is kind for value in values)):
+            raise ImproperlyConfigured(
+                f"{name}[{key!r}] must be a list of {kind.__name__}, not {values!r}."
+            )
+        lists.append(frozenset(values))
+    listen = given.get("LISTEN_DATABASE", project.listen_database if is_first else None)
+    own = dataclasses.replace(project, database=alias, listen_database=listen)
+    return Shard(own, number, *lists)
+
+
+@cache
+def find_function(key: str, path: str) -> Callable[..., Any]:
+    """Import the function that ``PGJOBS[key]`` refers to, or raise ``ImproperlyConfigured``."""
+    try:
+        function: Callable[..., Any] = import_string(path)
+    except ImportError as error:
+        raise ImproperlyConfigured(
+            f"PGJOBS[{key!r}] refers to {path!r}, which cannot be imported: {error}"
+        ) from error
+    if not callable(function):
+        raise ImproperlyConfigured(
+            f"PGJOBS[{key!r}] refers to {path!r}, which is not callable: {function!r}."
+        )
+    return function
+
+
+def _clear_cache(*, setting: str, **kwargs: Any) -> None:
+    if setting == "PGJOBS":
+        get_shards.cache_clear()
+        _settings_of.cache_clear()
+
+
+setting_changed.connect(_clear_cache, dispatch_uid="django_pgjobs.conf")

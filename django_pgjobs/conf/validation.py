@@ -1,0 +1,160 @@
+"""Validation of the PGJOBS setting. Each check raises ``ImproperlyConfigured``."""
+
+from __future__ import annotations
+
+import dataclasses
+import re
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import TYPE_CHECKING, Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+if TYPE_CHECKING:
+    from .values import PgJobsSettings
+
+#: Valid queue names: up to 63 letters, digits, ``_``, ``.`` and ``-``.
+QUEUE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+
+#: The same rule in words, for error messages.
+QUEUE_NAME_RULE: Final = (
+    "1 to 63 letters, digits, '_', '.' or '-', starting with a letter or digit"
+)
+
+#: Upper bound of ``max_attempts``.
+MAX_ATTEMPTS: Final = 10_000
+
+#: Longer than any sensible duration, and short enough to be added to any timestamp.
+LONGEST_DURATION: Final = timedelta(days=36_525)
+
+#: Valid values of ``keep_logs``.
+LOGS_KEPT: Final = ("failed", "all", "none")
+
+MAX_RELEASE_LENGTH: Final = 200
+
+#: After an outage, a worker checks the history to see whether its outcomes were recorded.
+_MIN_RETENTION: Final = timedelta(hours=1)
+
+_MAX_OWNER_BYTES: Final = 63
+
+#: Limits of specific columns. Other numbers must fit a PostgreSQL integer.
+_MAXIMUMS: Final = {"default_max_attempts": MAX_ATTEMPTS, "default_quota_weight": 1000}
+_MAX_INTEGER: Final = 2**31 - 1
+
+_ZERO_ALLOWED: Final = frozenset({"shutdown_timeout", "history_retention", "backoff_base"})
+
+#: For each annotation, the type and how to describe it.
+_TYPES: Final[dict[str, tuple[type[Any], str]]] = {
+    "bool": (bool, "True or False"),
+    "int": (int, "an integer"),
+    "str": (str, "a string"),
+    "timedelta": (timedelta, "a timedelta, such as timedelta(seconds=30)"),
+}
+
+
+def check_fields(values: PgJobsSettings) -> None:
+    """Check the type of each scalar setting, and the range of each number and duration."""
+    for field in dataclasses.fields(values):
+        value, annotation = getattr(values, field.name), str(field.type)
+        kind = annotation.removesuffix(" | None")
+        if kind not in _TYPES or (value is None and kind != annotation):
+            continue
+        expected, description = _TYPES[kind]
+        if not isinstance(value, expected) or isinstance(value, bool) is not (expected is bool):
+            raise _invalid(field.name, description, value)
+        if expected is int:
+            _check_range(field.name, value, 0, _MAXIMUMS.get(field.name, _MAX_INTEGER))
+        elif expected is timedelta:
+            _check_range(field.name, value, timedelta(0), LONGEST_DURATION)
+
+
+def check_values(values: PgJobsSettings) -> None:
+    """Check everything else: collections, choices, names, and settings that go together."""
+    _check_list("middleware", values.middleware, of="dotted paths")
+    _check_list("meta_processors", values.meta_processors, of="dotted paths")
+    _check_list("celery_queues", values.celery_queues, of="queue names")
+    _check_sensitive(values)
+    _check_retentions("queue_retention", values.queue_retention, values.history_retention)
+    _check_retentions("job_retention", values.job_retention, values.history_retention)
+    _check_strings(values)
+    _check_combinations(values)
+
+
+def _invalid(name: str, expected: str, value: object) -> ImproperlyConfigured:
+    return ImproperlyConfigured(f"PGJOBS[{name.upper()!r}] must be {expected}, not {value!r}.")
+
+
+def _check_range(name: str, value: Any, zero: int | timedelta, maximum: int | timedelta) -> None:
+    if value < zero or (value == zero and name not in _ZERO_ALLOWED):
+        raise _invalid(
+            name, "zero or more" if name in _ZERO_ALLOWED else "greater than zero", value
+        )
+    if value > maximum:
+        shown = f"{maximum.days} days" if isinstance(maximum, timedelta) else maximum
+        raise _invalid(name, f"at most {shown}", value)
+
+
+def _check_list(name: str, items: object, *, of: str) -> None:
+    if not (isinstance(items, tuple) and all(isinstance(item, str) for item in items)):
+        raise _invalid(name, f"a list of {of}", list(items) if isinstance(items, tuple) else items)
+
+
+def _check_sensitive(values: PgJobsSettings) -> None:
+    """Check settings whose values must not appear in errors: they may be keys or passwords."""
+    keys = values.encryption_keys
+    if not (isinstance(keys, tuple) and all(isinstance(key, str) for key in keys)):
+        raise ImproperlyConfigured("PGJOBS['ENCRYPTION_KEYS'] must be a list of keys (strings).")
+    if not isinstance(values.outbox, Mapping | None):
+        raise ImproperlyConfigured("PGJOBS['OUTBOX'] must be a dict of targets, by name.")
+    if not isinstance(values.shards, Mapping | None):
+        raise ImproperlyConfigured(
+            "PGJOBS['SHARDS'] must be a dict such as {'eu': {'NUMBER': 1}}."
+        )
+
+
+def _check_retentions(setting: str, retentions: object, overall: timedelta | None) -> None:
+    if not isinstance(retentions, Mapping | None):
+        raise _invalid(setting, "a dict that maps names to timedeltas", retentions)
+    longest = LONGEST_DURATION if overall is None else overall
+    for name, time in (retentions or {}).items():
+        is_in_range = isinstance(time, timedelta) and _MIN_RETENTION <= time <= longest
+        if not (isinstance(name, str) and is_in_range):
+            raise ImproperlyConfigured(
+                f"PGJOBS[{setting.upper()!r}] has the invalid entry {name!r}: {time!r}. Each key "
+                "must be a name, and each value a timedelta between one hour and "
+                "PGJOBS['HISTORY_RETENTION']."
+            )
+
+
+def _check_strings(values: PgJobsSettings) -> None:
+    if values.secrets not in {"warn", "refuse", "allow"}:
+        raise _invalid("secrets", "'warn', 'refuse' or 'allow'", values.secrets)
+    if values.tracing not in {None, "parent", "link"}:
+        raise _invalid("tracing", "'parent', 'link' or None", values.tracing)
+    if values.keep_logs not in LOGS_KEPT:
+        raise _invalid("keep_logs", "'failed', 'all' or 'none'", values.keep_logs)
+    if not QUEUE_NAME.fullmatch(values.default_queue):
+        raise _invalid("default_queue", QUEUE_NAME_RULE, values.default_queue)
+    owner, release = values.schedule_owner, values.release
+    if not 1 <= len(owner.encode()) <= _MAX_OWNER_BYTES:
+        raise _invalid("schedule_owner", f"a string of 1 to {_MAX_OWNER_BYTES} bytes", owner)
+    if len(release) > MAX_RELEASE_LENGTH or not release.isprintable():
+        raise _invalid("release", f"at most {MAX_RELEASE_LENGTH} printable characters", release)
+
+
+def _check_combinations(values: PgJobsSettings) -> None:
+    if values.celery_queues and values.celery_app is None:
+        raise ImproperlyConfigured(
+            "PGJOBS['CELERY_QUEUES'] requires PGJOBS['CELERY_APP'], the dotted path of your "
+            "Celery app, such as 'shop.celery.app'."
+        )
+    if values.heartbeat_interval * 3 > values.lease_duration:
+        raise ImproperlyConfigured(
+            f"PGJOBS['HEARTBEAT_INTERVAL'] ({values.heartbeat_interval}) must be at most a "
+            f"third of PGJOBS['LEASE_DURATION'] ({values.lease_duration}), so that a lease "
+            "survives two missed heartbeats."
+        )
+    if values.listen_database is not None and not values.listen:
+        raise ImproperlyConfigured(
+            "PGJOBS['LISTEN_DATABASE'] is set, but PGJOBS['LISTEN'] is False. Remove one of them."
+        )

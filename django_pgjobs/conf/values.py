@@ -1,0 +1,213 @@
+"""The keys of the PGJOBS setting and their defaults."""
+
+from __future__ import annotations
+
+import dataclasses
+import os
+from collections.abc import Mapping
+from datetime import timedelta
+from typing import Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+from ..suggestions import suggest
+from .validation import LONGEST_DURATION, MAX_RELEASE_LENGTH, check_fields, check_values
+
+#: Environment variables that name the deployed version. The first one that is set is used.
+_RELEASE_VARIABLES: Final = (
+    "SENTRY_RELEASE",
+    "GIT_COMMIT",
+    "SOURCE_VERSION",
+    "HEROKU_BUILD_COMMIT",
+    "RENDER_GIT_COMMIT",
+)
+
+_TRACING: Final = "django_pgjobs.definitions.attempts.tracing.trace_attempts"
+
+_HAND_OVER: Final = "django_pgjobs.celery.lane.hand_over"
+
+
+class _Default(timedelta):
+    """Marks a duration that the project has not set, so it can be derived from another one."""
+
+
+_LEASE: Final = _Default(seconds=45)
+
+_HEARTBEAT: Final = _Default(seconds=15)
+
+
+@dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
+class PgJobsSettings:
+    """The validated PGJOBS setting. An invalid value raises ``ImproperlyConfigured``."""
+
+    #: Alias of the database that holds the job tables.
+    database: str = "default"
+    #: Additional databases, by alias.
+    shards: Mapping[str, Mapping[str, Any]] | None = None
+    #: Dotted path of a function that returns the alias of a tenant's shard.
+    shard_of_tenant: str | None = None
+    #: Queue for jobs that do not declare one.
+    default_queue: str = "default"
+    #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
+    default_max_attempts: int = 3
+    #: Fair-share weight of a tenant that has no row in ``tenant_config``.
+    default_quota_weight: int = 10
+    #: Maximum delay before the first retry.
+    backoff_base: timedelta = timedelta(seconds=2)
+    #: Maximum delay before any retry.
+    backoff_cap: timedelta = timedelta(minutes=10)
+    #: Whether to enforce the quotas set in the admin. This adds a query to each enqueue.
+    quotas: bool = False
+    #: Maximum size of a job's encoded arguments, and of its result.
+    max_payload_bytes: int = 64 * 1024
+    #: Alias in STORAGES for arguments above that size. None rejects them.
+    payload_storage: str | None = None
+    #: Maximum size of a job's encoded arguments when ``payload_storage`` is set.
+    max_stored_payload_bytes: int = 16 * 1024 * 1024
+    #: Keys for encrypted arguments. The first one encrypts; all of them can decrypt.
+    encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
+    #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
+    encrypt: bool = False
+    #: What to do when an argument looks like a password or API key: warn, refuse or allow.
+    secrets: str = "warn"
+    #: Number of jobs that a worker runs at once in threads.
+    concurrency: int = 10
+    #: Number of jobs that a worker runs at once in processes. None uses the number of CPUs.
+    process_concurrency: int | None = None
+    #: Replace a child process after this many jobs. None means no limit.
+    process_max_jobs: int | None = None
+    #: Replace a child process when it uses this much memory. None means no limit.
+    process_max_memory_bytes: int | None = None
+    #: Number of ``async def`` handlers that a worker runs at once in its event loop.
+    async_concurrency: int = 100
+    #: Number of threads for the ORM calls of async handlers. Each has its own connection.
+    async_threads: int = 4
+    #: Dotted paths of the middleware that wraps handlers, outermost first.
+    middleware: tuple[str, ...] = ()
+    #: Dotted paths of functions that return data to add to each enqueued job's meta.
+    meta_processors: tuple[str, ...] = ()
+    #: Whether a job runs in the language that was active when it was enqueued.
+    keep_language: bool = False
+    #: Which attempts store their handler's log output: ``failed``, ``all`` or ``none``.
+    keep_logs: str = "failed"
+    #: How an attempt's OpenTelemetry span refers to the enqueue span: as its ``parent`` or with
+    #: a ``link``. None disables tracing.
+    tracing: str | None = None
+    #: Maximum number of jobs per claim.
+    claim_batch_size: int = 200
+    #: How long an attempt counts as alive without a lease renewal. With the defaults, a dead
+    #: worker's job restarts within a minute. If unset, it grows to cover three heartbeats.
+    lease_duration: timedelta = _LEASE
+    #: Time between lease renewals: at most a third of the lease. If unset, it shrinks to fit.
+    heartbeat_interval: timedelta = _HEARTBEAT
+    #: Maximum time between two polls of an idle worker.
+    poll_interval: timedelta = timedelta(seconds=1)
+    #: Whether producers wake idle workers with NOTIFY. Set to False behind a pooler in
+    #: transaction mode: workers then only poll, and leave no session state on the server.
+    listen: bool = True
+    #: Alias for LISTEN: a direct connection to ``database`` that bypasses its pooler.
+    listen_database: str | None = None
+    #: Whether to prefix a handler's queries with a comment that contains the job id.
+    comment_queries: bool = True
+    #: Timeout for the SQL statements of workers and the maintenance process.
+    statement_timeout: timedelta = timedelta(seconds=30)
+    #: How long a graceful shutdown waits for running jobs.
+    shutdown_timeout: timedelta = timedelta(seconds=30)
+    #: How long a handler may overrun its timeout before its thread is abandoned or its process
+    #: is killed.
+    timeout_grace: timedelta = timedelta(seconds=10)
+    #: Time between runs of the reaper.
+    reaper_interval: timedelta = timedelta(seconds=5)
+    #: How long finished jobs and attempts are kept. None keeps them forever.
+    history_retention: timedelta | None = timedelta(days=90)
+    #: Shorter retention periods, by queue name.
+    queue_retention: Mapping[str, timedelta] | None = None
+    #: Shorter retention periods, by job name.
+    job_retention: Mapping[str, timedelta] | None = None
+    #: Name of this codebase. When several share the tables, each removes only its own schedules.
+    schedule_owner: str = "project"
+    #: Outbox targets, by name.
+    outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
+    #: Dotted path of a Celery app.
+    celery_app: str | None = None
+    #: Queues whose jobs are forwarded to that app's broker.
+    celery_queues: tuple[str, ...] = ()
+    #: Code version, such as a commit, shown for workers and errors. Empty reads the environment.
+    release: str = ""
+    #: Dotted path of a function that returns the tenants a user may see in the admin.
+    operator_tenants: str | None = None
+    #: Dotted path of a function that maps tenant ids to the names shown in the admin.
+    tenant_names: str | None = None
+    #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
+    current_tenant: str | None = None
+    #: How many days ahead history partitions are created.
+    partitions_ahead: int = 7
+    #: Whether the maintenance process creates and drops partitions and rebuilds indexes. None
+    #: leaves partitions alone as long as adding one would break logical replication.
+    maintenance_ddl: bool | None = None
+
+    @property
+    def keeps_state(self) -> bool:
+        """Whether connections to ``database`` may leave session state on the server."""
+        return self.listen and self.listen_database is None
+
+    @property
+    def silent_after(self) -> timedelta:
+        """Time without a heartbeat after which a worker counts as unresponsive.
+
+        A lease lasts at least one heartbeat longer, so operators see it before the reaper acts.
+        """
+        return 2 * self.heartbeat_interval
+
+    @property
+    def current_release(self) -> str:
+        """The code version from the setting, or else from the environment. May be empty."""
+        named = (os.environ.get(name, "")[:MAX_RELEASE_LENGTH] for name in _RELEASE_VARIABLES)
+        return self.release or next((name for name in named if name and name.isprintable()), "")
+
+    @property
+    def whole_middleware(self) -> tuple[str, ...]:
+        """Dotted paths of the built-in middleware, followed by the project's."""
+        own = {_TRACING: self.tracing, _HAND_OVER: self.celery_queues}
+        return (*(path for path, is_on in own.items() if is_on), *self.middleware)
+
+    def __post_init__(self) -> None:
+        check_fields(self)
+        _derive_defaults(self)
+        check_values(self)
+
+    @classmethod
+    def from_mapping(cls, mapping: Mapping[str, Any]) -> PgJobsSettings:
+        """Build the settings from a dict whose keys are the field names in uppercase."""
+        if not isinstance(mapping, Mapping):
+            raise ImproperlyConfigured(f"PGJOBS must be a dict, not {mapping!r}.")
+        known = {field.name.upper(): field.name for field in dataclasses.fields(cls)}
+        for key in mapping:
+            if key not in known:
+                raise ImproperlyConfigured(
+                    f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
+                )
+        values: dict[str, Any] = {known[key]: value for key, value in mapping.items()}
+        for name in ("middleware", "meta_processors", "encryption_keys", "celery_queues"):
+            if isinstance(values.get(name), list):
+                values[name] = tuple(values[name])
+        return cls(**values)
+
+
+def _derive_defaults(values: PgJobsSettings) -> None:
+    """Adjust the default lease or heartbeat to the other one, so either can be set alone.
+
+    A derived value is still a default, so ``dataclasses.replace`` derives it again.
+    """
+    lease, heartbeat = values.lease_duration, values.heartbeat_interval
+    if isinstance(heartbeat, _Default):
+        room = _LEASE if isinstance(lease, _Default) else lease
+        heartbeat = _as_default(max(min(_HEARTBEAT, room // 3), timedelta.resolution))
+    if isinstance(lease, _Default):
+        lease = _as_default(min(max(_LEASE, heartbeat * 3), LONGEST_DURATION))
+    object.__setattr__(values, "lease_duration", lease)
+    object.__setattr__(values, "heartbeat_interval", heartbeat)
+
+
+def _as_default(value: timedelta) -> timedelta:
+    return _Default(value.days, value.seconds, value.microseconds)

@@ -1,0 +1,212 @@
+"""Convert single values to and from their tagged JSON form, which ``payloads`` describes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from math import isfinite
+from typing import Any, Final
+from uuid import UUID
+from zoneinfo import ZoneInfo
+
+from django.db.models import Model, QuerySet
+from django.utils.functional import Promise
+
+from ...exceptions import InvalidPayload
+
+#: Maximum nesting depth.
+MAX_DEPTH: Final = 64
+
+#: json cannot write longer integers; see sys.set_int_max_str_digits.
+_MAX_INT_BITS: Final = 14_000
+
+#: Suffix for a naive time that is the second occurrence of a repeated time (DST).
+_FOLD: Final = "[fold=1]"
+
+UNKEPT: Final = "$unkept"
+
+_HINTS: Final[dict[type, str]] = {
+    tuple: "Pass a list instead.",
+    set: "Pass a sorted list instead.",
+    frozenset: "Pass a sorted list instead.",
+    bytes: "Pass a string instead, such as base64.",
+}
+
+Path = tuple[Any, ...]
+
+
+def to_json(value: Any, path: Path) -> Any:
+    """Return the JSON-compatible form of ``value``. ``path`` locates it in error messages."""
+    if value is None or value is True or value is False:
+        return value
+    encoder = _ENCODERS.get(type(value)) or _encoder_of_subclass(value, path)
+    return encoder(value, path)
+
+
+def checked_text(value: str, path: Path) -> str:
+    if "\x00" in value:
+        raise _invalid(path, "contains a NUL character, which PostgreSQL cannot store.")
+    if not value.isascii():
+        try:
+            value.encode()
+        except UnicodeEncodeError:
+            raise _invalid(path, "contains a lone surrogate, which is invalid Unicode.") from None
+    return value
+
+
+def _encode_int(value: int, path: Path) -> int:
+    if value.bit_length() > _MAX_INT_BITS:
+        raise _invalid(path, "is an integer of more than 4,000 digits.")
+    return value
+
+
+def _encode_float(value: float, path: Path) -> Any:
+    if not isfinite(value):
+        raise _invalid(path, f"is {float(value)!r}, which JSON cannot represent.")
+    text = float.__repr__(value)
+    return {"$float": text} if "e+" in text or text == "-0.0" else value
+
+
+def _encode_list(value: list[Any], path: Path) -> list[Any]:
+    _check_depth(path)
+    return [to_json(item, (*path, index)) for index, item in enumerate(value)]
+
+
+def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
+    _check_depth(path)
+    encoded = {}
+    for key, item in value.items():
+        if not isinstance(key, str) or isinstance(key, Enum):
+            raise _invalid(path, f"has a key of type {type(key).__name__}; keys must be strings.")
+        encoded[checked_text(key, (*path, key))] = to_json(item, (*path, key))
+    if len(encoded) == 1 and next(iter(encoded)).startswith("$"):
+        return {"$dict": encoded}
+    return encoded
+
+
+def _encode_datetime(value: datetime, path: Path) -> dict[str, str]:
+    _check_offset(value.utcoffset(), path)
+    text = datetime.isoformat(value)
+    if value.tzinfo is None:
+        return {"$datetime": text + _FOLD * value.fold}
+    if isinstance(value.tzinfo, ZoneInfo):
+        if value.tzinfo.key is None:
+            raise _invalid(path, "is in a time zone without a name.")
+        text += f"[{value.tzinfo.key}]"
+    return {"$datetime": text}
+
+
+def _encode_time(value: time, path: Path) -> dict[str, str]:
+    if isinstance(value.tzinfo, ZoneInfo):
+        raise _invalid(path, "is a time with a named time zone, which has no fixed UTC offset.")
+    _check_offset(value.utcoffset(), path)
+    return {"$time": time.isoformat(value) + _FOLD * value.fold}
+
+
+def _check_offset(offset: timedelta | None, path: Path) -> None:
+    if offset is not None and offset.microseconds:
+        # fromisoformat cannot parse all of these.
+        raise _invalid(path, "has a UTC offset with a fraction of a second.")
+
+
+def _encode_decimal(value: Decimal, path: Path) -> dict[str, str]:
+    if not value.is_finite():
+        raise _invalid(path, f"is {value!r}, which is not a finite number.")
+    return {"$decimal": str(value)}
+
+
+_ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
+    str: checked_text,
+    int: _encode_int,
+    float: _encode_float,
+    list: _encode_list,
+    dict: _encode_dict,
+    datetime: _encode_datetime,
+    date: lambda value, path: {"$date": date.isoformat(value)},
+    time: _encode_time,
+    timedelta: lambda value, path: {"$timedelta": [value.days, value.seconds, value.microseconds]},
+    Decimal: _encode_decimal,
+    UUID: lambda value, path: {"$uuid": str(value)},
+}
+
+
+def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
+    if isinstance(value, Model):
+        # Avoid repr(), which may query the database.
+        raise _invalid(path, f"is an instance of {value._meta.label}. Pass its primary key.")
+    if isinstance(value, QuerySet):
+        raise _invalid(path, "is a QuerySet. Pass a list of primary keys.")
+    if isinstance(value, Promise):
+        raise _invalid(path, "is a lazy object, such as a translation. Convert it with str().")
+    if isinstance(value, Enum):
+        member = f"{type(value).__name__}.{value.name}"
+        raise _invalid(path, f"is the enum member {member}. Pass its value.")
+    # A subclass is stored as its base class: json ignores overridden methods.
+    # datetime comes first because it is a subclass of date.
+    for base in (str, int, float, datetime, date, time, timedelta, Decimal, UUID):
+        if isinstance(value, base):
+            return _ENCODERS[base]
+    hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")
+    raise _invalid(path, f"is a {type(value).__name__}, which cannot be stored. {hint}")
+
+
+def _check_depth(path: Path) -> None:
+    if len(path) > MAX_DEPTH:
+        raise InvalidPayload(
+            f"The argument {path[0]!r} is nested deeper than {MAX_DEPTH} levels.",
+            argument=str(path[0]),
+        )
+
+
+def _invalid(path: Path, problem: str) -> InvalidPayload:
+    name = str(path[0])
+    # With **kwargs, the caller can choose names that are not identifiers.
+    start = name if name.isidentifier() else repr(name)
+    argument = start + "".join(f"[{part!r}]" for part in path[1:])
+    return InvalidPayload(f"The argument {argument} {problem}", argument=argument)
+
+
+def from_json(value: Any) -> Any:
+    """Reverse :func:`to_json`."""
+    if type(value) is list:
+        return [from_json(item) for item in value]
+    if type(value) is not dict:
+        return value
+    if len(value) == 1:
+        ((key, item),) = value.items()
+        if key.startswith("$"):
+            return _DECODERS[key](item)
+    return {key: from_json(item) for key, item in value.items()}
+
+
+def _decode_datetime(text: str) -> datetime:
+    if text.endswith(_FOLD):
+        return datetime.fromisoformat(text.removesuffix(_FOLD)).replace(fold=1)
+    instant, bracket, zone = text.partition("[")
+    if not bracket:
+        return datetime.fromisoformat(instant)
+    fixed = datetime.fromisoformat(instant)
+    local = fixed.replace(tzinfo=ZoneInfo(zone.removesuffix("]")))
+    # When DST repeats an hour, the offset tells the two occurrences apart.
+    return local if local.utcoffset() == fixed.utcoffset() else local.replace(fold=1)
+
+
+def _decode_time(text: str) -> time:
+    if text.endswith(_FOLD):
+        return time.fromisoformat(text.removesuffix(_FOLD)).replace(fold=1)
+    return time.fromisoformat(text)
+
+
+_DECODERS: Final[dict[str, Callable[[Any], Any]]] = {
+    "$float": float,
+    "$datetime": _decode_datetime,
+    "$date": date.fromisoformat,
+    "$time": _decode_time,
+    "$timedelta": lambda parts: timedelta(*parts),
+    "$decimal": Decimal,
+    "$uuid": UUID,
+    "$dict": lambda items: {key: from_json(item) for key, item in items.items()},
+    UNKEPT: lambda reason: None,
+}

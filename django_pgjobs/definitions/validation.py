@@ -1,0 +1,200 @@
+"""Validation of job options. Each ``*_problems`` function returns a list of error messages."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from datetime import timedelta
+from typing import TYPE_CHECKING, Final
+
+from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
+from .arguments.signatures import (
+    context_parameter_of,
+)
+from .chunk_options import chunk_problems
+from .gates.breakers import guard_problems
+from .gates.limits import limit_problems
+from .gates.uniqueness import unique_problems
+from .pools import ASYNC, POOLS
+from .retries import retry_problems
+
+if TYPE_CHECKING:
+    from .definition import JobDefinition
+
+#: Maximum length of a job name, in UTF-8 bytes.
+MAX_NAME_BYTES: Final = 255
+
+# Excludes the smallest smallint. With client-side binding it is sent as -32768::smallint, which
+# overflows because the cast is applied before the minus sign.
+PRIORITIES: Final = range(-32_767, 32_768)
+
+
+def option_problems(definition: JobDefinition) -> list[str]:
+    """Validate the options of ``@job``."""
+    problems = []
+    if not is_text(definition.name, MAX_NAME_BYTES):
+        problems.append(f"name must be a string of 1 to {MAX_NAME_BYTES} bytes without NUL.")
+    problems += overriding_problems(definition.queue, None, definition.max_attempts)
+    problems += priority_problems(definition.priority)
+    problems += _timeout_problems(definition)
+    problems += retry_problems(definition.retry_on, definition.discard_on, definition.backoff)
+    problems += guard_problems(definition.breaker, definition.retry_budget)
+    problems += limit_problems(definition.limits)
+    if not isinstance(definition.group_by, tuple):
+        problems.append(
+            f"group_by must be an argument name or a list of them, not {definition.group_by!r}."
+        )
+    problems += unique_problems(definition)
+    problems += _hook_problems(definition)
+    problems += _version_problems(definition.payload_version, definition.upcast)
+    if type(definition.atomic) is not bool:
+        problems.append(f"atomic must be True or False, not {definition.atomic!r}.")
+    if definition.atomic and inspect.iscoroutinefunction(definition.function):
+        problems.append(
+            "atomic=True requires a synchronous handler, because Django has no async transactions."
+        )
+    problems += _pool_problems(definition)
+    problems += chunk_problems(definition)
+    if definition.keep_logs not in (None, *LOGS_KEPT):
+        problems.append(
+            f"keep_logs must be 'failed', 'all' or 'none', not {definition.keep_logs!r}."
+        )
+    schema = definition.schema
+    if schema is not None and not _is_schema(schema):
+        problems.append(f"schema must be a pydantic model or a dataclass, not {schema!r}.")
+    return problems
+
+
+def _version_problems(version: object, upcast: object) -> list[str]:
+    if type(version) is not int or version not in range(1, 32_768):
+        return [f"payload_version must be an integer from 1 to 32767, not {version!r}."]
+    if upcast is None:
+        return []
+    if not callable(upcast) or inspect.iscoroutinefunction(upcast):
+        return [f"upcast must be a synchronous function, not {upcast!r}."]
+    if version == 1:
+        return ["upcast requires payload_version=2 or higher, because 1 is the oldest version."]
+    return []
+
+
+def _hook_problems(definition: JobDefinition) -> list[str]:
+    hook = definition.on_failure
+    if hook is None:
+        return []
+    # Not by name: the module of JobDefinition imports this one.
+    if not isinstance(hook, type(definition)):
+        return [f"on_failure must be a function decorated with @job, not {hook!r}."]
+    if hook.group_by or hook.unique_by is not None:
+        return [f"on_failure cannot be {hook.name!r}, because it uses group_by or is unique."]
+    if hook.upcast is not None and hook.payload_version != definition.payload_version:
+        return [
+            f"on_failure job {hook.name!r} uses upcast, so both jobs need the same "
+            "payload_version: it receives the failed job's arguments and their version."
+        ]
+    return []
+
+
+def hook_argument_problems(definition: JobDefinition) -> list[str]:
+    """Find required ``on_failure`` arguments that may be missing when the hook has to run."""
+    hook = definition.on_failure
+    if hook is None or definition.schema is not None or definition.parameters is None:
+        return []
+    return [
+        f"on_failure requires the argument {name!r}, but this job can be enqueued without it. "
+        f"Give it a default in {hook.name!r}."
+        for name in sorted(_required(hook.signature) - _required(definition.signature))
+    ]
+
+
+def _required(signature: inspect.Signature) -> set[str]:
+    return {
+        one.name
+        for one in signature.parameters.values()
+        if one.default is one.empty and one.kind is not one.VAR_KEYWORD
+    }
+
+
+def _timeout_problems(definition: JobDefinition) -> list[str]:
+    problems = [
+        f"{option} must be a positive timedelta, such as timedelta(seconds=30), not {timeout!r}."
+        for option in ("timeout", "progress_timeout")
+        if (timeout := getattr(definition, option)) is not None
+        and not (isinstance(timeout, timedelta) and timeout > timedelta(0))
+    ]
+    signature = inspect.signature(definition.function)
+    if definition.progress_timeout is not None and context_parameter_of(signature) is None:
+        problems.append(
+            "progress_timeout requires a handler that takes the context and calls "
+            "context.progress()."
+        )
+    return problems
+
+
+def _pool_problems(definition: JobDefinition) -> list[str]:
+    if definition.pool is None:
+        return []
+    if definition.pool not in POOLS:
+        return [f"pool must be one of {', '.join(map(repr, POOLS))}, not {definition.pool!r}."]
+    if definition.pool == ASYNC and not inspect.iscoroutinefunction(definition.function):
+        return [
+            "pool='async' requires an async def handler. A synchronous one would block the event "
+            "loop."
+        ]
+    return []
+
+
+def is_text(value: object, max_bytes: int) -> bool:
+    """Return whether ``value`` is a string of 1 to ``max_bytes`` that PostgreSQL can store."""
+    if not isinstance(value, str) or "\x00" in value:
+        return False
+    try:
+        return 1 <= len(value.encode()) <= max_bytes
+    except UnicodeEncodeError:
+        return False
+
+
+def queue_problems(queue: object) -> list[str]:
+    """Validate a queue name."""
+    if isinstance(queue, str) and QUEUE_NAME.fullmatch(queue):
+        return []
+    return [f"queue must be {QUEUE_NAME_RULE}, not {queue!r}."]
+
+
+def priority_problems(priority: object) -> list[str]:
+    """Validate a priority."""
+    if type(priority) is int and priority in PRIORITIES:
+        return []
+    return [f"priority must be an integer from -32767 to 32767, not {priority!r}."]
+
+
+def _max_attempts_problems(max_attempts: object) -> list[str]:
+    if type(max_attempts) is int and 1 <= max_attempts <= MAX_ATTEMPTS:
+        return []
+    return [f"max_attempts must be an integer from 1 to {MAX_ATTEMPTS}, not {max_attempts!r}."]
+
+
+def expiry_problems(expires: object) -> list[str]:
+    """Validate an expiry that is relative to the job's scheduled time."""
+    if isinstance(expires, timedelta) and timedelta(0) < expires <= LONGEST_DURATION:
+        return []
+    return [f"expires must be a positive timedelta of at most 36525 days, not {expires!r}."]
+
+
+def overriding_problems(
+    queue: object | None, priority: object | None, max_attempts: object | None
+) -> list[str]:
+    """Validate the options that override a default. None means no override."""
+    problems = []
+    if queue is not None:
+        problems += queue_problems(queue)
+    if priority is not None:
+        problems += priority_problems(priority)
+    if max_attempts is not None:
+        problems += _max_attempts_problems(max_attempts)
+    return problems
+
+
+def _is_schema(schema: object) -> bool:
+    return isinstance(schema, type) and (
+        hasattr(schema, "model_validate") or dataclasses.is_dataclass(schema)
+    )
