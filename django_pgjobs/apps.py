@@ -1,4 +1,4 @@
-"""App configuration: register checks, import each app's ``jobs`` module, write its schedules."""
+"""App configuration: registers checks, imports each app's ``jobs`` module, syncs schedules."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ class PgJobsConfig(AppConfig):
         from .observability import logs  # noqa: F401, PLC0415
 
         if compat.HAS_TASKS:
-            # It tells workers how to find tasks.
+            # Importing it tells workers how to find django.tasks tasks.
             from . import backend  # noqa: F401, PLC0415
 
         autodiscover_modules("jobs")
@@ -46,17 +46,17 @@ def _has_outbox() -> bool:
     try:
         return bool(get_settings().outbox)
     except ImproperlyConfigured:
-        # The system checks say so.
+        # The system checks report this.
         return False
 
 
 def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> None:
-    """Refuse a model that has one of our table names; create our tables without migrations.
+    """Reject models that clash with our table names; create our tables if migrations are off.
 
-    Where a project's tests run without migrations, Django would create the tables from the models,
-    which know nothing of the type, the sequences and the partitions. It skips tables that exist.
+    When a project's tests run without migrations, Django creates tables from the models, which
+    lack the enum, the sequences and the partitions. It skips tables that already exist.
     """
-    # Only a process that migrates needs these.
+    # Only needed when migrating.
     from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
 
     from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
@@ -73,11 +73,11 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
 
 
 def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
-    """Number a shard, advance lagging sequences, and write the declared schedules and hooks.
+    """Number a new shard, advance lagging sequences, and store the declared schedules and hooks.
 
-    ``flush`` sends the signal too, without a plan.
+    ``flush`` also sends this signal, without a plan.
     """
-    # As in ready(): these need the app registry.
+    # These need the app registry.
     from .administration.declared_schedules import synchronise  # noqa: PLC0415
     from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
@@ -88,15 +88,15 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415
     from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
 
-    # Another database was migrated, or only another app, or ours backwards.
+    # Not our database, or our migrations are not all applied.
     if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
         return
     settings, connection = get_settings(), connections[using]
     if find_own_schema(connection) is None:
         raise CommandError(
-            f"The tables of django_pgjobs are not in the search_path of the database {using!r}. "
-            "If they have a schema of their own, set the search_path again: pg_dump does not copy "
-            "it. See docs/how-to/use-another-database.md."
+            f"The django_pgjobs tables are not in the search_path of database {using!r}. If they "
+            "are in a separate schema, set the search_path again: pg_dump does not copy it. "
+            "See docs/how-to/use-another-database.md."
         )
     if settings.shards and read_shard_number(connection) is None:
         number_shard(connection, get_shards()[using].number)

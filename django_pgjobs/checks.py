@@ -26,12 +26,7 @@ _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTE
 def check_settings(
     app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
-    """Check the PGJOBS setting.
-
-    E001 its keys and values, E002 and E003 its databases, E004 its middleware and functions,
-    E007 a missing package, E008 its keys for encryption, E009 its targets of events, E010 its
-    storage, E011 its app of Celery, W001 and E012 a missing router.
-    """
+    """Check the PGJOBS setting without connecting to a database."""
     try:
         settings = get_settings()
     except ImproperlyConfigured as error:
@@ -49,7 +44,7 @@ def check_settings(
     if settings.tracing is not None and find_spec("opentelemetry") is None:
         problems.append(
             Error(
-                "PGJOBS['TRACING'] needs OpenTelemetry, which is not installed.",
+                "PGJOBS['TRACING'] requires OpenTelemetry, which is not installed.",
                 hint='Install "django-pgjobs[opentelemetry]".',
                 id="pgjobs.E007",
             )
@@ -79,16 +74,16 @@ def check_row_security(
     databases: Sequence[str] | None = None,
     **kwargs: Any,
 ) -> list[CheckMessage]:
-    """Check that row level security, where it is on, holds for this process: W010."""
-    # Only this check, which is asked for, reads the database.
+    """Warn if row-level security is enabled but does not apply to this process's role."""
+    # This is the only check that queries the database, and it runs only on request.
     from .store.monitoring.server import read_schema_owner  # noqa: PLC0415
 
     return [
         Warning(
-            f"Row level security does not hold for DATABASES[{alias!r}]: its role owns the tables "
-            "of jobs, is a superuser or has BYPASSRLS, and so sees every tenant.",
-            hint="Connect as a role of manage.py pgjobs_roles. Only migrate and maintenance need "
-            "the owner.",
+            f"Row-level security does not apply to DATABASES[{alias!r}]. Its role owns the job "
+            "tables, is a superuser or has BYPASSRLS, so it can see every tenant's jobs.",
+            hint="Connect as one of the roles from manage.py pgjobs_roles. Only migrate and the "
+            "maintenance process need the owner.",
             id="pgjobs.W010",
         )
         for alias in databases or ()
@@ -102,7 +97,7 @@ def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]
     problems: list[CheckMessage] = []
     if not targets:
         return problems
-    # It declares jobs.
+    # Imported late, because importing the outbox declares jobs.
     from .outbox.targets import get_target  # noqa: PLC0415
 
     for name in targets:
@@ -126,10 +121,11 @@ def _problems_of_celery(path: str | None) -> list[CheckMessage]:
     try:
         if path is None or hasattr(import_string(path), "send_task"):
             return []
-        problem = "is no app of Celery"
+        problem = "is not a Celery app"
     except ImportError as error:
         problem = f"cannot be imported: {error}"
-    return [Error(f"PGJOBS['CELERY_APP'] names {path!r}, which {problem}.", id="pgjobs.E011")]
+    message = f"PGJOBS['CELERY_APP'] refers to {path!r}, which {problem}."
+    return [Error(message, id="pgjobs.E011")]
 
 
 def _problems_of_paths(find: Callable[[str], object], paths: Sequence[str]) -> list[CheckMessage]:
@@ -147,18 +143,18 @@ def _problems_of_database(key: str, alias: str) -> list[CheckMessage]:
         return [
             Error(
                 f"PGJOBS[{key!r}] is {alias!r}, which is not in DATABASES.",
-                hint=f"Known: {', '.join(sorted(connections))}.",
+                hint=f"Use one of these aliases: {', '.join(sorted(connections))}.",
                 id="pgjobs.E002",
             )
         ]
-    # Not by the path of the backend: other packages' backends are built on Django's.
+    # Check the vendor, not ENGINE, to allow third-party backends built on Django's.
     connection = connections[alias]
     if connection.vendor != "postgresql":
         return [
             Error(
-                f"django_pgjobs needs PostgreSQL, but DATABASES[{alias!r}] uses "
+                f"django_pgjobs requires PostgreSQL, but DATABASES[{alias!r}] uses "
                 f"{connection.settings_dict['ENGINE']}.",
-                hint=f"Point PGJOBS[{key!r}] at an alias of django.db.backends.postgresql.",
+                hint=f"Set PGJOBS[{key!r}] to the alias of a PostgreSQL database.",
                 id="pgjobs.E003",
             )
         ]
@@ -166,7 +162,7 @@ def _problems_of_database(key: str, alias: str) -> list[CheckMessage]:
 
 
 def _problems_of_routers(alias: str) -> list[CheckMessage]:
-    # The registry is ready when checks run, not when this module is imported.
+    # The app registry is not ready when this module is imported.
     models = apps.get_app_config("django_pgjobs").get_models()
     with on_shard(alias):
         if all(
@@ -177,16 +173,15 @@ def _problems_of_routers(alias: str) -> list[CheckMessage]:
     if get_settings().shards:
         return [
             Error(
-                f"The database routers keep the models of django_pgjobs from the shard {alias!r}.",
+                f"DATABASE_ROUTERS does not route the django_pgjobs models to shard {alias!r}.",
                 hint=_ROUTER_HINT,
                 id="pgjobs.E012",
             )
         ]
     return [
         Warning(
-            f"PGJOBS['DATABASE'] is {alias!r}, but the database routers send the models of "
-            "django_pgjobs elsewhere, so that migrate makes their tables there and the admin "
-            "writes there.",
+            f"PGJOBS['DATABASE'] is {alias!r}, but DATABASE_ROUTERS does not route the "
+            "django_pgjobs models there. migrate and the admin will use the wrong database.",
             hint=_ROUTER_HINT,
             id="pgjobs.W001",
         )

@@ -1,6 +1,6 @@
-"""Django's tasks framework: that of Django 6, or the django-tasks backport on Django 5.2.
+"""Imports the tasks framework from Django 6, or from the django-tasks backport on Django 5.2.
 
-Nothing else in the package depends on the version of Django.
+This is the only module that depends on the Django version.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 import django
 
-#: False on Django 5.2 without the backport. Then this module has nothing else.
+#: False on Django 5.2 without the backport. The other names are then undefined.
 HAS_TASKS: Final = django.VERSION >= (6, 0) or find_spec("django_tasks") is not None
 
 __all__ = [
@@ -38,7 +38,7 @@ if TYPE_CHECKING or django.VERSION >= (6, 0):
     from django.tasks.signals import task_enqueued, task_finished, task_started
     from django.utils.json import normalize_json
 elif HAS_TASKS:
-    # Its checks are registered when they are imported, as Django's are.
+    # Importing the module registers its checks.
     import django_tasks.checks  # noqa: F401
     from django_tasks import TaskContext, TaskResult, TaskResultStatus, task_backends
     from django_tasks.backends.base import BaseTaskBackend

@@ -1,7 +1,7 @@
-"""Signal receivers that leave a working queue behind after ``loaddata``.
+"""Signal receivers that keep the queue working after ``loaddata``.
 
 Django resets only the sequences of auto fields. Job ids come from a sequence that several tables
-share, and fencing tokens and positions in groups have their own.
+share, and fencing tokens and group positions have sequences of their own.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ from .store.shards.ids import advance_fence
 @receiver(post_save, sender=CompletedJob)
 @receiver(post_save, sender=JobBatch)
 def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
-    """Keep new jobs from getting the id of a loaded one."""
+    """Prevent new jobs from reusing a loaded id."""
     if raw:
         advance_sequence(connections[using], "jobs_id", past=instance.id)
 
@@ -38,10 +38,10 @@ def advance_fencing_tokens(*, instance: Any, raw: bool, using: str, **kwargs: An
 
 @receiver(pre_save, sender=JobPlace)
 def make_room_in_group(*, instance: JobPlace, raw: bool, using: str, **kwargs: Any) -> None:
-    """Put new jobs of a group behind the loaded ones, and give no job two positions."""
+    """Order a group's new jobs after the loaded ones, and keep one position per job."""
     if raw:
         advance_sequence(connections[using], "jobs_place", past=abs(instance.place))
-        # Positions are renumbered at commit, so an earlier load has left another primary key.
+        # Positions are renumbered on commit, so an earlier load used a different primary key.
         JobPlace.objects.using(using).filter(gate=instance.gate, job_id=instance.job_id).delete()
 
 
@@ -49,7 +49,7 @@ def make_room_in_group(*, instance: JobPlace, raw: bool, using: str, **kwargs: A
 def replace_declared_schedule(
     *, instance: CronSchedule, raw: bool, using: str, **kwargs: Any
 ) -> None:
-    """Delete the row that ``migrate`` has written for the same schedule under another id."""
+    """Delete the row that ``migrate`` created for the same schedule with a different id."""
     if raw:
         same = CronSchedule.objects.using(using).filter(
             name=instance.name, tenant_id=instance.tenant_id

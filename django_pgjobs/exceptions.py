@@ -1,4 +1,4 @@
-"""Exceptions of django-pgjobs.
+"""The exception hierarchy of django-pgjobs.
 
 ::
 
@@ -26,14 +26,14 @@
     │   ├── StorageUnavailable
     │   ├── UndecodablePayload
     │   └── JobTimeout
-    ├── EventRefused                   by the target of an event
-    ├── ShardUnavailable               to whoever asks several databases
-    └── OperationError                 to an administrator
-        ├── JobNotFound                also when code asks for a job by its id
+    ├── EventRefused                   by an outbox target
+    ├── ShardUnavailable               by operations on several databases
+    └── OperationError                 by operations such as cancel and redrive
+        ├── JobNotFound                also when code looks up a job by id
         ├── PermissionRequired
         └── ScheduleNotFound
 
-Mistakes in settings are Django's ``ImproperlyConfigured``.
+Invalid settings raise Django's ``ImproperlyConfigured``.
 """
 
 from __future__ import annotations
@@ -44,23 +44,23 @@ from typing import Any
 
 
 class PgJobsError(Exception):
-    """Base of every error of django-pgjobs. Do not raise directly."""
+    """Base class of all django-pgjobs errors. Do not raise it directly."""
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # Exception's own would call the class again, without its keyword arguments.
+        # The default would call __init__ again without the keyword arguments.
         return copyreg.__newobj__, (type(self), *self.args), vars(self)  # type: ignore[attr-defined]
 
 
 class DeclarationError(PgJobsError):
-    """The declaration of a job is invalid. Raised while ``jobs.py`` files are imported."""
+    """A job declaration is invalid. Raised while ``jobs.py`` modules are imported."""
 
 
 class DuplicateJobName(DeclarationError):
-    """Two functions were declared under one job name."""
+    """Two functions were declared with the same job name."""
 
 
 class InvalidHandler(DeclarationError):
-    """A function cannot be a handler, or an option of ``@job`` is invalid."""
+    """The function cannot be used as a handler, or a ``@job`` option is invalid."""
 
 
 class InvalidSchedule(DeclarationError):
@@ -68,22 +68,22 @@ class InvalidSchedule(DeclarationError):
 
 
 class EnqueueError(PgJobsError):
-    """A job was not enqueued. Nothing was written; the caller's transaction is usable."""
+    """The job was not enqueued. Nothing was written; the caller's transaction is still usable."""
 
 
 class UnknownJob(EnqueueError):
-    """No job of that name is registered in this process."""
+    """No job with this name is registered in this process."""
 
 
 class InvalidOption(EnqueueError):
-    """An option of ``using`` does not exist or its value is invalid."""
+    """A ``using()`` option is unknown or has an invalid value."""
 
 
 class JobAlreadyStarted(EnqueueError):
-    """The job to be replaced has started, and ``if_started="raise"`` was given.
+    """The job to replace has already started, and ``if_started="raise"`` was passed.
 
     Attributes:
-        job_id: of the job that has started.
+        job_id: the id of the job that has started.
     """
 
     def __init__(self, message: str, *, job_id: int) -> None:
@@ -92,10 +92,10 @@ class JobAlreadyStarted(EnqueueError):
 
 
 class InvalidPayload(EnqueueError):
-    """The arguments do not fit the handler, or cannot be stored exactly.
+    """The arguments do not match the handler, or cannot be stored exactly.
 
     Attributes:
-        argument: path of the offending value, such as ``order["lines"][3]``, or None.
+        argument: the path of the invalid value, such as ``order["lines"][3]``, or None.
     """
 
     def __init__(self, message: str, *, argument: str | None = None) -> None:
@@ -104,11 +104,11 @@ class InvalidPayload(EnqueueError):
 
 
 class PayloadTooLarge(InvalidPayload):
-    """The encoded arguments exceed the limit.
+    """The encoded arguments exceed the size limit.
 
     Attributes:
-        size: bytes of the encoded arguments.
-        limit: bytes allowed.
+        size: the encoded size, in bytes.
+        limit: the maximum size, in bytes.
     """
 
     def __init__(self, message: str, *, size: int, limit: int) -> None:
@@ -122,10 +122,10 @@ class PayloadNotStored(EnqueueError):
 
 
 class TooManyJobs(EnqueueError):
-    """A quota of the job's tenant or queue is used up.
+    """The enqueue would exceed a quota of the job's tenant or queue.
 
     Attributes:
-        retry_after: when there may be room; None if so many jobs at once are always refused.
+        retry_after: how long to wait before trying again. None if this many jobs can never fit.
     """
 
     def __init__(self, message: str, *, retry_after: timedelta | None) -> None:
@@ -134,33 +134,33 @@ class TooManyJobs(EnqueueError):
 
 
 class AttemptError(PgJobsError):
-    """An attempt failed for a reason outside of its handler."""
+    """An attempt failed for a reason outside its handler."""
 
 
 class DependencyNotMet(AttemptError):
-    """A job was not run: those that it waited for have not ended as it wanted.
+    """The job did not run because its dependencies did not finish with the required status.
 
-    Never raised: recorded as the error of the cancelled job.
+    Never raised: it is recorded as the error of the cancelled job.
     """
 
 
 class EncryptionKeyMissing(AttemptError):
     """An argument is encrypted with a key that this process does not have.
 
-    The job is released for a worker that has it, and no attempt is spent.
+    The job is requeued for a worker that has the key, without counting the attempt.
     """
 
 
 class JobInterrupted(AttemptError):
-    """A job with ``max_attempts=1`` was stopped in the middle, as by a shutdown of its worker."""
+    """A job with ``max_attempts=1`` was interrupted, for example by a worker shutdown."""
 
 
 class LeaseLost(AttemptError):
-    """The lease of this attempt was lost: its outcome was refused.
+    """This attempt lost its lease, so its outcome was rejected.
 
     Attributes:
-        job_id: the job.
-        fence_token: the token that is no longer valid.
+        job_id: the id of the job.
+        fence_token: the fencing token that is no longer valid.
     """
 
     def __init__(self, message: str, *, job_id: int, fence_token: int) -> None:
@@ -170,19 +170,19 @@ class LeaseLost(AttemptError):
 
 
 class NewerPayload(AttemptError):
-    """The arguments have a version that this process's code does not know yet.
+    """The job's payload version is newer than the code in this process.
 
-    The job is released for newer code, and no attempt is spent.
+    The job is requeued for a worker with newer code, without counting the attempt.
     """
 
 
 class ProcessDied(AttemptError):
-    """The child process that ran the attempt died in the middle of it.
+    """The child process died while running the attempt.
 
-    Never raised: recorded as the error of the attempt.
+    Never raised: it is recorded as the error of the attempt.
 
     Attributes:
-        exit_code: of the process; of a signal, its number below zero.
+        exit_code: the exit code, or the negated number of the signal that killed the process.
     """
 
     def __init__(self, message: str, *, exit_code: int) -> None:
@@ -191,15 +191,18 @@ class ProcessDied(AttemptError):
 
 
 class PoisonPill(AttemptError):
-    """The job was in flight in three lost processes, the last time alone. Recorded, not raised."""
+    """Three processes died while running this job, which ran alone in the last one.
+
+    Never raised: it is recorded as the error of the job.
+    """
 
 
 class StorageUnavailable(AttemptError):
-    """The storage of large arguments has failed. The job is released, and no attempt is spent."""
+    """The payload storage failed. The job is requeued without counting the attempt."""
 
 
 class UndecodablePayload(AttemptError):
-    """The stored payload cannot be turned back into arguments."""
+    """The stored payload cannot be decoded into arguments."""
 
 
 class JobTimeout(AttemptError):
@@ -210,15 +213,15 @@ class JobTimeout(AttemptError):
 
 
 class EventRefused(PgJobsError):
-    """The target of an event has not taken it. It is sent again, as after any other error."""
+    """An outbox target rejected an event. It is retried, as after any other error."""
 
 
 class ShardUnavailable(PgJobsError):
-    """Some of several databases do not answer. What was done on the others stays done.
+    """Some shards are unreachable. Changes already made on the others are not rolled back.
 
     Attributes:
-        errors: of those that do not, by alias.
-        answers: of the others, by alias, where each was asked.
+        errors: the error of each unreachable shard, by alias.
+        answers: the results of the other shards, by alias, if the operation ran on all of them.
     """
 
     def __init__(
@@ -230,22 +233,22 @@ class ShardUnavailable(PgJobsError):
 
     def __str__(self) -> str:
         sentences = [
-            f"The shard {alias!r} does not answer: " + str(error).partition("\n")[0] + "."
+            f"Shard {alias!r} is unreachable: " + str(error).partition("\n")[0] + "."
             for alias, error in self.errors.items()
         ]
-        done = [f"It was done on {', '.join(self.answers)}."] if self.answers else []
-        return " ".join([*sentences, *done, "Try again when all are back."])
+        done = [f"The operation succeeded on {', '.join(self.answers)}."] if self.answers else []
+        return " ".join([*sentences, *done, "Try again when all shards are available."])
 
 
 class OperationError(PgJobsError):
-    """An administrator's action was refused. Nothing was changed."""
+    """An operation was rejected. Nothing was changed."""
 
 
 class JobNotFound(OperationError):
-    """There is no job of that id: not yet, not any more, or it never was.
+    """No job has this id. It may be uncommitted, deleted, or may never have existed.
 
     Attributes:
-        job_id: the id; 0 if there is no valid one.
+        job_id: the requested id, or 0 if it was not a valid id.
     """
 
     def __init__(self, message: str = "", *, job_id: int = 0) -> None:
@@ -254,7 +257,7 @@ class JobNotFound(OperationError):
 
 
 class PermissionRequired(OperationError):
-    """The user lacks the permission of the action.
+    """The user lacks the permission that the action requires.
 
     Attributes:
         permission: the missing permission, such as ``django_pgjobs.cancel_job``.
@@ -266,4 +269,4 @@ class PermissionRequired(OperationError):
 
 
 class ScheduleNotFound(OperationError):
-    """There is no such schedule."""
+    """The schedule does not exist."""

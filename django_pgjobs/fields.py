@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from django.core.checks import CheckMessage
 from django.db import models
 from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.models.sql.compiler import SQLCompiler
 
 from .states import JobStatus
 
@@ -24,7 +25,7 @@ else:
 
 
 class JobStatusField(TextField):
-    """A field of the enum ``job_status``."""
+    """A column of the enum type ``job_status``."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         kwargs.setdefault("max_length", 9)
@@ -42,14 +43,13 @@ class JobStatusField(TextField):
 
 
 class InstantField(InstantBase):
-    """A ``timestamptz`` that may hold what Python does not have: infinity, or the year 20000.
+    """A ``timestamptz`` that may be outside Python's range, such as infinity or the year 20000.
 
-    It is read as the nearest year that there is. A CHECK would cost each enqueue a tenth more, and
-    one such row would make every list fail that has it.
+    Such values are clamped when they are read, because one of them would break every query that
+    returns its row. A CHECK constraint would make each enqueue a tenth slower.
     """
 
-    def select_format(self, compiler: Any, sql: str, params: Any) -> Any:
-        """Return the expression to select."""
+    def select_format(self, compiler: SQLCompiler, sql: str, params: Any) -> Any:
         bounded = (
             f"CASE WHEN {sql} >= '9999-01-01' THEN '9999-01-01'::timestamptz "
             f"WHEN {sql} < '0002-01-01' THEN '0002-01-01'::timestamptz ELSE {sql} END"
@@ -68,26 +68,24 @@ class ArrayColumn(ListField):
     """
 
     def to_python(self, value: Any) -> Any:
-        """Return the list, also from the ``str()`` of it that ``dumpdata`` writes."""
+        """Also accept the ``str()`` of a list, which is what ``dumpdata`` writes."""
         return ast.literal_eval(value) if isinstance(value, str) else value
 
 
 class TextListField(ArrayColumn):
-    """A field of the type ``text[]``, as a list of strings."""
+    """A ``text[]`` column, as a list of strings."""
 
     def db_type(self, connection: BaseDatabaseWrapper) -> str:
-        """Return the type of the column."""
         return "text[]"
 
 
 class IdListField(ArrayColumn):
-    """A field of the type ``bigint[]``, as a list of whole numbers.
+    """A ``bigint[]`` column, as a list of integers.
 
-    The lookup ``within`` finds the lists that have no other elements than those given.
+    The ``within`` lookup matches arrays whose elements are all in the given list.
     """
 
     def db_type(self, connection: BaseDatabaseWrapper) -> str:
-        """Return the type of the column."""
         return "bigint[]"
 
 
@@ -97,8 +95,9 @@ class Within(models.Lookup):
 
     lookup_name = "within"
 
-    def as_sql(self, compiler: Any, connection: Any) -> tuple[str, tuple[Any, ...]]:
-        """Return the condition."""
+    def as_sql(
+        self, compiler: SQLCompiler, connection: BaseDatabaseWrapper
+    ) -> tuple[str, tuple[Any, ...]]:
         column, params = self.process_lhs(compiler, connection)
         return f"{column} <@ %s::bigint[]", (*params, self.rhs)
 
@@ -106,10 +105,9 @@ class Within(models.Lookup):
 class ComputedField(models.GeneratedField):
     """A generated column, created by our own SQL.
 
-    Django's own check of such a field connects to the server to learn its features, so that
-    ``manage.py check`` would fail without a server.
+    Django's check of this field connects to the server to detect its features, which would make
+    ``manage.py check`` fail without a database.
     """
 
     def check(self, **kwargs: Any) -> list[CheckMessage]:
-        """Return no problems."""
         return []

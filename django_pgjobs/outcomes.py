@@ -1,7 +1,6 @@
-"""Retry, Snooze and Cancel: exceptions with which a handler chooses its own outcome.
+"""Retry, Snooze and Cancel: exceptions that a handler raises to choose its outcome.
 
-These are outcomes, not errors: they derive from ``Exception`` so that they
-travel through the handler's frames, and not from ``PgJobsError``.
+They are control flow, not errors, so they do not derive from ``PgJobsError``.
 """
 
 from __future__ import annotations
@@ -12,16 +11,16 @@ from .conf import LONGEST_DURATION
 
 
 class Retry(Exception):
-    """Fail this attempt and run again, after ``delay`` or the job's own backoff.
+    """Fail this attempt and retry after ``delay`` or the job's backoff.
 
-    The attempt counts: at ``max_attempts`` the job is dead.
+    The attempt counts toward ``max_attempts``. If it was the last one, the job is dead.
 
     Args:
         reason: recorded as the attempt's error message.
-        delay: how long to wait, at most 36,525 days; None for the job's backoff.
+        delay: how long to wait, at most 36,525 days. Defaults to the job's backoff.
     """
 
-    #: Also of a subclass whose __init__ does not call this one.
+    #: A class attribute, for subclasses that do not call super().__init__().
     delay: timedelta | None = None
 
     def __init__(self, reason: str = "", *, delay: timedelta | None = None) -> None:
@@ -30,11 +29,7 @@ class Retry(Exception):
 
 
 class Snooze(Exception):
-    """Run the job again after ``delay``, without spending an attempt.
-
-    Args:
-        delay: how long to wait; not negative, at most 36,525 days.
-    """
+    """Run the job again after ``delay`` (0 to 36,525 days), without counting the attempt."""
 
     def __init__(self, delay: timedelta) -> None:
         super().__init__(f"Snoozed for {delay}.")
@@ -45,11 +40,7 @@ class Snooze(Exception):
 
 
 class Cancel(Exception):
-    """End the job as cancelled. It does not run again.
-
-    Args:
-        reason: recorded as the attempt's error message.
-    """
+    """Cancel the job, with ``reason`` as the attempt's error message. It does not run again."""
 
     def __init__(self, reason: str = "") -> None:
         super().__init__(reason)
@@ -61,6 +52,6 @@ def _checked(delay: timedelta) -> timedelta:
     if delay < timedelta(0):
         raise ValueError(f"delay must not be negative, but is {delay!r}.")
     if delay > LONGEST_DURATION:
-        # It could not be added to the server's clock, and the outcome would be refused.
+        # Adding it to the server's clock could overflow, and the outcome would not be recorded.
         raise ValueError(f"delay must be at most 36525 days, but is {delay!r}.")
     return delay

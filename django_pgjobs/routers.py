@@ -12,14 +12,14 @@ _APP_LABEL = "django_pgjobs"
 
 
 class PgJobsRouter:
-    """Routes the models of django-pgjobs to ``PGJOBS["DATABASE"]``, and no others.
+    """Routes the django-pgjobs models to ``PGJOBS["DATABASE"]``.
 
-    Put it first in ``DATABASE_ROUTERS``, before a router that sends reads to a replica.
-    Returns None for other apps: their routers decide.
+    Put it first in ``DATABASE_ROUTERS``, before any router that sends reads to a replica. It
+    leaves the models of other apps to the next router.
     """
 
     def db_for_read(self, model: type[Model], **hints: Any) -> str | None:
-        """Return the database to read ``model`` from: never a replica, whose rows are older."""
+        """Read from the primary, because a replica may be stale."""
         return self.db_for_write(model, **hints)
 
     def db_for_write(self, model: type[Model], **hints: Any) -> str | None:

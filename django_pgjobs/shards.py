@@ -1,7 +1,7 @@
-"""Sharding: which of several databases gets a job, which one has it, and how to ask all of them.
+"""Sharding: choose the database for a new job, find an existing job, and query all shards.
 
-Each shard is whole, and knows nothing of the others. All code below this module works on one
-database, ``get_settings().database``; ``on_shard`` changes which one that is.
+Each shard is a complete queue that knows nothing about the others. The layers below this module
+use a single database, ``get_settings().database``, and ``on_shard`` selects it.
 """
 
 from __future__ import annotations
@@ -24,10 +24,10 @@ _UNAVAILABLE: Final = (OperationalError, InterfaceError)
 
 
 def shard_for(*, tenant: int = 0, queue: str | None = None) -> str:
-    """Return the alias of the database that gets the jobs of a tenant in a queue.
+    """Return the alias of the shard that receives a tenant's jobs in a queue.
 
     Raises:
-        ImproperlyConfigured: ``PGJOBS["SHARD_OF_TENANT"]`` has returned no alias of a shard.
+        ImproperlyConfigured: ``PGJOBS["SHARD_OF_TENANT"]`` returned an unknown alias.
     """
     queue = queue or get_settings().default_queue
     for alias, shard in get_shards().items():
@@ -37,7 +37,7 @@ def shard_for(*, tenant: int = 0, queue: str | None = None) -> str:
 
 
 def shard_of_tenant(tenant: int) -> str:
-    """As ``shard_for``, for the queues that have no shard of their own."""
+    """Like ``shard_for``, for queues that are not assigned to a shard."""
     settings, shards = get_settings(), get_shards()
     for alias, shard in shards.items():
         if tenant in shard.tenants:
@@ -46,21 +46,21 @@ def shard_of_tenant(tenant: int) -> str:
     named = find_function("SHARD_OF_TENANT", path)(tenant) if path and tenant else None
     if named is not None and named not in shards:
         raise ImproperlyConfigured(
-            f"{path} has returned {named!r} for tenant {tenant}, which is no shard. It must "
-            f"return one of {', '.join(shards)}, or None for the first."
+            f"{path} returned {named!r} for tenant {tenant}, which is not a shard. It must "
+            f"return one of {', '.join(shards)}, or None for the first shard."
         )
     return named or next(iter(shards))
 
 
 @contextmanager
 def on_shard(alias: str | None) -> Iterator[None]:
-    """Have models and acts of operators use one shard. Enqueues still go where they belong.
+    """Run model queries and operations on one shard. Enqueues are still routed as usual.
 
     Args:
-        alias: of the shard; None to undo the choice of an outer block.
+        alias: the shard to use. None clears the selection of an enclosing block.
 
     Raises:
-        LookupError: there is no such shard.
+        LookupError: the shard does not exist.
     """
     shards = get_shards()
     if alias is not None and alias not in shards:
@@ -73,20 +73,18 @@ def on_shard(alias: str | None) -> Iterator[None]:
 
 
 def shards_in_reach() -> list[str]:
-    """Return the aliases of all shards, or only the one of ``on_shard``."""
+    """Return the aliases of all shards, or only the one selected by ``on_shard``."""
     chosen = chosen_shard.get()
     return list(get_shards()) if chosen is None else [chosen]
 
 
 def ask_each(ask: Callable[[], T], aliases: Iterable[str] | None = None) -> dict[str, T]:
-    """Scatter and gather: call a function on each shard; return its answers by alias.
+    """Call ``ask`` on each shard and return the results by alias.
 
-    Args:
-        ask: the function.
-        aliases: of the shards; those in reach unless given.
+    ``aliases`` defaults to ``shards_in_reach()``.
 
     Raises:
-        ShardUnavailable: some do not answer. All others have been asked.
+        ShardUnavailable: some shards are unreachable. ``ask`` has run on all the others.
     """
     if not get_settings().shards:
         return {get_settings().database: ask()}
@@ -101,15 +99,15 @@ def ask_each(ask: Callable[[], T], aliases: Iterable[str] | None = None) -> dict
 
 
 def ask_for(job_id: int, read: Callable[[], T | None]) -> T | None:
-    """Return what ``read`` finds of a job or batch, on whichever shard has it; None on none.
+    """Call ``read`` on each shard until it finds a job or batch. Return None if none has it.
 
     Raises:
-        ShardUnavailable: it may be on a shard that does not answer.
+        ShardUnavailable: the job may be on an unreachable shard.
     """
     if not get_settings().shards:
         return read()
     errors: dict[str, Exception] = {}
-    # Twice: the job may be moved from a later shard to an earlier one between two looks.
+    # Two passes, because the job may move to a shard that was already checked.
     for alias in 2 * _likeliest_first(job_id):
         if alias not in errors:
             with on_shard(alias), noting_outage(alias, errors):
@@ -121,58 +119,57 @@ def ask_for(job_id: int, read: Callable[[], T | None]) -> T | None:
 
 
 def shard_of(job_id: int) -> str:
-    """Return the alias of the shard that has a job or batch; if none has, that which made its id.
+    """Return the shard that has a job or batch, or else the shard that generated its id.
 
     Raises:
-        ShardUnavailable: it may be on a shard that does not answer.
+        ShardUnavailable: the job may be on an unreachable shard.
     """
-
     (alias,) = split_by_shard([int(job_id)])
     return alias
 
 
 def on_shard_of(job_id: int) -> AbstractContextManager[None]:
-    """As ``on_shard``, with the shard that has a job or batch."""
+    """Like ``on_shard``, for the shard that has a job or batch."""
     return on_shard(shard_of(job_id)) if get_settings().shards else nullcontext()
 
 
 def split_by_shard(ids: list[int]) -> dict[str, list[int]]:
-    """Return ids by the shard that has them. Unknown ones count to the shard that made them.
+    """Group ids by the shard that has them. An unknown id goes to the shard that generated it.
 
     Raises:
-        ShardUnavailable: one of them may be on a shard that does not answer.
+        ShardUnavailable: one of the jobs may be on an unreachable shard.
     """
     found: dict[int, str] = {}
     errors: dict[str, Exception] = {}
-    makers = {job_id: _likeliest_first(job_id)[0] for job_id in ids}
-    # Twice, as in ask_for.
-    for alias in 2 * list(dict.fromkeys([*makers.values(), *get_shards()])):
+    origins = {job_id: _likeliest_first(job_id)[0] for job_id in ids}
+    # Two passes, as in ask_for.
+    for alias in 2 * list(dict.fromkeys([*origins.values(), *get_shards()])):
         missing = [job_id for job_id in ids if job_id not in found]
         if missing and alias not in errors:
             with noting_outage(alias, errors):
                 found |= dict.fromkeys(find_known_ids(connections[alias], missing), alias)
-    if errors and len(found) < len(makers):
+    if errors and len(found) < len(origins):
         raise ShardUnavailable(errors)
     parts: dict[str, list[int]] = {}
-    for job_id, alias in (makers | found).items():
+    for job_id, alias in (origins | found).items():
         parts.setdefault(alias, []).append(job_id)
     return parts
 
 
 @contextmanager
 def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
-    """Note in ``errors`` that a shard does not answer, instead of raising that."""
+    """Record a shard's connection error in ``errors`` instead of raising it."""
     try:
         yield
     except _UNAVAILABLE as error:
         errors[alias] = error
-        # Outside of requests nobody else would replace the broken connection.
+        # Outside a request, nothing else would replace the broken connection.
         if not connections[alias].in_atomic_block:
             connections[alias].close()
 
 
 def _likeliest_first(job_id: int) -> list[str]:
-    """Return all aliases, first the one whose number the id ends in: only a move changes that."""
+    """Return all aliases, first the one that generated the id. A job stays there unless moved."""
     number = int(job_id) % MOST_SHARDS if int(job_id) >= FIRST_ID else 0
     shards = get_shards()
     return sorted(shards, key=lambda alias: shards[alias].number != number)

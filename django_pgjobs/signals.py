@@ -1,47 +1,47 @@
 """Signals about attempts, leases, maintenance and schedules.
 
-Sent in worker and maintenance processes. An error of a receiver is logged and does no harm to the
-job. Receivers are called where the handler runs, except that for a handler in an event loop a
-receiver defined with ``def`` is called in a thread.
+They are sent in worker and maintenance processes. An exception in a receiver is logged and does
+not affect the job. Receivers run where the handler runs, except that synchronous receivers run in
+a thread when the handler runs in an event loop.
 
 ``job_started(sender, context)``
-    An attempt begins. ``sender`` is the definition.
+    An attempt is starting. ``sender`` is the job definition.
 ``job_finished(sender, context, outcome, error, duration, will_retry)``
-    An attempt's handler has ended. ``outcome`` is an ``Outcome``, ``error`` the exception
-    or None, ``duration`` seconds. ``will_retry`` is True when another attempt follows. Of a
-    handler in a process it is sent there, as the others are; by the worker if the process has
-    died, with ``ProcessDied`` or ``JobTimeout``.
+    The handler has returned or raised. ``outcome`` is an ``Outcome``, ``error`` is the exception
+    or None, and ``duration`` is in seconds. ``will_retry`` is True if another attempt follows.
+    In a process pool it is sent in the child process, like the other signals. If the child dies,
+    the worker sends it with ``ProcessDied`` or ``JobTimeout``.
 ``job_failed(sender, context, outcome, error, duration, will_retry)``
-    An attempt has failed or timed out: for error reporters. Not sent when the handler has asked
-    for another attempt by ``Retry`` and gets one. Sent as ``job_finished`` is, in the same thread.
-    ``will_retry`` is False when the job will be dead. (After the last attempt it is False even if
-    the job's circuit breaker is open and gives that attempt back.)
+    An attempt has failed or timed out. Use it for error reporting. It is sent in the same thread
+    as ``job_finished``, but not when the handler raises ``Retry`` and has attempts left.
+    ``will_retry`` is False if the job will be dead. It is always False after the last attempt,
+    even if that attempt is not counted because the job's circuit breaker is open.
 ``attempt_lost(sender, attempt)``
-    Maintenance has ended an attempt whose worker is dead, or a stopping worker has interrupted a
-    job with ``max_attempts=1``. ``attempt`` has ``id``, ``job_name``, ``queue_name``,
-    ``worker_id``, ``attempt`` and ``status``, the job's new one: ``dead`` if that was its last
-    attempt.
+    The maintenance process has closed the attempt of a dead worker, or a stopping worker has
+    interrupted a job with ``max_attempts=1``. ``attempt`` has ``id``, ``job_name``,
+    ``queue_name``, ``worker_id``, ``attempt`` and ``status``. ``status`` is the job's new status,
+    which is ``dead`` if this was its last attempt.
 ``jobs_cancelled(sender, job_ids, reason)``
-    Jobs have ended before an attempt could begin. ``reason`` is ``"cancelled"`` for those that an
-    operator or code has cancelled, ``"expired"``, or ``"dependency"`` where a job that they waited
-    for has not ended as they wanted. Sent after the commit, in the process that did it. A running
-    job that is cancelled ends with ``job_finished``.
+    Jobs were cancelled while they were not running. ``reason`` is ``"cancelled"`` (by an operator
+    or by code), ``"expired"``, or ``"dependency"`` (a dependency did not finish with the required
+    status). It is sent after the commit, in the process that cancelled them. Cancelling a running
+    job sends ``job_finished`` instead.
 ``lease_lost(sender, job_id, fence_token)``
-    A worker learned that it no longer owns an attempt.
+    A worker has found that it no longer owns an attempt.
 ``maintenance_ran(sender, service, report)``
-    A maintenance service has done a step. ``report`` is its Report.
+    A maintenance service has completed a step. ``report`` is its Report.
 ``schedule_late(sender, schedule)``
-    A schedule has not fired within a minute of its slot, or cannot be fired. ``schedule`` is a
-    LateSchedule: ``name``, ``tenant_id``, ``due_at``, ``late_by`` and ``problem``. Sent once for a
-    slot in each maintenance process.
+    A schedule has not fired within a minute of its scheduled time, or cannot fire. ``schedule`` is
+    a LateSchedule with ``name``, ``tenant_id``, ``due_at``, ``late_by`` and ``problem``. Each
+    maintenance process sends it once per scheduled time.
 """
 
 from __future__ import annotations
 
 from django.dispatch import Signal
 
-# Cached: receivers may have asked for the jobs of tasks only, and others must not pay for that.
-# Not Signal(use_caching=True), whose weak cache refuses a test's ``send(sender=None)``.
+# Cached, so that receivers connected only for django.tasks jobs do not slow down other jobs.
+# Signal(use_caching=True) would add a weak cache, which rejects ``send(sender=None)`` in tests.
 job_started = Signal()
 job_finished = Signal()
 job_started.use_caching = job_finished.use_caching = True

@@ -1,4 +1,4 @@
-"""Spelling suggestions: the known name that is nearest to an unknown one."""
+"""Spelling suggestions for error messages about unknown names."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Final
 
-#: Our names for options of Celery and of Django's tasks, where the nearest spelling misleads.
+#: Our equivalents of Celery and django.tasks options, which spelling alone would not find.
 _SYNONYMS: Final = {
     "autoretry_for": "retry_on",
     "countdown": "delay",
@@ -21,7 +21,7 @@ _SYNONYMS: Final = {
 
 
 def suggest(name: str, known: Collection[str]) -> str:
-    """Return a sentence that ends the report of an unknown name: the nearest, or all known."""
+    """Return a sentence that suggests the closest known name, or else lists all of them."""
     close = nearest(name, known)
     return f"Did you mean {close!r}?" if close else f"Known: {', '.join(known)}."
 

@@ -6,11 +6,7 @@ import logging
 
 
 def log_to_stderr(label: str = "") -> None:
-    """Log to stderr if no log handler is configured for our loggers.
-
-    Args:
-        label: put before each line, to tell processes apart.
-    """
+    """Log to stderr if our loggers have no handler. ``label`` prefixes each line."""
     logger = logging.getLogger("django_pgjobs")
     if not logger.hasHandlers():
         handler = logging.StreamHandler()

@@ -16,7 +16,7 @@ ROOT = Path(__file__).parent.parent
 
 pytestmark = pytest.mark.process
 
-# An alias at which nobody listens: a query at import would fail.
+# No server listens at this address, so a query at import time would fail.
 SETTINGS = """
     SECRET_KEY = "x"
     INSTALLED_APPS = ["shop", "django.contrib.auth", "django.contrib.contenttypes",
@@ -96,7 +96,7 @@ def test_a_job_may_be_declared_before_apps_are_ready(run):
     assert run(SHOW, models=models) == ["shop.models.pay"]
 
 
-def test_so_may_a_task(run):
+def test_a_task_may_be_declared_before_apps_are_ready(run):
     models = f"""
         from {TASKS_FRAMEWORK} import task
 
@@ -165,7 +165,7 @@ def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
 
 
 def test_getting_ready_needs_no_database(run):
-    """Nobody listens at the address of the settings."""
+    """No server listens at the address in the settings."""
     program = """
         import django
         django.setup()
@@ -177,7 +177,7 @@ def test_getting_ready_needs_no_database(run):
     assert run(program, jobs=JOBS) == ["0"]
 
 
-def test_a_site_without_the_admin_has_templates_and_commands(run):
+def test_a_project_without_the_admin_has_templates_and_commands(run):
     program = """
         import django
         from django.core.management import get_commands, load_command_class

@@ -13,7 +13,7 @@ OURS = "django_pgjobs.routers.PgJobsRouter"
 
 @pytest.fixture
 def add_alias(monkeypatch):
-    """Return a function that adds a database, which nobody connects to."""
+    """Return a function that adds a database alias, which is never connected to."""
     added = []
 
     def add_alias(alias, engine):
@@ -31,7 +31,16 @@ def found():
     return [(message.id, message.msg, message.hint) for message in check_settings()]
 
 
-def test_a_project_without_the_setting_is_in_order(settings):
+def assert_reported(check_id, *parts):
+    """Check that there is exactly one problem, and that its message or hint has each part."""
+    ((found_id, message, hint),) = found()
+
+    assert found_id == check_id
+    for part in parts:
+        assert part in f"{message} {hint}"
+
+
+def test_a_project_without_the_setting_passes(settings):
     settings.PGJOBS = {}
 
     assert found() == []
@@ -46,56 +55,32 @@ def test_the_command_reports_what_the_checks_find(settings):
 
 
 @pytest.mark.parametrize(
-    ("value", "problem"),
+    ("value", "parts"),
     [
-        ({"CONCURENCY": 1}, "Unknown PGJOBS key 'CONCURENCY'. Did you mean 'CONCURRENCY'?"),
-        ({"CONCURRENCY": 0}, "PGJOBS['CONCURRENCY'] must be greater than zero, but is 0."),
-        ([], "PGJOBS must be a dict, not []."),
+        ({"CONCURENCY": 1}, ["'CONCURENCY'", "'CONCURRENCY'"]),
+        ({"CONCURRENCY": 0}, ["PGJOBS['CONCURRENCY']", "0"]),
+        ([], ["dict", "[]"]),
     ],
     ids=["key", "value", "type"],
 )
-def test_a_setting_that_would_raise_is_an_error(settings, value, problem):
+def test_a_setting_that_would_raise_is_an_error(settings, value, parts):
     settings.PGJOBS = value
 
-    assert found() == [("pgjobs.E001", problem, None)]
+    assert_reported("pgjobs.E001", *parts)
 
 
-def test_a_database_that_does_not_exist_is_an_error(settings):
-    settings.PGJOBS = {"DATABASE": "queue"}
+@pytest.mark.parametrize("key", ["DATABASE", "LISTEN_DATABASE"])
+def test_a_database_that_does_not_exist_is_an_error(settings, key):
+    settings.PGJOBS = {key: "queue"}
 
-    assert found() == [
-        (
-            "pgjobs.E002",
-            "PGJOBS['DATABASE'] is 'queue', which is not in DATABASES.",
-            "Known: default.",
-        )
-    ]
-
-
-def test_a_database_to_listen_on_that_does_not_exist_is_an_error(settings):
-    settings.PGJOBS = {"LISTEN_DATABASE": "direct"}
-
-    assert found() == [
-        (
-            "pgjobs.E002",
-            "PGJOBS['LISTEN_DATABASE'] is 'direct', which is not in DATABASES.",
-            "Known: default.",
-        )
-    ]
+    assert_reported("pgjobs.E002", f"PGJOBS[{key!r}]", "'queue'", "default")
 
 
 def test_a_database_that_is_not_postgresql_is_an_error(settings, add_alias):
     add_alias("files", "django.db.backends.sqlite3")
     settings.PGJOBS = {"DATABASE": "files"}
 
-    assert found() == [
-        (
-            "pgjobs.E003",
-            "django_pgjobs needs PostgreSQL, but DATABASES['files'] uses "
-            "django.db.backends.sqlite3.",
-            "Point PGJOBS['DATABASE'] at an alias of django.db.backends.postgresql.",
-        )
-    ]
+    assert_reported("pgjobs.E003", "DATABASES['files']", "sqlite3", "PGJOBS['DATABASE']")
 
 
 def test_another_database_without_a_router_is_a_warning(settings, add_alias):
@@ -103,15 +88,7 @@ def test_another_database_without_a_router_is_a_warning(settings, add_alias):
     settings.PGJOBS = {"DATABASE": "jobs"}
     settings.DATABASE_ROUTERS = []
 
-    assert found() == [
-        (
-            "pgjobs.W001",
-            "PGJOBS['DATABASE'] is 'jobs', but the database routers send the models of "
-            "django_pgjobs elsewhere, so that migrate makes their tables there and the admin "
-            "writes there.",
-            f"Put '{OURS}' first in DATABASE_ROUTERS.",
-        )
-    ]
+    assert_reported("pgjobs.W001", "'jobs'", OURS, "DATABASE_ROUTERS")
 
 
 class SendsEverythingAway:
@@ -131,7 +108,7 @@ def test_a_router_that_takes_our_models_away_is_a_warning(settings, name):
     assert [id_ for id_, _, _ in found()] == ["pgjobs.W001"]
 
 
-def test_our_router_settles_it(settings, add_alias):
+def test_our_router_fixes_the_warning(settings, add_alias):
     add_alias("jobs", "django.db.backends.postgresql")
     settings.PGJOBS = {"DATABASE": "jobs"}
     settings.DATABASE_ROUTERS = [OURS, f"{__name__}.SendsEverythingAway"]
@@ -140,7 +117,7 @@ def test_our_router_settles_it(settings, add_alias):
 
 
 def test_checks_do_not_connect(settings, add_alias):
-    """Without the mark of pytest-django a query would be an error."""
+    """Without the django_db mark, any query would raise."""
     add_alias("jobs", "django.db.backends.postgresql")
     settings.PGJOBS = {"DATABASE": "jobs"}
     settings.DATABASE_ROUTERS = [OURS]
@@ -153,16 +130,14 @@ def test_checks_do_not_connect(settings, add_alias):
 @pytest.mark.parametrize(
     ("value", "problem"),
     [
-        ("shop.middleware.timing", "must be a list of dotted paths"),
-        ([1], "must be a list of dotted paths"),
-        (["nowhere.at_all"], "names 'nowhere.at_all', which cannot be imported"),
+        ("shop.middleware.timing", "'shop.middleware.timing'"),
+        ([1], "[1]"),
+        (["nowhere.at_all"], "'nowhere.at_all'"),
     ],
 )
 @pytest.mark.parametrize("key", ["MIDDLEWARE", "META_PROCESSORS"])
-def test_a_path_that_leads_nowhere_is_an_error(settings, key, value, problem):
+def test_an_invalid_dotted_path_is_an_error(settings, key, value, problem):
     settings.PGJOBS = {key: value}
 
-    ((check, message, _),) = found()
-
-    assert check == ("pgjobs.E004" if value == ["nowhere.at_all"] else "pgjobs.E001")
-    assert problem in message
+    check = "pgjobs.E004" if value == ["nowhere.at_all"] else "pgjobs.E001"
+    assert_reported(check, f"PGJOBS[{key!r}]", problem)

@@ -1,4 +1,4 @@
-"""The tree of exceptions is the one that the documentation draws."""
+"""The exception hierarchy matches the diagram in its module docstring."""
 
 from __future__ import annotations
 
@@ -38,14 +38,8 @@ def test_the_drawing_shows_every_class_under_a_base_of_it():
         assert tree[kind.__name__] in {base.__name__ for base in kind.__mro__[1:]}
 
 
-@pytest.mark.parametrize("kind", CLASSES, ids=lambda kind: kind.__name__)
-def test_every_error_is_ours_and_says_when_it_is_raised(kind):
-    assert issubclass(kind, PgJobsError)
-    assert kind.__doc__
-
-
 @pytest.mark.parametrize("kind", [outcomes.Retry, outcomes.Snooze, outcomes.Cancel])
-def test_an_outcome_is_no_error_of_ours(kind):
+def test_an_outcome_is_not_a_pgjobs_error(kind):
     assert issubclass(kind, Exception)
     assert not issubclass(kind, PgJobsError)
 

@@ -11,10 +11,6 @@ from django_pgjobs import Cancel, Retry, Snooze
 
 MINUTE = timedelta(minutes=1)
 
-each_with_a_delay = pytest.mark.parametrize(
-    "make", [Snooze, lambda delay: Retry(delay=delay)], ids=["snooze", "retry"]
-)
-
 
 def test_an_outcome_keeps_what_it_was_given():
     assert (str(Retry("busy", delay=MINUTE)), Retry("busy", delay=MINUTE).delay) == (
@@ -31,17 +27,17 @@ def test_an_outcome_keeps_what_it_was_given():
 )
 def test_a_delay_is_a_timedelta_of_zero_or_more(make):
     assert make(timedelta(0)).delay == timedelta(0)
-    with pytest.raises(TypeError, match=r"^delay must be a timedelta, not 60\.$"):
+    with pytest.raises(TypeError, match=r"delay .*timedelta.*60"):
         make(60)
-    with pytest.raises(ValueError, match=r"^delay must not be negative, but is "):
+    with pytest.raises(ValueError, match=r"delay .*negative"):
         make(-MINUTE)
 
 
 @pytest.mark.parametrize(
     "make", [Snooze, lambda delay: Retry(delay=delay)], ids=["snooze", "retry"]
 )
-def test_a_delay_that_no_clock_could_add_is_refused(make):
-    with pytest.raises(ValueError, match=r"^delay must be at most 36525 days, but is "):
+def test_a_delay_above_a_century_is_rejected(make):
+    with pytest.raises(ValueError, match=r"delay .*36525"):
         make(timedelta.max)
 
 

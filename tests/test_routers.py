@@ -30,7 +30,7 @@ def test_our_models_are_read_and_written_where_the_jobs_are(settings, model):
     assert router.db_for_write(model) == "jobs"
 
 
-def test_the_models_of_others_are_left_to_others(settings):
+def test_models_of_other_apps_are_not_routed(settings):
     settings.PGJOBS = {"DATABASE": "jobs"}
     settings.DATABASE_ROUTERS = [OURS, f"{__name__}.ReadsFromReplica"]
 
@@ -62,7 +62,7 @@ def test_reads_of_jobs_do_not_go_to_a_replica_even_without_our_router(jobs_alias
     assert ActiveJob.objects.count() == ActiveJob.objects.pending().count() == 0
 
 
-def test_what_people_save_goes_where_the_jobs_are(jobs_alias, settings):
+def test_saved_rows_go_to_the_job_database(jobs_alias, settings):
     settings.DATABASE_ROUTERS = [OURS]
 
     saved = QueueConfig.objects.create(queue_name="mail", paused_by="ada")

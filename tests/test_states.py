@@ -37,7 +37,7 @@ def test_every_status_can_be_reached():
     assert set(JobStatus) == reached
 
 
-def test_every_status_leads_to_an_end():
+def test_every_status_leads_to_a_final_state():
     for start in JobStatus:
         seen, border = {start}, {start}
         while border:
@@ -66,7 +66,7 @@ def test_every_unfinished_job_can_be_cancelled():
         assert JobStatus.CANCELLED in TRANSITIONS[status]
 
 
-def test_what_succeeded_does_not_run_again():
+def test_a_completed_job_does_not_run_again():
     assert TRANSITIONS[JobStatus.COMPLETED] == frozenset()
 
 
@@ -79,7 +79,7 @@ def test_the_labels_of_waiting_statuses_say_what_happens_next():
     assert (JobStatus.RETRYABLE.value, JobStatus.RETRYABLE.label) == ("retryable", "snoozed")
 
 
-def test_the_column_of_outcomes_takes_each():
+def test_every_outcome_fits_the_column():
     length = JobAttempt._meta.get_field("outcome").max_length
 
     assert length is None or max(map(len, Outcome.values)) <= length

@@ -1,49 +1,49 @@
-"""The option ``chunk`` of a job, and how jobs are enqueued whose handler takes a list of them."""
+"""The ``chunk`` option: its validation, and the signature used to enqueue chunked jobs."""
 
 from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ..exceptions import InvalidHandler
 from .pools import PROCESSES
 
-#: Jobs of one call: no more than a worker records at once.
+if TYPE_CHECKING:
+    from .definition import JobDefinition
+
+#: Valid chunk sizes. The maximum is the number of outcomes that a worker records at once.
 SIZES: Final = range(2, 501)
 
 
 def signature_of_jobs(
     name: str, function: Callable[..., Any], schema: type[Any] | None
 ) -> inspect.Signature:
-    """Return the arguments with which the jobs of a chunk are enqueued.
+    """Return the signature used to enqueue one job of a chunk.
 
-    The handler takes a list of jobs, so a schema names their arguments. Without one any will do.
-
-    Raises:
-        InvalidHandler: the handler takes something else.
+    The handler takes a list of jobs, so the schema defines their arguments. Without a schema, any
+    keyword arguments are accepted.
     """
     parameters = list(inspect.signature(function).parameters.values())
     if [one.kind for one in parameters] != [inspect.Parameter.POSITIONAL_OR_KEYWORD]:
         raise InvalidHandler(
-            f"{name!r}: with chunk, a handler takes one argument, the list of jobs: "
-            f"def {function.__name__}(jobs). What they are enqueued with is in the arguments of "
-            "each."
+            f"Invalid job {name!r}: with chunk, the handler must take one argument, the list of "
+            f"jobs: def {function.__name__}(jobs). Read each job's arguments from job.arguments."
         )
-    # What is no class is a problem of the option.
+    # A schema that is not a class is reported with the other options.
     if isinstance(schema, type):
         return inspect.signature(schema)
     anything = inspect.Parameter("arguments", inspect.Parameter.VAR_KEYWORD)
     return inspect.Signature([anything])
 
 
-def chunk_problems(definition: Any) -> list[str]:
-    """Return the problems of a job's chunk, and of options that cannot be combined with it."""
+def chunk_problems(definition: JobDefinition) -> list[str]:
+    """Validate the chunk size, and reject the options that cannot be combined with it."""
     size = definition.chunk
     if size is None:
         return []
     if type(size) is not int or size not in SIZES:
-        return [f"chunk must be a whole number from 2 to 500, not {size!r}."]
+        return [f"chunk must be an integer from 2 to 500, not {size!r}."]
     others = {
         "atomic": definition.atomic,
         "progress_timeout": definition.progress_timeout is not None,

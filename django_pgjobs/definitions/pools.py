@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Final
 
-#: Threads of the worker's process.
+#: Threads in the worker process.
 THREADS: Final = "threads"
 
-#: An event loop of the worker's process, for handlers defined with ``async def``.
+#: An event loop in the worker process, for ``async def`` handlers.
 ASYNC: Final = "async"
 
-#: Processes of their own, for handlers that keep a processor busy or may crash.
+#: Child processes, for handlers that are CPU-bound or may crash.
 PROCESSES: Final = "processes"
 
 POOLS: Final = (THREADS, ASYNC, PROCESSES)

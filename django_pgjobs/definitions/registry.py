@@ -1,4 +1,4 @@
-"""Job registry: the declared jobs of a process, by name, and their schedules."""
+"""The registry of the jobs and schedules declared in this process."""
 
 from __future__ import annotations
 
@@ -16,12 +16,11 @@ from .schedules.declaration import Schedule
 
 
 class Registry:
-    """Every definition of a process, by name.
+    """All job definitions in a process, by name.
 
     Attributes:
-        finder: returns the definition of a name that nobody has registered yet, or None. It may
-            import what declares it.
-        version: changes whenever a definition is added or removed, also while workers run.
+        finder: returns the definition for an unregistered name, or None. It may import modules.
+        version: changes when a definition is added or removed, even while workers are running.
     """
 
     def __init__(self) -> None:
@@ -33,12 +32,12 @@ class Registry:
     def add(self, definition: JobDefinition) -> None:
         """Register ``definition``.
 
-        A module imported twice, as an autoreload or a doctest may do, registers its
-        functions again; the same function under the same name is no conflict.
+        Registering the same function again is allowed, because autoreload or a doctest may import
+        a module twice.
 
         Raises:
-            DuplicateJobName: another function has the name.
-            InvalidHandler: another job declares its breaker or a limit with other values.
+            DuplicateJobName: another function has the same name.
+            InvalidHandler: another job declares the same breaker or limit with different values.
         """
         self._check_breaker(definition)
         self._check_limits(definition)
@@ -46,22 +45,18 @@ class Registry:
         if known is not None and not _is_same_again(known, definition):
             raise DuplicateJobName(
                 f"Two functions are declared as job {definition.name!r}: {_location(known)} and "
-                f"{_location(definition)}. Give one of them another name: @job(name=…)."
+                f"{_location(definition)}. Rename one of them with @job(name=…)."
             )
         self._definitions[definition.name] = definition
         self.version += 1
 
     def add_schedule(self, schedule: Schedule) -> None:
-        """Register ``schedule``. The same again is no conflict.
-
-        Raises:
-            InvalidSchedule: another one of the tenant has the name.
-        """
+        """Register ``schedule``. Raise InvalidSchedule if a different one has the same key."""
         known = self._schedules.get(schedule.key)
         if known is not None and known != schedule:
             raise InvalidSchedule(
-                f"Two schedules are called {schedule.name!r}, of {known.job_name} and of "
-                f"{schedule.job_name}. Give one of them another name: schedule(…, name=…)."
+                f"Two schedules are named {schedule.name!r}: one for {known.job_name} and one for "
+                f"{schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
         self._schedules[schedule.key] = schedule
 
@@ -79,7 +74,7 @@ class Registry:
             if known is not None and known.name == breaker.name and known != breaker:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other.name!r} declare the breaker {breaker.name!r} "
-                    "with different values. Make one Breaker and give it to both."
+                    "with different values. Create one Breaker and pass it to both."
                 )
             if known is not None and names_clash(known, breaker):
                 raise InvalidHandler(
@@ -89,7 +84,7 @@ class Registry:
                 )
 
     def remove(self, definition: JobDefinition) -> None:
-        """Forget ``definition``."""
+        """Unregister ``definition``."""
         del self._definitions[definition.name]
         self.version += 1
 
@@ -107,7 +102,7 @@ class Registry:
             if declared != limit.declared:
                 raise InvalidHandler(
                     f"{definition.name!r} and {other!r} declare the limit {limit.name!r} with "
-                    "different numbers. Make one Limit and give it to both."
+                    "different values. Create one Limit and pass it to both."
                 )
 
     def find(self, name: str) -> JobDefinition | None:
@@ -115,7 +110,7 @@ class Registry:
         return self._definitions.get(name)
 
     def load(self, name: str) -> JobDefinition | None:
-        """As ``find``, but ask the finder too, which may import a module."""
+        """Like ``find``, but fall back to the finder, which may import a module."""
         definition = self._definitions.get(name)
         if definition is None and self.finder is not None:
             return self.finder(name)
@@ -127,11 +122,7 @@ class Registry:
         return list(self._definitions)
 
     def get(self, name: str) -> JobDefinition:
-        """Return the definition called ``name``.
-
-        Raises:
-            UnknownJob: there is none; the message lists the known ones.
-        """
+        """Return the definition called ``name``, or raise UnknownJob."""
         definition = self._definitions.get(name)
         if definition is None:
             raise UnknownJob(self.explain_missing(name))
@@ -161,12 +152,7 @@ class Registry:
         return list({one.name: one.declared for job in self for one in job.limits}.values())
 
     def hooks(self, *, queue: str, max_attempts: int) -> list[DeclaredHook]:
-        """Return for each job which other one runs when it has failed, if any.
-
-        Args:
-            queue: where the hook declares none.
-            max_attempts: likewise.
-        """
+        """Return each job's ``on_failure`` hook, with the given defaults for unset options."""
         return [
             DeclaredHook(job_name=job.name)
             if job.on_failure is None
@@ -183,18 +169,18 @@ class Registry:
         ]
 
     def explain_missing(self, name: str) -> str:
-        """Return a sentence that helps to find out why ``name`` is not registered."""
+        """Return the error message for an unregistered job name."""
         close = nearest(str(name), self._definitions)
         guess = f" Did you mean {close!r}?" if close else ""
         known = ", ".join(sorted(self._definitions)) or "none"
         return (
-            f"No job named {name!r} is registered.{guess} Is the app that declares it in "
-            "INSTALLED_APPS of this process? And its module must be called jobs.py, unless it is "
-            f"a task. Known: {known}."
+            f"No job named {name!r} is registered.{guess} Check that its app is in INSTALLED_APPS "
+            "for this process, and that it is declared in jobs.py (django.tasks tasks can be in "
+            f"any module). Known: {known}."
         )
 
     def __iter__(self) -> Iterator[JobDefinition]:
-        # A copy: another thread may import a module with jobs meanwhile.
+        # Iterate over a copy, because another thread may import a module that declares jobs.
         return iter(list(self._definitions.values()))
 
     def __len__(self) -> int:
@@ -207,8 +193,8 @@ class Registry:
 def _is_same_again(known: JobDefinition, definition: JobDefinition) -> bool:
     if _location(known) != _location(definition):
         return False
-    # A second import compiles anew. One code in two functions is a function that is defined
-    # in a loop or in another function: they differ in what they close over.
+    # A second import creates a new code object. Two functions that share one were defined in a
+    # loop or a factory, and have different closures.
     is_repeated = known.function.__code__ is definition.function.__code__
     return known.function is definition.function or not is_repeated
 
@@ -219,5 +205,5 @@ def _location(definition: JobDefinition) -> str:
     return f"{function} (line {code.co_firstlineno})"
 
 
-#: The registry of ``@job``.
+#: The registry that ``@job`` adds to.
 registry = Registry()

@@ -1,4 +1,4 @@
-"""Retry policy: which errors are retried, and after which back-off."""
+"""Retry policy: which errors are retried, and with what backoff."""
 
 from __future__ import annotations
 
@@ -27,20 +27,19 @@ logger = logging.getLogger("django_pgjobs.worker")
 
 Exceptions = tuple[type[BaseException], ...]
 
-#: Transient errors: a service was unreachable, or too slow. An error that is in neither list is
-#: retried too.
+#: Transient errors: a service was unreachable or too slow. Unlisted errors are retried too.
 RETRIED: Final[Exceptions] = (
     ConnectionError,
     TimeoutError,
     django.db.OperationalError,
     django.db.InterfaceError,
-    # It hides the first error of the transaction, which may have been transient.
+    # This hides the transaction's first error, which may have been transient.
     django.db.transaction.TransactionManagementError,
     psycopg.OperationalError,
     psycopg.InterfaceError,
 )
 
-#: Permanent errors: they come again, however often the job runs.
+#: Permanent errors: a retry would fail the same way.
 DISCARDED: Final[Exceptions] = (
     UndecodablePayload,
     DeclarationError,
@@ -55,7 +54,7 @@ DISCARDED: Final[Exceptions] = (
     psycopg.NotSupportedError,
 )
 
-#: Permanent errors of pydantic, which need not be installed.
+#: Permanent pydantic errors, listed by path because pydantic is optional.
 _DISCARDED_OF_PYDANTIC: Final = frozenset(
     {
         "pydantic_core._pydantic_core.ValidationError",
@@ -64,28 +63,29 @@ _DISCARDED_OF_PYDANTIC: Final = frozenset(
     }
 )
 
-#: SQLSTATEs of programming errors that a migration or a GRANT mends: undefined column, function,
-#: schema, table, object; insufficient privilege. And errors of prepared statements that a
-#: migration or a pooler causes: an outdated cached plan, a statement that is missing or exists
-#: already. See https://www.postgresql.org/docs/current/errcodes-appendix.html
-_MAY_PASS: Final = frozenset(
+#: SQLSTATEs that are retried even though their exception class is permanent. A migration or GRANT
+#: can fix some: undefined column, function, schema, table or object; insufficient privilege. A
+#: migration or pooler causes the rest: a stale cached plan; a missing or duplicate prepared
+#: statement. See https://www.postgresql.org/docs/current/errcodes-appendix.html
+_RETRIED_SQLSTATES: Final = frozenset(
     {"42703", "42883", "3F000", "42P01", "42704", "42501", "0A000", "26000", "42P05"}
 )
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Backoff:
-    """A delay that doubles with each failure: ``@job(backoff=Backoff(base=…, cap=…))``.
+    """Exponential backoff: ``@job(backoff=Backoff(base=…, cap=…))``.
 
-    Full jitter: the delay is random between zero and its ceiling, so that jobs that failed
-    together are not retried together. The server computes it, on its own clock.
+    The maximum delay doubles with each failure. The actual delay is random between zero and that
+    maximum (full jitter), so jobs that failed together do not retry together. The database server
+    computes it with its own clock.
 
     Attributes:
-        base: ceiling after the first failure; zero for none.
-        cap: highest ceiling, at most 36,525 days.
+        base: the maximum delay after the first failure. Zero retries immediately.
+        cap: the maximum delay after any failure, at most 36,525 days.
 
     Raises:
-        InvalidHandler: they are no durations, or ``base`` is above ``cap``.
+        InvalidHandler: a value is not a valid duration, or ``base`` is greater than ``cap``.
 
     See: sql/finish/end_attempts.sql, and
     https://aws.amazon.com/blogs/architecture/exponential-backoff-and-jitter/
@@ -98,14 +98,17 @@ class Backoff:
         for value in (self.base, self.cap):
             if not _is_delay(value):
                 raise InvalidHandler(
-                    f"Backoff: base and cap must be timedeltas of 0 to 36525 days, not {value!r}."
+                    "Invalid Backoff: base and cap must be timedeltas of 0 to 36525 days, "
+                    f"not {value!r}."
                 )
         if self.base > self.cap:
-            raise InvalidHandler(f"Backoff: base ({self.base}) is above cap ({self.cap}).")
+            raise InvalidHandler(
+                f"Invalid Backoff: base ({self.base}) must not be greater than cap ({self.cap})."
+            )
 
 
-#: Delay before the next attempt: doubling, fixed, or the result of a function of the number of the
-#: attempt that failed, from 1, and its error.
+#: The delay before a retry: exponential, fixed, or a function of the failed attempt's number
+#: (starting at 1) and its error.
 BackoffPolicy = Backoff | timedelta | Callable[[int, BaseException], timedelta]
 
 
@@ -114,14 +117,9 @@ def may_succeed(
 ) -> bool:
     """Return whether to retry a job that raised ``error``.
 
-    The job's own lists decide first, then RETRIED and DISCARDED; in either pair the class
-    nearest to that of the error. A group of exceptions may succeed when one in it may.
-    An unknown error is retried.
-
-    Args:
-        error: what the handler raised.
-        retry_on: the job's own list of retried classes.
-        discard_on: the job's own list of classes after which it is dead at once.
+    The job's ``retry_on`` and ``discard_on`` take precedence over RETRIED and DISCARDED. Within
+    each pair, the most specific class wins. An exception group is retried if any of its members
+    would be. An unlisted error is retried.
     """
     if isinstance(error, Retry):
         return True
@@ -133,7 +131,7 @@ def may_succeed(
             may_succeed(leaf, retry_on=retry_on, discard_on=discard_on)
             for leaf in error.exceptions
         )
-    if _sqlstate(error) in _MAY_PASS:
+    if _sqlstate(error) in _RETRIED_SQLSTATES:
         return True
     of_pydantic = (kind for kind in type(error).__mro__ if _path(kind) in _DISCARDED_OF_PYDANTIC)
     return _nearest(type(error), RETRIED, (*DISCARDED, *of_pydantic)) is not False
@@ -142,15 +140,10 @@ def may_succeed(
 def chosen_delay(
     policy: BackoffPolicy | None, attempt: int, error: BaseException
 ) -> timedelta | None:
-    """Return the delay of a policy that is fixed or a function; None for a doubling one.
+    """Return the delay of a fixed or callable policy, or None for exponential backoff.
 
-    A function that raises, or returns no duration, is logged and counts as no policy. A delay
-    beyond 36,525 days is cut to that, one below zero to zero.
-
-    Args:
-        policy: of the job.
-        attempt: that failed, from 1.
-        error: by which it failed.
+    If the callable raises or does not return a timedelta, this is logged and the default backoff
+    applies. The delay is clamped to between zero and 36,525 days.
     """
     if policy is None or isinstance(policy, Backoff):
         return None
@@ -159,30 +152,30 @@ def chosen_delay(
     try:
         delay = policy(attempt, error)
         if not isinstance(delay, timedelta):
-            raise TypeError(f"It returned {delay!r}, which is no timedelta.")
+            raise TypeError(f"A backoff function must return a timedelta, not {delay!r}.")
     except Exception:
-        logger.exception("The backoff %r failed; the default one is used", policy)
+        logger.exception("The backoff function %r failed; using the default backoff", policy)
         return None
     return min(max(delay, timedelta(0)), LONGEST_DURATION)
 
 
 def exceptions_of(value: Any) -> Exceptions:
-    """Return a declared exception class, or several, as a tuple."""
+    """Normalize one exception class or an iterable of them to a tuple."""
     if isinstance(value, Iterable) and not isinstance(value, (str, type)):
         return tuple(value)
     return (value,)
 
 
 def retry_problems(retry_on: Exceptions, discard_on: Exceptions, backoff: object) -> list[str]:
-    """Return the problems of a job's retry policy."""
+    """Validate a job's retry options."""
     problems = [
-        f"{option} takes classes of exceptions, not {item!r}."
+        f"{option} must contain only Exception subclasses, not {item!r}."
         for option, items in (("retry_on", retry_on), ("discard_on", discard_on))
         for item in items
         if not (isinstance(item, type) and issubclass(item, Exception))
     ]
     problems += [
-        f"{item.__qualname__} is both in retry_on and in discard_on."
+        f"{item.__qualname__} cannot be in both retry_on and discard_on."
         for item in retry_on
         if item in discard_on
     ]
@@ -210,7 +203,7 @@ def _path(kind: type) -> str:
 
 
 def _sqlstate(error: BaseException) -> str | None:
-    # Django's errors have psycopg's as their cause.
+    # Django wraps psycopg's error, which becomes the cause.
     for one in (error, error.__cause__):
         if isinstance(one, psycopg.Error):
             return one.sqlstate

@@ -1,4 +1,4 @@
-"""Tenant numbers for projects whose tenants have text or a UUID as their key."""
+"""Tenant ids for projects that identify tenants by a string or a UUID."""
 
 from __future__ import annotations
 
@@ -9,18 +9,15 @@ from ..exceptions import InvalidOption
 
 
 def tenant_number(key: str | UUID) -> int:
-    """Return the number that stands for a tenant in ``using(tenant=…)``, made of its key.
+    """Convert a key, such as a UUID or a schema name, to an id for ``using(tenant=…)``.
 
-    A hash of 63 bits: the same in every process, above zero, and with a million tenants the chance
-    that any two share one is one in ten million.
-
-    Args:
-        key: such as a UUID, or the name of a schema.
+    The id is a positive 63-bit hash that is the same in every process. With a million tenants,
+    the chance of any collision is about one in ten million.
 
     Raises:
-        InvalidOption: it is neither text nor a UUID, or empty.
+        InvalidOption: the key is empty, or is not a string or a UUID.
     """
     if not isinstance(key, str | UUID) or not str(key):
-        raise InvalidOption(f"The key of a tenant must be text or a UUID, not {key!r}.")
+        raise InvalidOption(f"A tenant key must be a non-empty string or a UUID, not {key!r}.")
     digest = sha256(str(key).encode("utf-8", "surrogatepass")).digest()
     return int.from_bytes(digest[:8]) >> 1 or 1

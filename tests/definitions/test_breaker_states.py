@@ -50,13 +50,13 @@ def breaker_state(**values):
     ],
     ids=str,
 )
-def test_what_was_seen_decides(values, state):
+def test_the_state_follows_the_outcomes(values, state):
     change = due_change(breaker_state(**values))
 
     assert (change.state if change else None) == state
 
 
-def test_the_reason_tells_what_was_seen():
+def test_the_reason_reports_the_outcomes():
     change = due_change(breaker_state(failures=3, successes=1))
 
     assert change.reason == "3 of 4 attempts failed in 60 s."

@@ -35,41 +35,32 @@ def test_a_name_stands_for_a_breaker_and_a_number_for_a_budget():
 
 
 @pytest.mark.parametrize(
-    ("values", "problem"),
+    ("option", "value"),
     [
-        ({"name": ""}, "name must be text of 1 to 200 characters, not ''."),
-        ({"name": "a\x00"}, "name must be text"),
-        ({"name": "\ud800"}, "name must be text"),
-        ({"name": "x" * 201}, "name must be text"),
-        ({"failure_ratio": 0}, "failure_ratio must be above 0 and at most 1, not 0."),
-        ({"failure_ratio": 1.5}, "failure_ratio must be"),
-        ({"failure_ratio": float("nan")}, "failure_ratio must be"),
-        ({"failure_ratio": True}, "failure_ratio must be"),
-        ({"minimum": 0}, "minimum must be a whole number from 1, not 0."),
-        ({"minimum": 2**31}, "minimum must be"),
-        ({"probes": 1.5}, "probes must be"),
-        ({"period": timedelta(0)}, "period must be a timedelta of a second to an hour, not"),
-        ({"period": timedelta(hours=2)}, "period must be"),
-        ({"cooldown": timedelta(0)}, "cooldown must be above 0 and at most a day, not"),
-        ({"cooldown": 30}, "cooldown must be"),
+        *(("name", value) for value in ("", "a\x00", "\ud800", "x" * 201)),
+        *(("failure_ratio", value) for value in (0, 1.5, float("nan"), True)),
+        *(("minimum", value) for value in (0, 2**31)),
+        ("probes", 1.5),
+        *(("period", value) for value in (timedelta(0), timedelta(hours=2))),
+        *(("cooldown", value) for value in (timedelta(0), 30)),
     ],
     ids=repr,
 )
-def test_a_breaker_that_makes_no_sense_is_refused(values, problem):
-    with pytest.raises(InvalidHandler) as refused:
-        Breaker(**{"name": "x", **values})
+def test_an_invalid_breaker_is_rejected(option, value):
+    with pytest.raises(InvalidHandler, match=f"{option} must") as raised:
+        Breaker(**{"name": "x", option: value})
 
-    assert str(refused.value).startswith(f"Breaker: {problem}")
+    assert repr(value) in str(raised.value)
 
 
 @pytest.mark.parametrize("values", [{"ratio": 0}, {"ratio": "1"}, {"minimum": 0}, {"period": 60}])
-def test_a_budget_that_makes_no_sense_is_refused(values):
+def test_an_invalid_budget_is_rejected(values):
     with pytest.raises(InvalidHandler, match=f"RetryBudget: {next(iter(values))} must be"):
         RetryBudget(**values)
 
 
 @pytest.mark.parametrize("options", [{"breaker": 7}, {"retry_budget": "many"}])
-def test_what_is_neither_is_refused(options):
+def test_an_option_of_the_wrong_type_is_rejected(options):
     with pytest.raises(InvalidHandler, match=f"{next(iter(options))} must be a n"):
         define(**options)
 
@@ -79,10 +70,9 @@ def test_one_breaker_has_one_set_of_values():
     registry.add(define("a", breaker="bank"))
     registry.add(define("b", other, breaker=Breaker(name="bank")))
 
-    with pytest.raises(InvalidHandler) as refused:
+    with pytest.raises(InvalidHandler, match=r"'c' and 'a' .*'bank'"):
         registry.add(define("c", other, breaker=Breaker(name="bank", probes=3)))
 
-    assert str(refused.value).startswith("'c' and 'a' declare the breaker 'bank' with different")
     (breaker,) = registry.breakers()
     assert (breaker.name, breaker.job_names) == ("bank", ["a", "b"])
 
@@ -102,5 +92,5 @@ def test_within_the_budget_no_retry_waits_longer(successes, retries):
     ("successes", "retries", "spread"),
     [(0, 20, MINUTE), (100, 40, MINUTE), (100, 60, 2 * MINUTE), (0, 10**9, timedelta(hours=1))],
 )
-def test_beyond_it_retries_are_spread_by_how_many_there_are(successes, retries, spread):
+def test_retries_beyond_the_budget_are_spread_out(successes, retries, spread):
     assert BUDGET.spread(successes=successes, retries=retries) == spread

@@ -1,6 +1,6 @@
-"""What croniter makes of an expression on a calendar without zones, against a plain reading.
+"""Compare croniter, on naive datetimes, with a simple reference implementation.
 
-It is a library of others, of which every supported release should read expressions alike.
+croniter is a third-party library, and all supported versions must interpret expressions alike.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ def fields(low: int, high: int) -> st.SearchStrategy[str]:
     lists = st.lists(single, min_size=1, max_size=3).map(",".join)
     return st.one_of(
         st.just("*"),
-        # A field that amounts to a star without being one is read now so, now so.
+        # Versions disagree about a field that matches every value but is not written as a star.
         lists.filter(lambda text: len(values(text, low, high)) <= high - low),
         st.integers(2, 9).map(lambda step: f"*/{step}"),
     )
@@ -66,13 +66,13 @@ EXPRESSIONS = st.tuples(
     expression=EXPRESSIONS,
     start=st.datetimes(datetime(2024, 2, 1), datetime(2028, 1, 1)),
 )
-def test_no_minute_that_matches_is_left_out_and_no_other_is_due(expression, start):
+def test_exactly_the_matching_minutes_are_due(expression, start):
     start = start.replace(tzinfo=UTC)
 
     slot = next_slot(expression, "UTC", after=start)
 
     assert matches(expression, slot), slot
-    # What lies between, up to a day: a longer way is as good as the same test again.
+    # Check the minutes in between, up to a day. Going further would only repeat the test.
     minute = start.replace(second=0, microsecond=0) + MINUTE
     while minute < min(slot, start + timedelta(days=1)):
         assert not matches(expression, minute), minute

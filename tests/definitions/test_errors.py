@@ -95,7 +95,7 @@ def test_text_at_the_limit_is_not_cut():
 
 
 @pytest.mark.django_db
-def test_what_is_kept_goes_into_a_column():
+def test_the_stored_text_fits_a_column():
     from django.db import connection
 
     text = message_of(ValueError("\x00\ud800\udfff\U0010ffff" * 5000))
@@ -105,7 +105,7 @@ def test_what_is_kept_goes_into_a_column():
         assert cursor.fetchone() == (text,)
 
 
-def test_a_traceback_tells_the_frames_and_the_causes():
+def test_a_traceback_shows_frames_and_causes():
     text = traceback_of(caught(chain))
 
     assert text.startswith("Traceback (most recent call last):\n")
@@ -114,7 +114,7 @@ def test_a_traceback_tells_the_frames_and_the_causes():
     assert text.endswith("ValueError: second\n")
 
 
-def test_a_traceback_does_not_tell_local_variables():
+def test_a_traceback_omits_local_variables():
     def handler():
         password = "secret-value"
         raise ValueError(len(password))
@@ -148,7 +148,7 @@ def test_a_traceback_is_cut_in_the_middle():
     assert text.startswith("Traceback")
 
 
-def test_a_circle_of_causes_ends():
+def test_a_cycle_of_causes_terminates():
     error = ValueError("a")
     error.__cause__ = KeyError("b")
     error.__cause__.__cause__ = error
@@ -198,7 +198,7 @@ def test_a_fingerprint_survives_another_folder():
     assert fingerprint_of(caught(compiled(source))) == fingerprint_of(caught(elsewhere["handler"]))
 
 
-def test_a_fingerprint_tells_classes_and_places_apart():
+def test_a_fingerprint_distinguishes_classes_and_locations():
     first = compiled("def handler():\n    raise ValueError\n")
     second = compiled("def handler():\n    raise KeyError\n")
     third = compiled("def other():\n    raise ValueError\ndef handler():\n    other()\n")

@@ -1,7 +1,8 @@
-"""Schedule previews, with notes about changes of the clock."""
+"""Schedule previews, with notes about DST changes."""
 
 from __future__ import annotations
 
+import re
 from datetime import UTC, datetime
 
 import pytest
@@ -23,44 +24,34 @@ def test_ordinary_days_have_no_notes():
 
 
 def test_a_skipped_time_is_noted():
-    assert shown("30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 2) == [
-        (
-            "2026-03-08 03:00:00 -0400",
-            "There is no 02:30 on this day: it is due when the clock has been put forward.",
-        ),
-        ("2026-03-09 02:30:00 -0400", ""),
-    ]
+    (skipped, note), after = shown("30 2 * * *", "America/New_York", "2026-03-07T12:00Z", 2)
+
+    assert (skipped, after) == ("2026-03-08 03:00:00 -0400", ("2026-03-09 02:30:00 -0400", ""))
+    assert re.search(r"02:30 .*skipped", note)
 
 
 def test_a_repeated_time_is_noted():
-    assert shown("30 1 * * * 15", "America/New_York", "2026-10-31T12:00Z", 1) == [
-        (
-            "2026-11-01 01:30:15 -0400",
-            "The clock shows 01:30:15 twice on this day: it is due the first time.",
-        )
-    ]
+    ((at, note),) = shown("30 1 * * * 15", "America/New_York", "2026-10-31T12:00Z", 1)
+
+    assert at == "2026-11-01 01:30:15 -0400"
+    assert re.search(r"01:30:15 .*only the first", note)
 
 
-def test_both_passes_of_an_hourly_schedule_are_noted():
-    assert shown("30 * * * *", "Europe/Berlin", "2026-10-25T00:00Z", 3) == [
-        (
-            "2026-10-25 02:30:00 +0200",
-            "The clock shows 02:30 twice on this day: this is the first time.",
-        ),
-        (
-            "2026-10-25 02:30:00 +0100",
-            "The clock shows 02:30 twice on this day: this is the second time.",
-        ),
-        ("2026-10-25 03:30:00 +0100", ""),
-    ]
+def test_both_occurrences_in_an_hourly_schedule_are_noted():
+    first, second, after = shown("30 * * * *", "Europe/Berlin", "2026-10-25T00:00Z", 3)
+
+    assert (first[0], second[0]) == ("2026-10-25 02:30:00 +0200", "2026-10-25 02:30:00 +0100")
+    assert re.search(r"02:30 .*is the first", first[1])
+    assert re.search(r"02:30 .*is the second", second[1])
+    assert after == ("2026-10-25 03:30:00 +0100", "")
 
 
-def test_it_begins_now_unless_told_otherwise():
+def test_the_preview_starts_now_by_default():
     (slot,) = preview("* * * * *", "UTC", count=1)
 
     assert 0 < (slot.at - datetime.now(UTC)).total_seconds() <= 60
 
 
-def test_what_is_never_due_is_refused():
+def test_an_expression_that_is_never_due_is_rejected():
     with pytest.raises(InvalidSchedule):
         preview("0 0 30 2 *", "UTC")

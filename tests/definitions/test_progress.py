@@ -50,7 +50,7 @@ def test_the_message_is_truncated():
 
 @pytest.mark.parametrize("value", ["3", None, True, 3 + 0j])
 def test_progress_is_a_number(value):
-    with pytest.raises(TypeError, match="number"):
+    with pytest.raises(TypeError, match="int or float"):
         context().progress(value)
 
 

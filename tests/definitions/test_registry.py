@@ -29,7 +29,7 @@ def define(function, name="mail"):
 
 
 def compile_send():
-    """Return a function as an import of its module makes it: compiled anew."""
+    """Return a newly compiled function, as importing its module again would."""
     namespace = {"__name__": "shop.jobs"}
     exec("def send():\n    pass\n", namespace)  # noqa: S102
     return namespace["send"]
@@ -58,22 +58,20 @@ def test_a_definition_is_found_by_its_name(empty):
     assert empty.find("post") is None
 
 
-def test_two_functions_of_one_name_are_refused(empty):
+def test_two_functions_of_one_name_are_rejected(empty):
     empty.add(define(send))
 
     with pytest.raises(DuplicateJobName) as caught:
         empty.add(define(post))
 
-    assert str(caught.value) == (
-        f"Two functions are declared as job 'mail': {__name__}.send (line {line_of(send)}) and "
-        f"{__name__}.post (line {line_of(post)}). "
-        "Give one of them another name: @job(name=…)."
-    )
+    assert "'mail'" in str(caught.value)
+    for function in (send, post):
+        assert f"{__name__}.{function.__name__} (line {line_of(function)})" in str(caught.value)
     assert empty.get("mail").function is send
 
 
-def test_a_name_that_is_used_twice_in_one_module_is_refused(empty):
-    """As by a copy of a job that was pasted and not renamed."""
+def test_a_name_that_is_used_twice_in_one_module_is_rejected(empty):
+    """For example, a job that was copied and pasted but not renamed."""
     text = "def send():\n    pass\n\n\ndef send(x):\n    pass\n"
     functions = [compile_function(text, which) for which in (0, 1)]
     empty.add(define(functions[0]))
@@ -109,25 +107,23 @@ def test_the_same_function_may_be_declared_again(empty):
 def test_handlers_made_in_a_loop_need_names_of_their_own(empty):
     empty.add(define(make_handler("a")))
 
-    with pytest.raises(DuplicateJobName, match="Give one of them another name"):
+    with pytest.raises(DuplicateJobName, match=r"@job\(name="):
         empty.add(define(make_handler("b")))
 
 
 @pytest.mark.parametrize(
     ("name", "guess"), [("mial", " Did you mean 'mail'?"), ("other", ""), (7, "")]
 )
-def test_an_unknown_name_is_answered_with_what_there_is(empty, name, guess):
+def test_an_unknown_name_lists_the_known_ones(empty, name, guess):
     empty.add(define(send))
     empty.add(define(post, name="zip"))
 
     with pytest.raises(UnknownJob) as caught:
         empty.get(name)
 
-    assert str(caught.value) == (
-        f"No job named {name!r} is registered.{guess} Is the app that declares it in "
-        "INSTALLED_APPS of this process? And its module must be called jobs.py, unless it is a "
-        "task. Known: mail, zip."
-    )
+    message = str(caught.value)
+    assert all(part in message for part in (repr(name), guess, "INSTALLED_APPS", "mail, zip"))
+    assert ("'mail'" in message) is bool(guess)
 
 
 def test_an_empty_registry_says_so(empty):

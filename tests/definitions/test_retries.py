@@ -32,11 +32,11 @@ class Order(pydantic.BaseModel):
 
 
 class OrderLost(ValueError):
-    """Of a project."""
+    """An exception defined by a project."""
 
 
 class SlowValidation(django.core.exceptions.ValidationError, TimeoutError):
-    """Both; the first base is the nearer one."""
+    """Has both bases; the first one takes precedence."""
 
 
 def pydantic_error():
@@ -69,11 +69,11 @@ def database_error(kind, cause, message="no"):
     ],
     ids=lambda error: f"{type(error).__module__}.{error!r}",
 )
-def test_what_says_the_same_again_is_not_retried(error):
+def test_a_permanent_error_is_not_retried(error):
     assert not may_succeed(error)
 
 
-def test_an_error_of_pydantic_is_not_retried():
+def test_a_pydantic_error_is_not_retried():
     assert not may_succeed(pydantic_error())
 
 
@@ -97,7 +97,7 @@ def test_an_error_of_pydantic_is_not_retried():
     ],
     ids=lambda error: f"{type(error).__module__}.{error!r}",
 )
-def test_what_passes_and_what_is_unknown_is_retried(error):
+def test_transient_and_unknown_errors_are_retried(error):
     assert may_succeed(error)
 
 
@@ -113,12 +113,12 @@ def test_what_passes_and_what_is_unknown_is_retried(error):
         psycopg.errors.FeatureNotSupported,
     ],
 )
-def test_what_a_migration_or_a_pooler_puts_right_is_retried(cause):
+def test_errors_caused_by_a_migration_or_pooler_are_retried(cause):
     assert may_succeed(cause("no"))
     assert may_succeed(database_error(django.db.ProgrammingError, cause))
 
 
-def test_a_job_decides_before_the_defaults():
+def test_job_options_override_the_defaults():
     validation = django.core.exceptions.ValidationError("no")
 
     assert may_succeed(validation, retry_on=(Exception,))
@@ -147,7 +147,7 @@ def test_a_group_is_judged_by_its_own_class_first():
 # Delays
 
 
-def test_a_doubling_delay_is_left_to_the_server():
+def test_exponential_backoff_is_computed_by_the_server():
     assert chosen_delay(Backoff(base=SECOND, cap=SECOND), 1, ValueError()) is None
     assert chosen_delay(None, 1, ValueError()) is None
 
@@ -172,14 +172,14 @@ def test_what_a_function_returns_is_bounded(returned, delay):
 
 
 @pytest.mark.parametrize("returned", [None, 5, "soon"])
-def test_a_function_that_returns_no_duration_counts_as_none(returned, caplog):
+def test_a_function_that_returns_no_timedelta_uses_the_default(returned, caplog):
     with caplog.at_level(logging.ERROR):
         assert chosen_delay(lambda attempt, error: returned, 1, ValueError()) is None
 
-    assert "which is no timedelta" in caplog.text
+    assert f"timedelta, not {returned!r}" in caplog.text
 
 
-def test_a_function_that_raises_counts_as_none(caplog):
+def test_a_function_that_raises_uses_the_default(caplog):
     def backoff(attempt, error):
         return SECOND * 2**attempt
 
@@ -210,38 +210,31 @@ def test_one_class_or_several_may_be_named():
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"retry_on": "OSError"}, "retry_on takes classes of exceptions, not 'OSError'."),
-        ({"discard_on": [int]}, "discard_on takes classes of exceptions, not <class 'int'>."),
-        ({"retry_on": OSError("no")}, "retry_on takes classes of exceptions, not OSError('no')."),
-        ({"retry_on": [KeyboardInterrupt]}, "retry_on takes classes of exceptions"),
-        (
-            {"retry_on": OSError, "discard_on": OSError},
-            "OSError is both in retry_on and in discard_on.",
-        ),
-        ({"backoff": 5}, "backoff must be a Backoff, a timedelta of 0 to 36525 days, or a func"),
-        ({"backoff": -SECOND}, "backoff must be a Backoff"),
-        ({"backoff": timedelta.max}, "backoff must be a Backoff"),
+        ({"retry_on": "OSError"}, "retry_on .*'OSError'"),
+        ({"discard_on": [int]}, "discard_on .*<class 'int'>"),
+        ({"retry_on": OSError("no")}, r"retry_on .*OSError\('no'\)"),
+        ({"retry_on": [KeyboardInterrupt]}, "retry_on .*KeyboardInterrupt"),
+        ({"retry_on": OSError, "discard_on": OSError}, "OSError .*retry_on .*discard_on"),
+        ({"backoff": 5}, "backoff .*not 5"),
+        ({"backoff": -SECOND}, "backoff .*days=-1"),
+        ({"backoff": timedelta.max}, "backoff .*36525"),
     ],
     ids=repr,
 )
-def test_an_option_that_makes_no_sense_is_refused(options, problem):
-    with pytest.raises(InvalidHandler) as refused:
+def test_an_invalid_option_is_rejected(options, problem):
+    with pytest.raises(InvalidHandler, match=f"'x': {problem}"):
         define(**options)
-
-    assert str(refused.value).startswith(f"'x': {problem}")
 
 
 @pytest.mark.parametrize(
     ("base", "cap", "problem"),
     [
-        (5, SECOND, "base and cap must be timedeltas of 0 to 36525 days, not 5."),
-        (SECOND, timedelta.max, "base and cap must be timedeltas"),
-        (-SECOND, SECOND, "base and cap must be timedeltas"),
-        (2 * SECOND, SECOND, "base (0:00:02) is above cap (0:00:01)."),
+        (5, SECOND, "not 5"),
+        (SECOND, timedelta.max, "days=999999999"),
+        (-SECOND, SECOND, "days=-1"),
+        (2 * SECOND, SECOND, "0:00:02.*cap.*0:00:01"),
     ],
 )
-def test_a_backoff_that_makes_no_sense_is_refused(base, cap, problem):
-    with pytest.raises(InvalidHandler) as refused:
+def test_an_invalid_backoff_is_rejected(base, cap, problem):
+    with pytest.raises(InvalidHandler, match=f"Backoff: base .*{problem}"):
         Backoff(base=base, cap=cap)
-
-    assert str(refused.value).startswith(f"Backoff: {problem}")

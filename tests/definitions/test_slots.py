@@ -21,7 +21,7 @@ def slot_of(meta):
     return JobContext(id=1, name="n", _meta=meta).slot
 
 
-def test_a_job_of_no_schedule_has_no_slot():
+def test_an_unscheduled_job_has_no_scheduled_time():
     assert slot_of(None) is None
     assert slot_of('{"tags": ["schedule of the day"]}') is None
 
@@ -32,13 +32,13 @@ def test_a_job_knows_its_schedule_and_its_slot():
     assert slot_of(firing.meta) == ScheduledSlot(schedule="daily", at=HOURS[3])
 
 
-def test_a_run_by_hand_has_no_instant():
+def test_a_manual_run_has_no_scheduled_time():
     firing = firing_of(1, "daily", None, None, DEFAULTS)
 
     assert slot_of(firing.meta) == ScheduledSlot(schedule="daily", at=None)
 
 
-def test_a_collapsed_job_knows_the_slots_that_it_stands_for():
+def test_a_collapsed_job_lists_the_missed_times():
     missed = Missed(tuple(HOURS[:2]), is_all=False)
     firing = firing_of(1, "daily", HOURS[3], None, DEFAULTS, missed=missed)
 

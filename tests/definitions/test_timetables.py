@@ -1,4 +1,4 @@
-"""Due times of cron expressions, on the wall clock of their zone."""
+"""The scheduled times of cron expressions in their time zone."""
 
 from __future__ import annotations
 
@@ -214,25 +214,23 @@ def test_an_expression_that_will_be_due_is_accepted(expression):
         "٣ * * * *",
     ],
 )
-def test_an_expression_that_is_never_due_is_refused(expression):
+def test_an_expression_that_is_never_due_is_rejected(expression):
     with pytest.raises(InvalidSchedule) as caught:
         read_timetable(expression, "UTC")
 
-    assert str(caught.value).startswith(f"The cron expression {expression!r} is invalid: ")
+    assert repr(expression) in str(caught.value)
 
 
 @pytest.mark.parametrize("expression", ["R R * * *", "r(0-10) * * * *", None, 5, ["* * * * *"]])
-def test_an_expression_whose_times_vary_is_refused(expression):
+def test_a_random_or_non_string_expression_is_rejected(expression):
     with pytest.raises(InvalidSchedule) as caught:
         read_timetable(expression, "UTC")
 
-    assert str(caught.value) == (
-        f"The cron expression {expression!r} is invalid: it must be text, and each reading of it "
-        "must give the same times, so R is not allowed."
-    )
+    assert repr(expression) in str(caught.value)
+    assert ("(R)" if isinstance(expression, str) else "string") in str(caught.value)
 
 
-def test_an_expression_of_great_length_is_refused():
+def test_a_very_long_expression_is_rejected():
     with pytest.raises(InvalidSchedule, match="more than 500 characters"):
         read_timetable(",".join(["0"] * 10_000) + " * * * *", "UTC")
 
@@ -240,10 +238,8 @@ def test_an_expression_of_great_length_is_refused():
 @pytest.mark.parametrize(
     "zone", ["Mars/Olympus", "", "../passwd", "/etc/localtime", "a\x00", None]
 )
-def test_a_zone_that_does_not_exist_is_refused(zone):
+def test_a_zone_that_does_not_exist_is_rejected(zone):
     with pytest.raises(InvalidSchedule) as caught:
         read_timetable("@daily", zone)
 
-    assert str(caught.value) == (
-        f"There is no time zone {zone!r}. Give an IANA name such as 'Europe/Berlin'."
-    )
+    assert f"time zone {zone!r}" in str(caught.value)

@@ -48,7 +48,7 @@ def test_a_value_comes_back_from_its_text(value):
         ("1", dict),
     ],
 )
-def test_a_text_of_another_type_is_refused(text, kind):
+def test_a_text_of_another_type_is_rejected(text, kind):
     with pytest.raises(ValueError, match=re.escape(text)):
         value_of(text, kind)
 

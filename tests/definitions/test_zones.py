@@ -1,7 +1,7 @@
-"""The rule for changed clocks, in every zone there is.
+"""The DST rule, in every time zone.
 
-The oracle knows neither croniter nor ``definitions.clocks``: it goes through the instants around
-each change minute by minute, looks at the clock, and applies the rule as the documentation has it.
+The oracle uses neither croniter nor our DST code. It steps through the minutes around each change,
+reads the local time, and applies the documented rule.
 """
 
 from __future__ import annotations

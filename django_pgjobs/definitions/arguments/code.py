@@ -1,4 +1,4 @@
-"""A job as code: the statement that enqueues one like it, to paste into a shell."""
+"""Generate Python code that enqueues a copy of a job, for pasting into a shell."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from uuid import UUID
 
 from ..definition import JobDefinition
 
-#: Longest call on a single line.
+#: Longer calls are split over several lines.
 _WIDTH: Final = 80
 
 _IMPORTS: Final = {
@@ -25,14 +25,7 @@ _IMPORTS: Final = {
 def code_of(
     name: str, definition: JobDefinition | None, arguments: Mapping[str, Any], *, tenant: int
 ) -> str:
-    """Return Python code that enqueues a job.
-
-    Args:
-        name: of the job.
-        definition: of that name; None if this process has none.
-        arguments: by name.
-        tenant: 0 for none.
-    """
+    """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
     imports = _imports_of(list(arguments.values()))
     options = {"tenant": tenant} if tenant else {}
     if definition is None or not _is_importable(definition):

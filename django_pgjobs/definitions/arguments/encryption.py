@@ -1,10 +1,10 @@
-"""Encryption at rest: Fernet tokens take the places of arguments in a job's payload.
+"""Encryption at rest: Fernet tokens replace arguments in a job's payload.
 
-An encrypted argument is stored as ``{"$encrypted": ["5f1c09ab", "gAAAA…"]}``: which key, and the
-token. Fernet does not know what a token is for, so that one copied into another job would be
-decrypted there. Hence tenant, job and argument are encrypted with the value, and compared.
+An encrypted argument is stored as ``{"$encrypted": ["5f1c09ab", "gAAAA…"]}``: the key id and the
+token. Fernet has no associated data, so a token copied into another job would decrypt there. To
+prevent that, the tenant, job name and argument name are encrypted with the value and verified.
 
-The keys are ``PGJOBS["ENCRYPTION_KEYS"]``: the first encrypts, each of them decrypts.
+The first key in ``PGJOBS["ENCRYPTION_KEYS"]`` encrypts. All of them can decrypt.
 """
 
 from __future__ import annotations
@@ -28,33 +28,29 @@ from .payloads import decode_payload, decode_stored, encode
 if TYPE_CHECKING:
     from cryptography.fernet import Fernet
 
+    from ...models import CronSchedule
+    from ...models.jobs import BaseJob
+
+    PayloadRow = BaseJob | CronSchedule
+
 _ENCRYPTED: Final = "$encrypted"
 
-#: In the text of every payload with an encrypted argument, and hardly in another.
+#: Occurs in every payload with an encrypted argument, and rarely in any other.
 MARK: Final = f'"{_ENCRYPTED}"'
 
-#: Pattern of a key's id and a token, as PostgreSQL prints them.
+#: Matches a key id and a token as PostgreSQL prints them.
 CIPHERTEXT: Final = '"[0-9a-f]{8}", "gAAAA[^"]*"'
 
 
 def encrypt_arguments(
     arguments: Mapping[str, Any], names: Iterable[str], *, job_name: str, tenant_id: int
 ) -> dict[str, Any]:
-    """Return encoded arguments, some of them encrypted with the first key.
-
-    Args:
-        arguments: by name, as ``payloads.encode_payload`` encodes them.
-        names: of those to encrypt.
-        job_name: of the job that they are for.
-        tenant_id: likewise.
-
-    Raises:
-        ImproperlyConfigured: there is no key.
-    """
+    """Return the encoded arguments with those in ``names`` encrypted with the first key."""
     keys = _fernets(get_settings().encryption_keys)
     if not keys:
         raise ImproperlyConfigured(
-            f"{job_name} encrypts its arguments, and PGJOBS['ENCRYPTION_KEYS'] has no key."
+            f"{job_name} encrypts its arguments, but PGJOBS['ENCRYPTION_KEYS'] is empty. "
+            "Generate a key with manage.py pgjobs_encrypt --new-key."
         )
     key_id, fernet = next(iter(keys.items()))
     encrypted = {
@@ -75,14 +71,14 @@ def encrypt_arguments(
 def decrypt_arguments(
     arguments: Mapping[str, Any], *, job_name: str, tenant_id: int
 ) -> dict[str, Any]:
-    """Return encoded arguments, with those decrypted that are encrypted.
+    """Return the encoded arguments with the encrypted ones decrypted.
 
     Raises:
         EncryptionKeyMissing: this process does not have the key.
-        UndecodablePayload: one was changed, or written for another job.
+        UndecodablePayload: an argument was modified, or was encrypted for another job.
     """
     if not isinstance(arguments, Mapping):
-        # Nothing of ours has written it.
+        # A malformed payload, which the decoder reports.
         return arguments
     return {
         name: _decrypt(value, name, job_name, tenant_id) if _is_encrypted(value) else value
@@ -91,11 +87,11 @@ def decrypt_arguments(
 
 
 def read_arguments(payload: str, *, job_name: str, tenant_id: int) -> dict[str, Any]:
-    """Return the arguments of a job's payload and of its files, decrypted and decoded.
+    """Return the arguments of a JSON payload: loaded from files, decrypted and decoded.
 
     Raises:
-        EncryptionKeyMissing, UndecodablePayload: as ``decrypt_arguments``, or it is no payload.
-        StorageUnavailable: a file cannot be read now.
+        EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments`` and ``decode_payload``.
+        StorageUnavailable: a file cannot be read right now.
     """
     if MARK in payload or FILE_MARK in payload:
         arguments = read_files(json.loads(payload))
@@ -103,16 +99,8 @@ def read_arguments(payload: str, *, job_name: str, tenant_id: int) -> dict[str, 
     return decode_payload(payload)
 
 
-def stored_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
-    """Return the arguments of a job or a schedule as the ORM has read it, decrypted and decoded.
-
-    Args:
-        row: the job or the schedule.
-        with_files: False to leave out those that are in the storage.
-
-    Raises:
-        EncryptionKeyMissing, StorageUnavailable, UndecodablePayload: as for ``read_arguments``.
-    """
+def stored_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, Any]:
+    """Like ``read_arguments``, for a model instance. ``with_files=False`` omits stored files."""
     payload = row.payload
     if with_files:
         payload = read_files(payload)
@@ -123,16 +111,15 @@ def stored_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
     )
     if not isinstance(arguments, dict):
         raise UndecodablePayload(
-            f"The payload is a {type(arguments).__name__}, not an object of arguments."
+            f"The payload must be a JSON object, not a {type(arguments).__name__}."
         )
     return arguments
 
 
-def upcast_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
-    """Return ``stored_arguments`` in this code's version, as a copy of them is marked.
+def upcast_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, Any]:
+    """Return ``stored_arguments`` in the current payload version, which a copy of the job gets.
 
-    Raises:
-        EncryptionKeyMissing, StorageUnavailable, UndecodablePayload: as there, or upcast fails.
+    Also raises UndecodablePayload if the stored version is newer, or if ``upcast`` fails.
     """
     arguments = stored_arguments(row, with_files=with_files)
     definition = registry.load(row.job_name)
@@ -140,15 +127,17 @@ def upcast_arguments(row: Any, *, with_files: bool = True) -> dict[str, Any]:
         return arguments
     stored = f"The arguments of {row.job_name} have version {row.payload_version}"
     if row.payload_version > definition.payload_version:
-        raise UndecodablePayload(f"{stored}, and this process knows {definition.payload_version}.")
+        raise UndecodablePayload(
+            f"{stored}, but this process supports only up to {definition.payload_version}."
+        )
     try:
         return definition.upcasted(arguments, row.payload_version)
     except Exception as error:
-        raise UndecodablePayload(f"{stored}, and upcast raises {type(error).__name__}.") from error
+        raise UndecodablePayload(f"{stored}, and upcast raised {type(error).__name__}.") from error
 
 
 def needs_new_key(arguments: Mapping[str, Any]) -> bool:
-    """Return whether an argument is encrypted with another key than the first."""
+    """Return whether any argument is encrypted with a key other than the first."""
     first = next(iter(_fernets(get_settings().encryption_keys)), None)
     stored = [value[_ENCRYPTED] for value in arguments.values() if _is_encrypted(value)]
     return any(_parts(one)[0] != first for one in stored)
@@ -161,27 +150,30 @@ def encrypted_names(arguments: Mapping[str, Any]) -> set[str]:
 
 def new_key() -> str:
     """Return a random key for ``PGJOBS["ENCRYPTION_KEYS"]``."""
-    # 32 bytes, as Fernet asks for. Made without the extra, which may not be installed yet.
+    # Not Fernet.generate_key(), because cryptography may not be installed yet.
     return urlsafe_b64encode(os.urandom(32)).decode()
 
 
 def key_problem(keys: Iterable[str]) -> str | None:
-    """Return what is wrong with ``PGJOBS["ENCRYPTION_KEYS"]``; None if nothing."""
+    """Validate ``PGJOBS["ENCRYPTION_KEYS"]``. Return an error message, or None."""
     try:
         _fernets(tuple(keys))
     except ImportError:
-        return "it needs the package cryptography: install django-pgjobs[crypto]."
+        return "encryption requires the cryptography package. Install django-pgjobs[crypto]."
     except ValueError:
-        return "a key is 32 random bytes in base64, as manage.py pgjobs_encrypt --new-key prints."
+        return (
+            "each key must be 32 random bytes in base64. Generate one with "
+            "manage.py pgjobs_encrypt --new-key."
+        )
     return None
 
 
 @cache
 def _fernets(keys: tuple[str, ...]) -> dict[str, Fernet]:
-    """Return what encrypts and decrypts with each key, by the key's id."""
+    """Return a Fernet for each key, by key id."""
     if not keys:
         return {}
-    # An extra, which only those have who encrypt.
+    # An optional dependency.
     from cryptography.fernet import Fernet  # noqa: PLC0415
 
     return {sha256(key.encode()).hexdigest()[:8]: Fernet(key) for key in keys}
@@ -196,8 +188,8 @@ def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
     fernet = _fernets(get_settings().encryption_keys).get(key_id)
     if fernet is None:
         raise EncryptionKeyMissing(
-            f"The argument {name!r} of {job_name} is encrypted, and PGJOBS['ENCRYPTION_KEYS'] of "
-            f"this process has no key with the id {key_id!r}."
+            f"The argument {name!r} of {job_name} is encrypted with key id {key_id!r}, which is "
+            "not in this process's PGJOBS['ENCRYPTION_KEYS']."
         )
     from cryptography.fernet import InvalidToken  # noqa: PLC0415
 
@@ -205,12 +197,12 @@ def _decrypt(value: Any, name: str, job_name: str, tenant_id: int) -> Any:
         tenant, owner, argument, plain = json.loads(fernet.decrypt(token))
     except InvalidToken:
         raise UndecodablePayload(
-            f"The argument {name!r} of {job_name} cannot be decrypted: it was changed."
+            f"The argument {name!r} of {job_name} cannot be decrypted because it was changed."
         ) from None
     if (tenant, argument) != (tenant_id, name) or not _is_for(owner, job_name):
         raise UndecodablePayload(
-            f"The argument {name!r} of {job_name} was encrypted for the argument {argument!r} of "
-            f"{owner} and tenant {tenant}, and is not decrypted here."
+            f"The argument {name!r} of {job_name} cannot be used: it was encrypted for the "
+            f"argument {argument!r} of {owner} and tenant {tenant}."
         )
     return plain
 
@@ -220,11 +212,11 @@ def _parts(stored: Any) -> tuple[str, str]:
     match stored:
         case [str(key_id), str(token)]:
             return key_id, token
-    raise UndecodablePayload("An encrypted argument is stored as the id of its key and a token.")
+    raise UndecodablePayload("An encrypted argument is malformed: expected a key id and a token.")
 
 
 def _is_for(owner: str, job_name: str) -> bool:
-    """Return whether a job may read what was encrypted for ``owner``, as its on_failure may."""
+    """Return whether a job may read ``owner``'s arguments: it is ``owner`` or its on_failure."""
     while owner != job_name:
         definition = registry.find(owner)
         if definition is None or definition.on_failure is None:

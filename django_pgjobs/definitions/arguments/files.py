@@ -1,11 +1,11 @@
-"""Claim check: large arguments are files in a Django storage, and the payload refers to them.
+"""Large arguments, stored as files in a Django storage (the claim check pattern).
 
-Such an argument is stored as ``{"$file": ["pgjobs/2026-12-01/9f3c….json", 812345, "5e88…"]}``: the
-file's name, its bytes and its SHA-256. The file has what the payload would have had, so what is
-encrypted there is encrypted here.
+The payload holds a reference such as ``{"$file": ["pgjobs/2026-12-01/9f3c….json", 812345,
+"5e88…"]}``: the file's name, size and SHA-256. The file contains exactly what the payload would
+have contained, so an encrypted argument stays encrypted.
 
-A file is written before its job and never changed. It belongs to no row and no database: whatever
-copies a payload copies the reference, and administration/sweeping.py deletes what no job needs.
+A file is written before its job and never modified. No row or database owns it: copying a payload
+copies the reference, and ``pgjobs_sweep`` deletes the files that no job needs.
 """
 
 from __future__ import annotations
@@ -29,15 +29,15 @@ from .payloads import encode
 
 _FILE: Final = "$file"
 
-#: In the text of every payload that refers to a file, and hardly in another.
+#: Occurs in every payload that refers to a file, and rarely in any other.
 FILE_MARK: Final = f'"{_FILE}"'
 
 _FOLDER: Final = "pgjobs"
 
-#: No other file of the storage is read or deleted, whatever somebody writes into a payload.
+#: Only files with such names are read or deleted, so a forged payload cannot reach other files.
 _NAME: Final = re.compile(rf"{_FOLDER}/\d{{4}}-\d\d-\d\d/[0-9a-f]{{32}}\.json")
 
-#: No reference takes more bytes in a payload.
+#: Upper bound on the size of a reference in a payload.
 _REFERENCE_BYTES: Final = 150
 
 
@@ -50,10 +50,10 @@ class PayloadFile(NamedTuple):
 
 
 def offload(payload: str, definition: JobDefinition) -> str:
-    """Return a payload that fits into a row: its largest arguments are written to files.
+    """Move the largest arguments to files until the payload fits in a row.
 
     Raises:
-        PayloadTooLarge: what has to stay in the row is too large. No file was written.
+        PayloadTooLarge: the part that must stay in the row is too large. No file was written.
         StorageUnavailable: a file could not be written.
     """
     size, limit = len(payload.encode()), get_settings().max_payload_bytes
@@ -69,9 +69,9 @@ def offload(payload: str, definition: JobDefinition) -> str:
             size -= savings[name]
     if size > limit:
         raise PayloadTooLarge(
-            f"The arguments of {definition.name} that cannot go to the storage take {size} bytes, "
-            f"more than the {limit} that PGJOBS['MAX_PAYLOAD_BYTES'] allows. Shorten those that "
-            "its limits and its circuit breaker look at, and pass many small ones as one.",
+            f"The arguments of {definition.name} that cannot be moved to the storage take {size} "
+            f"bytes, more than the {limit} that PGJOBS['MAX_PAYLOAD_BYTES'] allows. Shorten the "
+            "arguments used by its limits and breaker, or combine many small arguments into one.",
             size=size,
             limit=limit,
         )
@@ -79,30 +79,26 @@ def offload(payload: str, definition: JobDefinition) -> str:
 
 
 def write_files(arguments: Mapping[str, Any], names: Iterable[str]) -> dict[str, Any]:
-    """Return encoded arguments, with references to new files in the places of some.
-
-    Raises:
-        StorageUnavailable: a file could not be written.
-    """
+    """Write the named arguments to new files, and replace them with references."""
     return {**arguments, **{name: {_FILE: list(_write(arguments[name]))} for name in names}}
 
 
 def read_files(arguments: Any) -> Any:
-    """Return encoded arguments, with the contents of files in the places of their references.
+    """Replace the file references in encoded arguments with the files' contents.
 
     Raises:
-        StorageUnavailable: a file cannot be read now.
-        UndecodablePayload: one is gone, or was changed.
+        StorageUnavailable: a file cannot be read right now.
+        UndecodablePayload: a file was deleted or changed.
     """
     contents = {name: _read(file, name) for name, file in files_of(arguments).items()}
     return {**arguments, **contents} if contents else arguments
 
 
 def files_of(arguments: Any) -> dict[str, PayloadFile]:
-    """Return the files that encoded arguments refer to, by the name of the argument."""
+    """Return the files that encoded arguments refer to, by argument name."""
     files = {}
     for argument, value in arguments.items() if isinstance(arguments, Mapping) else ():
-        # With a second key it is a dict of the caller's: see payloads.py.
+        # A dict with more keys is the caller's own data: see payloads.py.
         match value.get(_FILE) if isinstance(value, dict) and len(value) == 1 else None:
             case [str(name), int(size), str(digest)] if _NAME.fullmatch(name):
                 files[argument] = PayloadFile(name, size, digest)
@@ -110,11 +106,7 @@ def files_of(arguments: Any) -> dict[str, PayloadFile]:
 
 
 def list_files(*, before: date) -> set[str]:
-    """Return the names of the files that were written before a day of UTC.
-
-    Raises:
-        StorageUnavailable: they cannot be listed.
-    """
+    """Return the names of the files that were written before a UTC date."""
     with _storage("list its files") as storage:
         folders = [f"{_FOLDER}/{day}" for day in _days(storage) if day < before.isoformat()]
         names = [f"{folder}/{file}" for folder in folders for file in storage.listdir(folder)[1]]
@@ -122,18 +114,14 @@ def list_files(*, before: date) -> set[str]:
 
 
 def delete_files(names: Iterable[str]) -> None:
-    """Delete files, if they are there.
-
-    Raises:
-        StorageUnavailable: one could not be deleted.
-    """
+    """Delete files, ignoring those that do not exist."""
     for name in names:
         with _storage(f"delete {name}") as storage:
             storage.delete(name)
 
 
 def _read_at_claim(definition: JobDefinition | None) -> set[str]:
-    """Return the arguments by which a worker admits a job, or the job of its failure."""
+    """Return the arguments that a worker needs to admit this job or its on_failure job."""
     if definition is None:
         return set()
     return {
@@ -150,7 +138,8 @@ def _write(value: Any) -> PayloadFile:
         saved = storage.save(name, ContentFile(content))
     if saved != name:
         raise StorageUnavailable(
-            f"PGJOBS['PAYLOAD_STORAGE'] has saved {name} as {saved}. Use one that keeps names."
+            f"PGJOBS['PAYLOAD_STORAGE'] saved {name} as {saved}. Use a storage that does not "
+            "rename files."
         )
     return PayloadFile(name, len(content), sha256(content).hexdigest())
 
@@ -161,7 +150,7 @@ def _read(file: PayloadFile, argument: str) -> Any:
             with storage.open(file.name) as stream:
                 content = stream.read()
         except FileNotFoundError:
-            # A volume that is not mounted has no file either, but it will have.
+            # If no folders exist at all, the volume may just not be mounted yet.
             if not _days(storage):
                 raise
             content = None
@@ -182,7 +171,7 @@ def _days(storage: Storage) -> list[str]:
 
 @contextmanager
 def _storage(purpose: str) -> Iterator[Storage]:
-    """Yield the storage. Each kind has errors of its own, which become StorageUnavailable."""
+    """Yield the storage, and convert its backend-specific errors to StorageUnavailable."""
     alias = get_settings().payload_storage
     if alias is None:
         raise StorageUnavailable(f"This process needs PGJOBS['PAYLOAD_STORAGE'] to {purpose}.")

@@ -1,49 +1,28 @@
-"""Encryption policy: the arguments to encrypt, by a job's declaration or by the setting."""
+"""The ``encrypt`` option: which of a job's arguments are encrypted."""
 
 from __future__ import annotations
 
 import inspect
-from collections.abc import Iterable, Sequence
-from typing import Any, Protocol
+from collections.abc import Iterable
+from typing import TYPE_CHECKING, Any, Final
 
-from ..gates.breakers import Breaker
 from ..gates.keys import names_of
-from ..gates.limits import Limit
 
+if TYPE_CHECKING:
+    from ..definition import JobDefinition
 
-class ProtectedJob(Protocol):
-    """The options of ``@job`` that this is about; see :class:`JobDefinition`."""
-
-    @property
-    def encrypt(self) -> Any: ...
-
-    @property
-    def group_by(self) -> Any: ...
-
-    @property
-    def unique_by(self) -> Any: ...
-
-    @property
-    def limits(self) -> Sequence[Limit]: ...
-
-    @property
-    def breaker(self) -> Breaker | None: ...
+_KEYS: Final = "group_by, unique_by, a limit or the breaker, whose keys are stored unencrypted"
 
 
 def encrypt_option(value: Any) -> Any:
-    """Return the option ``encrypt``: True, False, None, or the names of arguments as a tuple."""
+    """Normalize the ``encrypt`` option to True, False, None, or a tuple of argument names."""
     return value if value is None or isinstance(value, bool) else names_of(value)
 
 
-def names_to_encrypt(job: ProtectedJob, names: Iterable[str], *, by_default: bool) -> list[str]:
-    """Return which of a job's arguments to encrypt.
+def names_to_encrypt(job: JobDefinition, names: Iterable[str], *, by_default: bool) -> list[str]:
+    """Return which of ``names`` to encrypt. ``by_default`` applies if ``encrypt`` is not set.
 
-    Those that its keys are made of stay as they are: keys are compared, and so readable.
-
-    Args:
-        job: its declaration.
-        names: of the arguments given.
-        by_default: encrypt those of a job whose declaration does not say it.
+    Arguments that are used in keys stay unencrypted, because keys have to be compared.
     """
     choice = by_default if job.encrypt is None else job.encrypt
     if choice is False:
@@ -52,28 +31,28 @@ def names_to_encrypt(job: ProtectedJob, names: Iterable[str], *, by_default: boo
     return [name for name in names if name not in readable and (choice is True or name in choice)]
 
 
-def encrypt_problems(job: ProtectedJob, signature: inspect.Signature) -> list[str]:
-    """Return what is wrong with the option ``encrypt``."""
+def encrypt_problems(job: JobDefinition, signature: inspect.Signature) -> list[str]:
+    """Validate the ``encrypt`` option."""
     choice = job.encrypt
     if choice is None or isinstance(choice, bool):
         names = set(signature.parameters) - _names_in_keys(job)
         if choice and signature.parameters and not names:
-            return ["encrypt would leave all arguments readable, as its keys are made of them."]
+            return [f"encrypt would have no effect, because every argument is used in {_KEYS}."]
         return []
     if not (isinstance(choice, tuple) and all(isinstance(name, str) for name in choice)):
-        return [f"encrypt must be True, False or names of arguments, not {choice!r}."]
+        return [f"encrypt must be True, False or a list of argument names, not {choice!r}."]
     takes_any = any(one.kind is one.VAR_KEYWORD for one in signature.parameters.values())
     unknown = [name for name in choice if name not in signature.parameters and not takes_any]
     if unknown:
-        return [f"encrypt names {unknown[0]!r}, which is no argument of the handler."]
+        return [f"encrypt lists {unknown[0]!r}, which is not a parameter of the handler."]
     return [
-        f"encrypt and a key name {name!r}: keys are compared, so that its value is readable there."
+        f"encrypt lists {name!r}, which is also used in {_KEYS}."
         for name in choice
         if name in _names_in_keys(job)
     ]
 
 
-def _names_in_keys(job: ProtectedJob) -> set[str]:
+def _names_in_keys(job: JobDefinition) -> set[str]:
     of_limits = [name for limit in job.limits for name in limit.arguments]
     of_breaker = job.breaker.by if job.breaker else ()
     return {*job.group_by, *(job.unique_by or ()), *of_limits, *of_breaker}

@@ -1,6 +1,6 @@
-"""Secret scanner: find passwords and keys among a job's arguments, by their names and prefixes.
+"""Detect passwords and API keys in a job's arguments by their names and prefixes.
 
-No test for entropy: it would take every hash and every order number for a key.
+There is no entropy test, because it would flag every hash and order number.
 """
 
 from __future__ import annotations
@@ -11,31 +11,31 @@ from typing import Final
 
 from .payloads import encode
 
-#: Ends of names whose text is a secret, such as ``smtp_password`` and ``clientSecret``.
+#: Suffixes of names that hold secrets, such as ``smtp_password`` and ``clientSecret``.
 _NAMES: Final = (
     r"pass(?:word|wd|phrase)|secret|api[_-]?key|private_?key|secret_?key|access_?key|credentials?"
     r"|authorization|(?:access|api|auth|bearer|refresh|secret)_?token"
 )
 
-#: Beginnings of values that services give to their secrets.
+#: Prefixes that well-known services use for their secrets.
 _PREFIXES: Final = (
     r"-----BEGIN [A-Z ]*PRIVATE KEY|(?:sk|rk)[-_](?:live|test|proj|ant)[-_]|whsec_|SG\.[\w-]{16}"
     r"|A[KS]IA[0-9A-Z]{16}|gh[opsru]_\w{20}|github_pat_|glpat-|xox[abeoprs]-|AIza[\w-]{35}"
     r"|npm_\w{30}|pypi-\w{16}|eyJ[\w-]{10,}\.eyJ|(?:Bearer|Basic) [\w.~+/=-]{12}"
 )
 
-#: An address with a password in it.
+#: A URL that contains a password.
 _URL: Final = r'://[^\s/:@"]*:[^\s/?#@"]+@'
 
-# In JSON text: a string behind such a name, or one that begins like that.
+# Matches JSON: a string value with one of these names, or one that starts with a known prefix.
 _SECRET: Final = re.compile(
     rf'"(?:[^"\\]*[_-])?(?i:token|{_NAMES})":"[^"]'
     rf'|"\w+(?:Password|Passphrase|Secret|ApiKey|PrivateKey|SecretKey|AccessKey|Token)":"[^"]'
     rf'|[:\[,]"(?:{_PREFIXES})|{_URL}'
 )
 
-# Each enqueue pays for the search. These begin with literal text, which is found ten times as
-# fast: what stands before the text is looked at only there.
+# A fast prefilter, because this runs on every enqueue. Patterns that start with a literal are
+# searched ten times faster, and the lookbehind runs only where the literal matches.
 _MAYBE: Final = (
     re.compile(
         rf'":"(?:(?<=(?:ord|swd|ase|ret|key|ken|ial|als|ion)":")|{_PREFIXES})', re.IGNORECASE
@@ -47,12 +47,8 @@ _MAYBE: Final = (
 
 
 def find_secret(payload: str) -> str | None:
-    """Return the name of the first argument that looks like a secret or has one in it, if any.
-
-    Args:
-        payload: of a job, as ``payloads.encode_payload`` returns it.
-    """
-    # Only a text can be a secret.
+    """Return the name of the first argument in a JSON payload that seems to contain a secret."""
+    # Only strings can be secrets.
     if '":"' not in payload and "[" not in payload:
         return None
     if not any(pattern.search(payload) for pattern in _MAYBE):

@@ -1,7 +1,7 @@
-"""Arguments as people type them: text to a value and back, by the parameter's type.
+"""Convert arguments to and from the text in a form field, using the parameter's type.
 
-``88412`` is a number for ``order_id: int``, and text for ``code: str``. Where a handler declares
-no type, the value that the job has now decides, and else the text: JSON is read as such.
+``88412`` is a number for ``order_id: int`` and a string for ``code: str``. Without an annotation,
+the type of the current value is used. Without either, valid JSON is parsed as JSON.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from .payloads import encode_value
 
 
 def text_of(value: Any) -> str:
-    """Return a value as somebody would type it."""
+    """Format a value as a user would type it."""
     if isinstance(value, str):
         return value
     if isinstance(value, datetime | date | time):
@@ -32,15 +32,7 @@ def text_of(value: Any) -> str:
 
 
 def value_of(text: str, kind: type | None) -> Any:
-    """Return the value that somebody has typed.
-
-    Args:
-        text: as typed.
-        kind: type that it shall have; None if that is not known.
-
-    Raises:
-        ValueError: it is no text of such a value.
-    """
+    """Parse user input as ``kind`` (None if unknown), or raise ValueError."""
     if kind is str:
         return text
     reader = _READERS.get(kind) if kind else None
@@ -61,12 +53,7 @@ def value_of(text: str, kind: type | None) -> Any:
 
 
 def kinds_of(function: Callable[..., Any], now: Mapping[str, Any]) -> dict[str, type | None]:
-    """Return the type of each parameter of a handler, and of each other argument that a job has.
-
-    Args:
-        function: the handler.
-        now: the arguments of the job, by name.
-    """
+    """Return the type of each handler parameter, and of each current argument in ``now``."""
     declared = _hints_of(function)
     names = [*inspect.signature(function).parameters, *now]
     return {name: _kind_of(declared.get(name), now.get(name)) for name in names}
@@ -76,7 +63,7 @@ def _hints_of(function: Callable[..., Any]) -> dict[str, Any]:
     try:
         return get_type_hints(function)
     except Exception:
-        # Names that exist for type checkers only; whatever a module's own code raises.
+        # An annotation may use a name imported only for type checking, or run code that raises.
         return {}
 
 

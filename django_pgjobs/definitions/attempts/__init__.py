@@ -1,1 +1,1 @@
-"""What a handler sees and leaves behind in an attempt: context, progress, logs and errors."""
+"""What a handler uses and produces during an attempt: context, progress, logs and errors."""

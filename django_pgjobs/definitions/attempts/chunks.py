@@ -1,4 +1,4 @@
-"""Batch handlers: one call of a function for many jobs, each of which ends in its own way."""
+"""Chunks: one handler call processes many jobs, each with its own outcome."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from .context import JobContext
 
 @dataclass(slots=True)
 class Completion:
-    """A success that the handler has reported of one job, with its result."""
+    """Marks one job of a chunk as completed, with its result."""
 
     result: Any
 
@@ -18,33 +18,27 @@ class Completion:
 # eq=False: compared and hashed as a JobContext. Comparing ``chunk`` would recurse.
 @dataclass(slots=True, kw_only=True, eq=False)
 class ChunkedJob(JobContext):
-    """One of the jobs that a handler of ``@job(chunk=…)`` gets: a JobContext that it can end.
+    """One job in the list that a ``@job(chunk=…)`` handler receives.
 
-    What the handler does not end is completed when it returns, and fails with what it raises.
+    It is a JobContext whose outcome the handler can set. Jobs without an outcome are completed
+    when the handler returns, or fail with its exception when it raises.
 
     Attributes:
-        chunk: all jobs of the call. For middleware, which gets the first of them.
+        chunk: all jobs in this call. Useful for middleware, which receives only the first job.
     """
 
     chunk: list[ChunkedJob] = field(default_factory=list, repr=False)
     _outcome: Completion | BaseException | None = field(default=None, repr=False)
 
     def complete(self, result: Any = None) -> None:
-        """Complete this job, whatever becomes of the others.
-
-        Args:
-            result: kept with the job, as if its own handler had returned it.
-        """
+        """Complete this job with ``result``, regardless of what happens to the others."""
         self._outcome = Completion(result)
 
     def end(self, error: BaseException) -> None:
-        """End this job as if its own handler had raised ``error``, and go on with the others.
+        """Finish this job as if its handler had raised ``error``. The others are not affected.
 
-        Args:
-            error: any exception, or ``Retry``, ``Snooze`` or ``Cancel``.
-
-        Raises:
-            TypeError: it is no exception.
+        ``error`` is any exception instance, including ``Retry``, ``Snooze`` and ``Cancel``.
+        Anything else raises TypeError.
         """
         if not isinstance(error, BaseException):
             raise TypeError(
@@ -54,5 +48,5 @@ class ChunkedJob(JobContext):
 
     @property
     def outcome(self) -> Completion | BaseException | None:
-        """How the handler has ended it last; None if it has not. For the worker."""
+        """The outcome that the handler set last, or None. Used by the worker."""
         return self._outcome

@@ -1,4 +1,4 @@
-"""Checkpoints: the cursor of a job, from which its next attempt goes on."""
+"""Checkpoints: the cursor from which a job's next attempt resumes."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from ..arguments.payloads import decode_value, encode_value
 
 
 def cursor_of(job_id: int, fence_token: int) -> Any:
-    """Return the cursor of a job; None before the first save.
+    """Return a job's cursor, or None if it has not been saved yet.
 
     Raises:
-        LeaseLost: the attempt has lost the job.
+        LeaseLost: this attempt no longer owns the job.
     """
     found = take_cursor(connections[get_settings().database], job_id, fence_token)
     if not found:
@@ -25,17 +25,17 @@ def cursor_of(job_id: int, fence_token: int) -> Any:
 
 
 def move_cursor(job_id: int, fence_token: int, value: Any) -> None:
-    """Save the cursor of a job, in the transaction that is open.
+    """Save a job's cursor in the current transaction.
 
     Raises:
-        LeaseLost: the attempt has lost the job. The transaction must be rolled back.
+        LeaseLost: this attempt no longer owns the job. The transaction must be rolled back.
         InvalidPayload: the value cannot be stored.
     """
     connection = connections[get_settings().database]
     text = encode_value(value, "cursor")
     if save_cursor(connection, job_id, fence_token, text):
         return
-    # Perhaps this attempt has never read it.
+    # An attempt that has not read the cursor yet has to take it over first.
     if take_cursor(connection, job_id, fence_token) and save_cursor(
         connection, job_id, fence_token, text
     ):
@@ -45,8 +45,8 @@ def move_cursor(job_id: int, fence_token: int, value: Any) -> None:
 
 def _lost(job_id: int, fence_token: int) -> LeaseLost:
     return LeaseLost(
-        f"The lease of job {job_id} was lost, so its cursor cannot be used any more. The next "
-        "attempt goes on from what was committed.",
+        f"The lease of job {job_id} was lost, so this attempt can no longer use its cursor. The "
+        "next attempt resumes from the last committed cursor.",
         job_id=job_id,
         fence_token=fence_token,
     )

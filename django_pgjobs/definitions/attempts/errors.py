@@ -14,16 +14,16 @@ from typing import Final
 
 import asgiref
 
-#: Longest error message, in characters.
+#: Maximum length of an error message, in characters.
 MAX_MESSAGE: Final = 10_000
 
-#: Longest traceback, in characters; the middle is left out.
+#: Maximum length of a traceback, in characters. The middle of a longer one is cut.
 MAX_TRACEBACK: Final = 50_000
 
-#: Fingerprint of attempts that ended because this process lacks their code, key or files.
+#: Fingerprint of attempts that could not run because the process lacks their code, key or files.
 NEEDS_NEWER_CODE: Final = "3b4f131a26c2a433"
 
-#: Between a worker and a handler. They differ by the kind of pool, and from release to release.
+#: Paths of the frames between a worker and its handler. These vary by pool and by release.
 BETWEEN: Final = tuple(
     os.path.join(path, "")
     for path in (
@@ -45,9 +45,9 @@ def class_path(error: BaseException) -> str:
 
 
 def message_of(error: BaseException) -> str:
-    """Return an exception's message, even of one whose ``str()`` raises."""
+    """Return an exception's message, even if its ``str()`` raises."""
     try:
-        # str() may return a subclass of str: keep only its characters.
+        # str() may return a subclass of str. Convert it to a plain one.
         text = str.__str__(str(error))
     except BaseException as failure:
         text = f"<str() of this {type(error).__name__} raised {type(failure).__name__}>"
@@ -65,26 +65,26 @@ def traceback_of(error: BaseException) -> str:
 
 
 def fingerprint_of(error: BaseException) -> str:
-    """Return a hash of 16 hexadecimal digits that groups errors of the same kind.
+    """Return a 16-digit hex hash that groups similar errors.
 
-    Made of the exception's class and the functions it passed through, in order; line numbers,
-    addresses and ids do not count, so it survives an edit elsewhere in a file. Neither does the
-    depth of a recursion, nor the pool that ran the handler.
+    It covers the exception class and the sequence of functions in the traceback. It ignores line
+    numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
+    recursion depth and the pool that ran the handler.
     """
     every = traceback.extract_tb(error.__traceback__)
     frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
-    places = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
-    path = [place for place, _ in itertools.groupby(places)]
+    locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
+    path = [location for location, _ in itertools.groupby(locations)]
     text = "\n".join([class_path(error), *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
     return hashlib.sha256(text.encode("utf-8", "backslashreplace")).hexdigest()[:16]
 
 
 def storable(text: str, limit: int) -> str:
-    """Return ``text`` without NUL and lone surrogates, at most ``limit`` characters long."""
+    """Escape NUL and lone surrogates in ``text``, and shorten it to ``limit`` characters."""
     text = _shortened(text, limit)
     escaped = text.encode("utf-8", "backslashreplace").decode().replace("\x00", "\\x00")
-    # Escaped characters have made it longer.
+    # Escaping may have made it longer.
     return _shortened(escaped, limit)
 
 

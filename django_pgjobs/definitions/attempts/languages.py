@@ -1,4 +1,4 @@
-"""Language of a job: that of the request which enqueued it."""
+"""Run a job in the language that was active when it was enqueued."""
 
 from __future__ import annotations
 
@@ -9,13 +9,13 @@ from django.utils import translation
 
 
 def current_language() -> str | None:
-    """Return the active language; None for the project's own, which needs no activation."""
+    """Return the active language, or None for the default one, which needs no activation."""
     language = translation.get_language() if settings.USE_I18N else None
     return None if language == settings.LANGUAGE_CODE else language
 
 
 def activate_language(meta: str | None) -> None:
-    """Activate the language in a job's meta, a JSON text, for the context that runs the job."""
+    """Activate the language in a job's JSON meta for the current context."""
     # Cheaper than decoding, and most jobs have none.
     if meta is None or '"language"' not in meta:
         return

@@ -1,23 +1,21 @@
-"""Bounded log buffer: the last lines that a handler has logged, to be kept with its attempt."""
+"""A bounded buffer of a handler's most recent log lines, which are stored with its attempt."""
 
 from __future__ import annotations
 
 from collections import deque
 from typing import Final
 
-from ...conf import LOGS_KEPT
 from .errors import storable
 
-#: Most entries, and most characters of all together.
+#: Maximum number of entries, and their maximum combined length.
 MOST_ENTRIES: Final = 200
 MOST_CHARACTERS: Final = 16_000
 
 
 class AttemptLog:
-    """Ring buffer of log entries: the last ones say most about a failure.
+    """A ring buffer, because the last entries say most about a failure.
 
-    Args:
-        kept: of which attempts: ``"failed"``, ``"all"`` or ``"none"``.
+    ``kept`` is the job's ``keep_logs`` option.
     """
 
     def __init__(self, kept: str) -> None:
@@ -27,7 +25,7 @@ class AttemptLog:
         self._dropped = 0
 
     def add(self, entry: str) -> None:
-        """Add an entry; drop the oldest ones where there is no room."""
+        """Add an entry, dropping the oldest ones if the buffer is full."""
         entry = storable(entry, MOST_CHARACTERS)
         self._entries.append(entry)
         self._characters += len(entry)
@@ -36,19 +34,8 @@ class AttemptLog:
             self._dropped += 1
 
     def text(self, *, has_failed: bool) -> str | None:
-        """Return what is to be kept of the attempt; None for nothing.
-
-        Args:
-            has_failed: whether it ended by an error.
-        """
+        """Return the log text to store with the attempt, or None."""
         if not self._entries or not (has_failed or self.kept == "all"):
             return None
         note = [f"… {self._dropped} earlier …"] if self._dropped else []
         return "\n".join([*note, *self._entries])
-
-
-def log_problems(kept: object) -> list[str]:
-    """Return the problems of a job's ``keep_logs``."""
-    if kept in (None, *LOGS_KEPT):
-        return []
-    return [f"keep_logs must be 'failed', 'all' or 'none', not {kept!r}."]

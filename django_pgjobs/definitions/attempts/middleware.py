@@ -1,4 +1,4 @@
-"""Middleware factories: import and validate those that ``PGJOBS["MIDDLEWARE"]`` names."""
+"""Import and validate the middleware factories in ``PGJOBS["MIDDLEWARE"]``."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from django.utils.module_loading import import_string
 
 from .context import JobContext
 
-#: Runs the rest of the chain, and the handler at its end; a coroutine function in the event loop.
+#: Runs the remaining middleware and then the handler. In the event loop it is async.
 GetResult = Callable[[JobContext], Any]
 
 #: Makes a middleware that wraps the rest of the chain.
@@ -18,21 +18,21 @@ Factory = Callable[[GetResult], GetResult]
 
 
 def find_factory(path: str) -> Factory:
-    """Return the factory at a dotted path.
+    """Import the factory at a dotted path.
 
     Raises:
-        ImproperlyConfigured: there is none, or it is marked as neither sync nor async capable.
+        ImproperlyConfigured: it cannot be imported, or is neither sync nor async capable.
     """
     try:
         factory: Any = import_string(path)
     except ImportError as error:
         raise ImproperlyConfigured(
-            f"PGJOBS['MIDDLEWARE'] names {path!r}, which cannot be imported: {error}"
+            f"PGJOBS['MIDDLEWARE'] refers to {path!r}, which cannot be imported: {error}"
         ) from error
     if not callable(factory):
         raise ImproperlyConfigured(
-            f"PGJOBS['MIDDLEWARE'] names {path!r}, which is {factory!r} and not callable. "
-            "Name a function or a class that takes get_result."
+            f"PGJOBS['MIDDLEWARE'] refers to {path!r}, which is not callable: {factory!r}. "
+            "Use a function or class that takes get_result."
         )
     if not (can_run(factory, is_async=False) or can_run(factory, is_async=True)):
         raise ImproperlyConfigured(
@@ -43,10 +43,10 @@ def find_factory(path: str) -> Factory:
 
 
 def can_run(factory: Factory, *, is_async: bool) -> bool:
-    """Return whether a factory can make a sync, or an async, middleware.
+    """Return whether a factory supports async (or sync) handlers.
 
-    By the marks of Django's ``sync_only_middleware``, ``async_only_middleware`` and
-    ``sync_and_async_middleware``; without any it is synchronous.
+    This reads the attributes set by Django's decorators, such as ``sync_and_async_middleware``.
+    An unmarked factory is sync only.
     """
     name, default = ("async_capable", False) if is_async else ("sync_capable", True)
     return bool(getattr(factory, name, default))

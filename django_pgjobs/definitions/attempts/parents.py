@@ -1,4 +1,4 @@
-"""The jobs that one has waited for."""
+"""The outcomes of a job's dependencies."""
 
 from __future__ import annotations
 
@@ -12,16 +12,16 @@ from ..arguments.payloads import decode_value
 
 
 def parents_of(job_id: int) -> list[EndedParent]:
-    """Return how the jobs have ended that one has waited for, in the order of ids.
+    """Return the outcomes of the jobs that this job waited for, ordered by id.
 
     Raises:
-        LookupError: one of them is in the history no more.
+        LookupError: one of them is no longer in the history.
     """
     parents = read_parents(connections[get_settings().database], job_id)
     for parent in parents:
         if parent.status is None:
             raise LookupError(
-                f"Job {job_id} has waited for job {parent.id}, which is in the history no more: "
+                f"Job {job_id} depends on job {parent.id}, which is no longer in the history: "
                 "it was redriven, or its row was deleted."
             )
     return [

@@ -1,4 +1,4 @@
-"""Progress of a handler: as it reports it, and as it is stored with its job."""
+"""Progress reports: how a handler makes them, and how they are stored with the job."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from typing import Any, Final
 
 from .errors import storable
 
-#: Longest message, in characters.
+#: Maximum message length, in characters.
 MAX_MESSAGE: Final = 200
 
-#: Far beyond what is counted, and exact as a float.
+#: Larger than any realistic count, and still exact as a float.
 _LARGEST: Final = 1e15
 
 
@@ -22,9 +22,9 @@ class JobProgress:
     """The latest progress report of a running job.
 
     Attributes:
-        current: amount of work done.
-        total: amount of work in all, or None if that is not known.
-        message: a few words.
+        current: the amount of work done.
+        total: the total amount of work, or None if unknown.
+        message: a short status message.
     """
 
     current: float
@@ -33,7 +33,7 @@ class JobProgress:
 
     @property
     def percent(self) -> int | None:
-        """The part that is done, from 0 to 100; None if the total is not known."""
+        """The percentage done, from 0 to 100, or None if the total is unknown."""
         return percent_of(self.current, self.total)
 
 
@@ -43,18 +43,15 @@ def progress_of(stored: Mapping[str, Any] | None) -> JobProgress | None:
 
 
 def percent_of(current: float, total: float | None) -> int | None:
-    """Return a part in whole percent, rounded down; None if there is no total."""
+    """Return the percentage, rounded down, or None if there is no total."""
     return None if not total else max(0, min(100, int(100 * current / total)))
 
 
 class Progress:
-    """The progress that a handler reported last.
+    """A handler's latest progress report. Thread-safe.
 
-    Updates are cheap, so that a handler may report from its innermost loop: three values are kept,
-    and the heartbeat reads them once a second. Thread-safe.
-
-    Args:
-        timeout: seconds for which ``current`` may stay unchanged, or None for ever.
+    Updates are cheap enough for an inner loop: they only store three values, which the heartbeat
+    reads once a second. ``timeout`` is how many seconds ``current`` may stay unchanged.
     """
 
     __slots__ = ("_latest", "_moved_at", "_timeout")
@@ -66,12 +63,12 @@ class Progress:
 
     @property
     def has_stalled(self) -> bool:
-        """True when ``current`` has not changed for the timeout."""
+        """Whether ``current`` has been unchanged for longer than the timeout."""
         return self._timeout is not None and monotonic() - self._moved_at > self._timeout
 
     @property
     def latest(self) -> tuple[float | None, float | None, str]:
-        """Current, total and message; no current before the first report."""
+        """Current, total and message. Current is None before the first report."""
         return self._latest
 
     def update(self, current: float, total: float | None, message: str) -> None:
@@ -99,14 +96,12 @@ class Progress:
         return json.dumps(values)
 
 
-def _check(current: Any, total: Any, message: Any) -> None:
+def _check(current: float, total: float | None, message: str) -> None:
     for number in (current,) if total is None else (current, total):
         if type(number) not in (int, float):
-            raise TypeError(
-                f"Progress is counted in numbers of type int or float, not {number!r}."
-            )
-        # Also of what is not a number, and not finite.
+            raise TypeError(f"Progress must be an int or float, not {number!r}.")
+        # This also rejects NaN and infinity.
         if not -_LARGEST <= number <= _LARGEST:
             raise ValueError(f"Progress must be a number of at most 10^15, not {number!r}.")
     if not isinstance(message, str):
-        raise TypeError(f"The message of a progress must be text, not {message!r}.")
+        raise TypeError(f"A progress message must be a string, not {message!r}.")

@@ -1,7 +1,7 @@
-"""OpenTelemetry spans of a job, and the W3C trace context that its meta carries between them.
+"""OpenTelemetry spans for jobs, connected by the W3C trace context in the job's meta.
 
-``send`` in the process that enqueues, ``wait`` for the time in the queue, and ``process`` for each
-attempt. Imported only where ``PGJOBS["TRACING"]`` is set: it needs the extra ``opentelemetry``.
+The spans are ``send`` for the enqueue, ``wait`` for the time in the queue, and ``process`` for
+each attempt. Imported only if ``PGJOBS["TRACING"]`` is set, because OpenTelemetry is optional.
 
 See https://opentelemetry.io/docs/specs/semconv/messaging/messaging-spans/
 """
@@ -25,18 +25,18 @@ from ...conf import get_settings
 from ...outcomes import Cancel, Snooze
 from ...store.enqueue import NewJob
 from ..arguments.payloads import encode
-from .context import JobContext
+from .context import JobContext, claimed_meta
 
 _SYSTEM: Final = "django_pgjobs"
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
-#: Delegates to the provider that the project sets, whenever that is.
+#: A proxy, so the project can set its tracer provider later.
 _tracer: Final = trace.get_tracer(_SYSTEM)
 
 
 @contextmanager
 def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[Span, list[NewJob]]]:
-    """Trace the enqueue of some jobs; yield the span, and the jobs with its trace context."""
+    """Trace an enqueue. Yield the span, and the jobs with its trace context in their meta."""
     names, queues = {job.job_name for job in jobs}, {job.queue for job in jobs}
     name = f"send {names.pop()}" if len(names) == 1 else "send"
     attributes = _attributes("send", queues.pop() if len(queues) == 1 else None)
@@ -47,14 +47,14 @@ def sending(jobs: Sequence[NewJob]) -> Iterator[tuple[Span, list[NewJob]]]:
     ) as span:
         carrier: dict[str, str] = {}
         propagate.inject(carrier)
-        # Empty where the project has no provider: a plain job stays one.
+        # Without a provider the carrier is empty, and a job without meta stays without it.
         traced = [replace(job, meta=_with_trace(job.meta, carrier)) for job in jobs]
         yield span, traced if carrier else list(jobs)
 
 
 @sync_and_async_middleware
 def trace_attempts(get_result: Callable[[JobContext], Any]) -> Callable[[JobContext], Any]:
-    """Trace each attempt. A middleware, the outermost one."""
+    """The outermost middleware, which traces each attempt."""
 
     def middleware(context: JobContext) -> Any:
         with _processing(context):
@@ -69,7 +69,7 @@ def trace_attempts(get_result: Callable[[JobContext], Any]) -> Callable[[JobCont
 
 @contextmanager
 def _processing(context: JobContext) -> Iterator[None]:
-    meta = context.claimed_meta
+    meta = claimed_meta(context)
     creation = propagate.extract(meta.get("trace", {}), context=Context())
     sent = trace.get_current_span(creation).get_span_context()
     links = [Link(sent)] if sent.is_valid else []
@@ -82,7 +82,7 @@ def _processing(context: JobContext) -> Iterator[None]:
         "messaging.django_pgjobs.job.attempt": context.attempt,
     }
     if links and context.claims == 1:
-        # Between enqueue and claim, by the server's clock.
+        # From enqueue to claim, by the database server's clock.
         waited = _tracer.start_span(
             f"wait {context.name}",
             context=parent,
@@ -104,7 +104,7 @@ def _processing(context: JobContext) -> Iterator[None]:
         try:
             yield
         except (Snooze, Cancel):
-            # The handler has chosen this ending.
+            # The handler chose this outcome, so it is not an error.
             raise
         except BaseException as error:
             span.record_exception(error)

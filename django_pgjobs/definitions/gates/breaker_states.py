@@ -1,4 +1,4 @@
-"""State machine of circuit breakers: when they open, let probes through, and close."""
+"""The circuit breaker state machine: when a breaker opens, allows probes, and closes."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from .breakers import Breaker
 
 
 def due_change(breaker: BreakerState) -> BreakerChange | None:
-    """Return the change of state that is due by outcomes or time, or None.
+    """Return the state change that recent outcomes or elapsed time call for, or None.
 
     ::
 
@@ -36,7 +36,7 @@ def due_change(breaker: BreakerState) -> BreakerChange | None:
 
 
 def exceeds_failure_ratio(breaker: Breaker | BreakerState, successes: int, failures: int) -> bool:
-    """Return whether so many outcomes in a period open a closed breaker."""
+    """Return whether these outcomes within one period would open a closed breaker."""
     seen = successes + failures
     return seen >= breaker.minimum and failures >= breaker.failure_ratio * seen
 

@@ -1,4 +1,4 @@
-"""Circuit breakers and retry budgets, as a job declares them."""
+"""Declarations of circuit breakers and retry budgets."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from typing import Any, Final
 from ...exceptions import InvalidHandler
 from .keys import names_of, plain, shared_key
 
-#: Outcomes are kept for so long.
+#: How long outcome counts are kept.
 LONGEST_PERIOD: Final = timedelta(hours=1)
 
 _MOST: Final = 1_000_000
@@ -21,21 +21,21 @@ _LONGEST_NAME: Final = 200
 class Breaker:
     """A circuit breaker: ``@job(breaker=Breaker("sendgrid", failure_ratio=0.8))``.
 
-    Shared by all workers and by all jobs that name it. It opens when many of their attempts have
-    failed of late; while it is open none of these jobs is claimed. After ``cooldown`` it lets some
-    through as probes: when they succeed it closes, when one fails it opens again. Until it closes
-    a failure costs no attempt, unless the job has only one. Errors that cannot succeed twice do
-    not count: they are no sign of an outage.
+    All workers and all jobs that use the name share the breaker. It opens when too many recent
+    attempts have failed, and blocks these jobs while it is open. After ``cooldown`` it lets a few
+    through as probes: it closes if they succeed, and opens again if one fails. Until it closes,
+    failures do not count toward ``max_attempts``, unless that is 1. Permanent errors do not count
+    toward opening it, because they do not indicate an outage.
 
     Attributes:
-        name: of the service that may fail, 1 to 200 characters; without ``/`` if it has keys.
-        by: name of an argument, or several: each value of theirs has the breaker for itself.
-        per_tenant: each tenant has the breaker for itself.
-        failure_ratio: failures among all outcomes, above 0 and at most 1, at which it opens.
-        minimum: outcomes below which the ratio means nothing.
-        period: how far back outcomes count, up to an hour.
-        cooldown: how long it stays open before it tries again.
-        probes: how many jobs it lets through, and how many must succeed before it closes.
+        name: the service that may fail: 1 to 200 characters, without ``/`` if it has keys.
+        by: one or more argument names. Each distinct value gets its own breaker.
+        per_tenant: whether each tenant gets its own breaker.
+        failure_ratio: the share of failed attempts that opens it: above 0 and at most 1.
+        minimum: the number of attempts required before the ratio applies.
+        period: the time window in which attempts are counted, up to an hour.
+        cooldown: how long it stays open before allowing probes.
+        probes: how many probe jobs it allows. This many must succeed for it to close.
 
     Raises:
         InvalidHandler: a value is invalid.
@@ -57,35 +57,30 @@ class Breaker:
         object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "by", names_of(self.by))
         for problem in _problems(self):
-            raise InvalidHandler(f"Breaker: {problem}")
+            raise InvalidHandler(f"Invalid breaker {self.name!r}: {problem}")
 
     @property
     def has_keys(self) -> bool:
-        """Whether not all its jobs share it."""
+        """Whether there is a separate breaker per argument value or tenant."""
         return bool(self.by) or self.per_tenant
 
     def name_for(self, tenant_id: int, arguments: Mapping[str, Any]) -> str:
-        """Return the name of the breaker that a job shares with others of its key.
-
-        Args:
-            tenant_id: of the job.
-            arguments: of the job, encoded.
-        """
+        """Return the name of the keyed breaker for this tenant and these encoded arguments."""
         key = shared_key(arguments, self.by, tenant_id=tenant_id if self.per_tenant else None)
         return f"{self.name}/{key}"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class RetryBudget:
-    """A limit of the share of retries: ``@job(retry_budget=RetryBudget(ratio=0.2))``.
+    """A cap on retries relative to successes: ``@job(retry_budget=RetryBudget(ratio=0.2))``.
 
-    Retries beyond the budget are delayed, and the longer the more there are: none is lost. So a
-    job that mostly fails does not keep workers and the service it calls busy with retries.
+    Retries beyond the budget are never dropped. They are delayed, and the more there are, the
+    longer the delay. This keeps a failing job from flooding workers and the service it calls.
 
     Attributes:
-        ratio: retries for each success, above 0.
-        minimum: retries in a period that are always in the budget.
-        period: how far back successes and retries count, up to an hour.
+        ratio: the number of retries allowed per success. Must be positive.
+        minimum: the number of retries per period that are always allowed.
+        period: the time window in which successes and retries are counted, up to an hour.
 
     Raises:
         InvalidHandler: a value is invalid.
@@ -98,26 +93,22 @@ class RetryBudget:
     def __post_init__(self) -> None:
         problems = _period_problems(self.period) + _count_problems("minimum", self.minimum)
         if not _is_number(self.ratio) or not 0 < self.ratio <= _MOST:
-            problems.append(f"ratio must be a number above 0, not {self.ratio!r}.")
+            problems.append(f"ratio must be above 0 and at most {_MOST}, not {self.ratio!r}.")
         for problem in problems:
-            raise InvalidHandler(f"RetryBudget: {problem}")
+            raise InvalidHandler(f"Invalid RetryBudget: {problem}")
 
     def spread(self, *, successes: int, retries: int) -> timedelta:
-        """Return the longest extra delay of a retry; zero within the budget.
+        """Return the maximum extra delay for a retry, which is zero within the budget.
 
-        Retries that come twice as often as allowed are spread over a period, three times over
-        two periods, and so on, up to an hour.
-
-        Args:
-            successes: in the last period.
-            retries: in the last period, this one included.
+        At twice the allowed rate, retries are spread over one period; at three times, over two;
+        and so on, up to an hour. The counts are for the last period and include this retry.
         """
         allowed = max(self.minimum, self.ratio * successes)
         return min(max(retries / allowed - 1, 0.0) * self.period, LONGEST_PERIOD)
 
 
 def names_clash(first: Breaker, second: Breaker) -> bool:
-    """Return whether a key of one breaker, named ``NAME/KEY``, could get the other's name."""
+    """Return whether one breaker's keyed name, ``NAME/KEY``, could equal the other's name."""
     return any(
         keyed.has_keys and other.name.startswith(f"{keyed.name}/")
         for keyed, other in ((first, second), (second, first))
@@ -125,17 +116,17 @@ def names_clash(first: Breaker, second: Breaker) -> bool:
 
 
 def breaker_of(value: Any) -> Any:
-    """Return a declared breaker; a name becomes one with the default values."""
+    """Normalize the ``breaker`` option: a name becomes a Breaker with default values."""
     return Breaker(value) if isinstance(value, str) else value
 
 
 def budget_of(value: Any) -> Any:
-    """Return a declared retry budget; a number becomes one with that ratio."""
+    """Normalize the ``retry_budget`` option: a number becomes a RetryBudget with that ratio."""
     return RetryBudget(ratio=value) if _is_number(value) else value
 
 
-def guard_problems(breaker: Any, budget: Any) -> list[str]:
-    """Return the problems of a job's breaker and retry budget."""
+def guard_problems(breaker: object, budget: object) -> list[str]:
+    """Validate a job's ``breaker`` and ``retry_budget`` options."""
     problems = []
     if breaker is not None and not isinstance(breaker, Breaker):
         problems.append(f"breaker must be a name or a Breaker, not {breaker!r}.")
@@ -149,18 +140,18 @@ def _problems(breaker: Breaker) -> list[str]:
     name = breaker.name
     is_name = isinstance(name, str) and 1 <= len(name) <= _LONGEST_NAME and name.isprintable()
     if not is_name:
-        problems.append(f"name must be text of 1 to {_LONGEST_NAME} characters, not {name!r}.")
+        problems.append(f"the name must be a string of 1 to {_LONGEST_NAME} characters.")
     elif breaker.has_keys and "/" in name:
-        problems.append(f"with by or per_tenant, name must be without '/', not {name!r}.")
+        problems.append("the name must not contain '/' when by or per_tenant is set.")
     if not isinstance(breaker.by, tuple) or not all(isinstance(one, str) for one in breaker.by):
-        problems.append(f"by must be the name of an argument, or several, not {breaker.by!r}.")
+        problems.append(f"by must be an argument name or a list of them, not {breaker.by!r}.")
     if not _is_number(breaker.failure_ratio) or not 0 < breaker.failure_ratio <= 1:
         problems.append(
             f"failure_ratio must be above 0 and at most 1, not {breaker.failure_ratio!r}."
         )
     cooldown = breaker.cooldown
     if not isinstance(cooldown, timedelta) or not timedelta(0) < cooldown <= timedelta(days=1):
-        problems.append(f"cooldown must be above 0 and at most a day, not {cooldown!r}.")
+        problems.append(f"cooldown must be a positive timedelta of up to a day, not {cooldown!r}.")
     problems += _count_problems("minimum", breaker.minimum)
     return problems + _count_problems("probes", breaker.probes)
 
@@ -168,13 +159,13 @@ def _problems(breaker: Breaker) -> list[str]:
 def _period_problems(period: object) -> list[str]:
     if isinstance(period, timedelta) and timedelta(seconds=1) <= period <= LONGEST_PERIOD:
         return []
-    return [f"period must be a timedelta of a second to an hour, not {period!r}."]
+    return [f"period must be a timedelta between one second and one hour, not {period!r}."]
 
 
 def _count_problems(name: str, count: object) -> list[str]:
     if type(count) is int and 1 <= count <= _MOST:
         return []
-    return [f"{name} must be a whole number from 1, not {count!r}."]
+    return [f"{name} must be an integer from 1 to {_MOST}, not {count!r}."]
 
 
 def _is_number(value: object) -> bool:

@@ -1,4 +1,4 @@
-"""Keys made of a job's arguments."""
+"""Keys derived from a job's encoded arguments, for limits, breakers, groups and uniqueness."""
 
 from __future__ import annotations
 
@@ -15,42 +15,37 @@ from uuid import UUID
 from ...exceptions import InvalidPayload, UndecodablePayload
 from ..arguments.payloads import decode_stored, encode_value
 
-#: Longest key, in bytes of UTF-8; a hash stands for a longer one.
+#: Maximum key length in UTF-8 bytes. A longer key is replaced by its hash.
 LONGEST: Final = 200
 
-# jsonb does not keep the order of keys.
+# Sorted, because jsonb does not preserve key order.
 _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separators=(",", ":"))
 
 _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
 
 
 def plain(value: Any) -> Any:
-    """Return a text as a bare ``str``: ``str()`` and f-strings show an enum by its name."""
+    """Convert a str subclass to ``str``. An f-string would show an enum member's name."""
     return str.__str__(value) if isinstance(value, str) else value
 
 
 def names_of(value: Any) -> Any:
-    """Return the name of an argument, or several, as a tuple."""
+    """Normalize one argument name or an iterable of them to a tuple."""
     if isinstance(value, str):
         return (value,)
     return tuple(value) if isinstance(value, Iterable) else value
 
 
 def key_of(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
-    """Return a text that is the same for equal values of some arguments, and else another one.
-
-    Args:
-        arguments: encoded, as ``payloads.encode_payload`` does.
-        names: of the arguments.
-    """
+    """Return a key that is the same exactly when the named arguments are equal."""
     return shortened(",".join(_ENCODER.encode(canonical(arguments[name])) for name in names))
 
 
 def canonical(encoded: Any) -> Any:
-    """Return the one form in which an encoded argument is compared.
+    """Normalize an encoded argument for comparison.
 
-    The same id comes as text from a request, and as a number or a UUID from a model. Numbers and
-    instants that are equal can be written in several ways.
+    The same id may be a string in a request and an int or a UUID in a model. Equal numbers and
+    equal datetimes also have several representations.
     """
     match value := decoded(encoded):
         case str() if _ID.fullmatch(value):
@@ -67,7 +62,7 @@ def canonical(encoded: Any) -> Any:
 
 
 def decoded(encoded: Any) -> Any:
-    """Return the value of an argument; None if it has none, for which its job fails later."""
+    """Decode an argument. Return None if that fails; the job itself fails later."""
     try:
         return decode_stored(encoded)
     except UndecodablePayload:
@@ -75,32 +70,29 @@ def decoded(encoded: Any) -> Any:
 
 
 def named_key(arguments: Mapping[str, Any], names: Sequence[str]) -> str:
-    """Return ``key_of`` with the names in it: account 7 is not customer 7."""
+    """Like ``key_of``, but include the names, so that account 7 differs from customer 7."""
     return shortened(f"{','.join(names)}={key_of(arguments, names)}")
 
 
 def shared_key(
     arguments: Mapping[str, Any], names: Sequence[str], *, tenant_id: int | None
 ) -> str:
-    """Return the key of the jobs that share a limit or a circuit breaker; empty for all jobs.
+    """Return the key of the jobs that share a limit or breaker. Empty if all jobs share it.
 
-    Args:
-        arguments: of a job, encoded.
-        names: of the arguments by which they are told apart.
-        tenant_id: of the job, where tenants are told apart.
+    Pass ``tenant_id`` only if each tenant has its own limit or breaker.
     """
     parts = [] if tenant_id is None else [f"tenant {tenant_id}"]
     return ",".join(parts + ([key_of(arguments, names)] if names else []))
 
 
 def shortened(key: str) -> str:
-    """Return ``key``, or a hash of it where it is too long."""
+    """Return ``key``, or its hash if it is too long."""
     text = key.encode()
     return key if len(text) <= LONGEST else sha256(text).hexdigest()
 
 
 def encoded_arguments(payload: str, defaults: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the arguments of a payload, encoded; the defaults if somebody else has written it."""
+    """Return a payload's encoded arguments plus defaults. Only the defaults if it is malformed."""
     try:
         given = json.loads(payload)
     except (ValueError, RecursionError):
@@ -109,10 +101,10 @@ def encoded_arguments(payload: str, defaults: Mapping[str, Any]) -> dict[str, An
 
 
 def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict[str, Any]:
-    """Return the defaults of some arguments, encoded: a payload leaves out what is not given.
+    """Return the encoded defaults of the named arguments, which a payload does not contain.
 
     Raises:
-        InvalidPayload: the handler does not take one of them, or its default cannot be stored.
+        InvalidPayload: the handler has no such parameter, or its default cannot be stored.
     """
     parameters = signature.parameters
     takes_any = any(one.kind is inspect.Parameter.VAR_KEYWORD for one in parameters.values())
@@ -120,7 +112,8 @@ def encoded_defaults(signature: inspect.Signature, names: Iterable[str]) -> dict
     for name in names:
         if name not in parameters and not takes_any:
             raise InvalidPayload(
-                f"the handler has no argument {name!r}, by which its jobs are to be told apart."
+                f"the handler has no parameter {name!r}, but group_by, unique_by, a limit or the "
+                "breaker refers to it."
             )
         default = parameters[name].default if name in parameters else None
         is_given = default is not inspect.Parameter.empty

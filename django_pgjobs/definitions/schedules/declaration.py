@@ -25,20 +25,18 @@ class ScheduleOptions:
     """Options of a schedule: when it enqueues its job, and how.
 
     Attributes:
-        cron: five fields, or six with the seconds at the end, or ``@daily`` and the like.
-        timezone: IANA name of the zone whose wall clock the expression means; None for the
-            project's ``TIME_ZONE``.
-        tenant: of its jobs; 0 for none.
-        queue: of its jobs; None for the job's own.
-        priority: of its jobs; None for the job's own.
-        max_attempts: of its jobs; None for the job's own.
-        catch_up: policy for missed slots: ``skip``, ``catch_up`` or ``collapse``.
-        catch_up_limit: most missed slots to fire, or to list in a job's meta, 1 to 1000.
-        overlap: policy for a slot while the last job is unfinished: ``allow``, ``skip`` or
+        cron: five fields, six with seconds last, or a shortcut such as ``@daily``.
+        timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
+        tenant: the tenant of its jobs, or 0 for none.
+        queue: overrides the job's queue.
+        priority: overrides the job's priority.
+        max_attempts: overrides the job's ``max_attempts``.
+        catch_up: what to do about missed runs: ``skip``, ``catch_up`` or ``collapse``.
+        catch_up_limit: how many missed runs to enqueue or list in the job's meta, 1 to 1000.
+        overlap: what to do if the previous job is unfinished: ``allow``, ``skip`` or
             ``queue_one``.
-        jitter: longest delay of a job after its slot; at most a day.
-        expires: latest start of a job, as a time from its earliest start. One that has not started
-            by then is cancelled.
+        jitter: the maximum delay added to each scheduled time, up to a day.
+        expires: cancel a job that has not started this long after it became due.
 
     Raises:
         InvalidSchedule: a value is invalid, or the expression is never due.
@@ -57,7 +55,7 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
-        # Django checks the project's own zone, and no setting is read while jobs are imported.
+        # Settings are not read while jobs are imported. Django validates TIME_ZONE itself.
         read_timetable(self.cron, "UTC" if self.timezone is None else self.timezone)
         for problem in _problems(self):
             raise InvalidSchedule(problem)
@@ -65,15 +63,7 @@ class ScheduleOptions:
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
 class Schedule:
-    """A schedule with its job and arguments. Made by :func:`declared`.
-
-    Attributes:
-        name: unique among the schedules of a tenant.
-        job_name: of the job that it enqueues.
-        payload: the arguments, as JSON text.
-        payload_version: of the arguments.
-        options: when and how.
-    """
+    """A schedule with its job and JSON arguments. Its name is unique per tenant."""
 
     name: str
     job_name: str
@@ -114,35 +104,28 @@ def declared(
     arguments: Mapping[str, Any],
     max_payload_bytes: int,
 ) -> Schedule:
-    """Return the schedule of a job, with the job's own options where the schedule has none.
+    """Build a schedule. Its name and unset options default to those of the job.
 
-    So the row has everything that maintenance needs, where the job's code is not installed.
-
-    Args:
-        definition: of the job.
-        options: when and how.
-        name: of the schedule; None for the job's.
-        arguments: of the handler, by name.
-        max_payload_bytes: limit of the encoded arguments.
+    The row then has everything that the maintenance process needs, even without the job's code.
 
     Raises:
-        InvalidSchedule: the name is invalid, or the arguments do not fit the handler.
+        InvalidSchedule: the name is invalid, or the arguments do not match the handler.
     """
     name = definition.name if name is None else name
     if not is_text(name, MAX_NAME_BYTES):
         raise InvalidSchedule(
-            f"The name of a schedule must be text of 1 to {MAX_NAME_BYTES} bytes without NUL, "
+            f"A schedule name must be a string of 1 to {MAX_NAME_BYTES} bytes without NUL, "
             f"not {name!r}."
         )
     if not isinstance(arguments, Mapping) or not all(isinstance(key, str) for key in arguments):
         raise InvalidSchedule(
-            f"The schedule {name!r}: arguments must be a dict with the names of parameters as "
-            f"keys, not {other_than_names(arguments)}."
+            f"Invalid schedule {name!r}: arguments must be a dict with parameter names as keys, "
+            f"not {other_than_names(arguments)}."
         )
     try:
         payload = encode_payload(definition.bind((), dict(arguments)), max_bytes=max_payload_bytes)
     except InvalidPayload as error:
-        raise InvalidSchedule(f"The schedule {name!r}: {error}") from error
+        raise InvalidSchedule(f"Invalid schedule {name!r}: {error}") from error
     options = dataclasses.replace(
         options,
         queue=options.queue or definition.queue,
@@ -159,7 +142,7 @@ def declared(
 
 
 def policy_problems(catch_up: object, overlap: object) -> list[str]:
-    """Return the problems of a schedule's policies."""
+    """Validate a schedule's ``catch_up`` and ``overlap`` policies."""
     problems = []
     if catch_up not in CatchUp.values:
         problems.append(f"catch_up must be one of {', '.join(CatchUp.values)}, not {catch_up!r}.")
@@ -167,8 +150,8 @@ def policy_problems(catch_up: object, overlap: object) -> list[str]:
         problems.append(f"overlap must be one of {', '.join(Overlap.values)}, not {overlap!r}.")
     if catch_up == CatchUp.CATCH_UP and overlap != Overlap.ALLOW:
         problems.append(
-            "A schedule that catches up with each missed slot needs overlap='allow': it enqueues "
-            "several jobs at once. To run one job for them, choose catch_up='collapse'."
+            "catch_up='catch_up' requires overlap='allow', because it enqueues several jobs at "
+            "once. To run one job for all missed times, use catch_up='collapse'."
         )
     return problems
 
@@ -177,12 +160,10 @@ def _problems(options: ScheduleOptions) -> list[str]:
     problems = policy_problems(options.catch_up, options.overlap)
     problems += overriding_problems(options.queue, options.priority, options.max_attempts)
     if type(options.tenant) is not int or options.tenant not in _BIGINT:
-        problems.append(
-            f"tenant must be a whole number of at most 63 bits, not {options.tenant!r}."
-        )
+        problems.append(f"tenant must be an integer of at most 63 bits, not {options.tenant!r}.")
     limit = options.catch_up_limit
     if type(limit) is not int or not 1 <= limit <= MOST_CAUGHT_UP:
-        problems.append(f"catch_up_limit must be 1 to {MOST_CAUGHT_UP}, not {limit!r}.")
+        problems.append(f"catch_up_limit must be from 1 to {MOST_CAUGHT_UP}, not {limit!r}.")
     jitter = options.jitter
     if not isinstance(jitter, timedelta) or not timedelta(0) <= jitter <= LONGEST_JITTER:
         problems.append(f"jitter must be a timedelta of 0 to 24 hours, not {jitter!r}.")

@@ -1,7 +1,7 @@
-"""Daylight saving time: wall clock times that do not exist, or exist twice.
+"""Daylight saving time (DST): local times that are skipped or repeated.
 
-When a zone's clock is put forward, a range of times does not exist on that day; when it is put
-back, a range exists twice. ``datetime.fold`` (PEP 495) distinguishes the two passes.
+When clocks go forward, a range of local times does not exist. When they go back, a range occurs
+twice, and ``datetime.fold`` (PEP 495) tells the two occurrences apart.
 """
 
 from __future__ import annotations
@@ -17,12 +17,12 @@ _SECOND = timedelta(seconds=1)
 
 @dataclass(frozen=True, slots=True)
 class ClockChange:
-    """The moment at which a zone's clock is changed.
+    """A change of a time zone's UTC offset.
 
     Attributes:
-        at: the first instant of the new time, in UTC.
-        before: the offset from UTC until then.
-        after: the offset from then on.
+        at: the first instant with the new offset, in UTC.
+        before: the old offset.
+        after: the new offset.
     """
 
     at: datetime
@@ -31,7 +31,7 @@ class ClockChange:
 
     @property
     def is_gap(self) -> bool:
-        """True when the clock is put forward: times are skipped, not repeated."""
+        """Whether clocks go forward, so that times are skipped rather than repeated."""
         return self.after > self.before
 
     @property
@@ -46,26 +46,22 @@ class ClockChange:
 
 
 def zone_of(name: str) -> ZoneInfo:
-    """Return the zone called ``name``.
-
-    Raises:
-        InvalidSchedule: there is none.
-    """
+    """Return the time zone called ``name``, or raise InvalidSchedule."""
     try:
         return ZoneInfo(name)
     except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
         raise InvalidSchedule(
-            f"There is no time zone {name!r}. Give an IANA name such as 'Europe/Berlin'."
+            f"Unknown time zone {name!r}. Use an IANA name such as 'Europe/Berlin'."
         ) from None
 
 
 def instant_of(wall: datetime, zone: ZoneInfo, *, fold: int = 0) -> datetime:
-    """Return when the clock shows ``wall``, in UTC: of a repeated time, the pass ``fold``."""
+    """Convert a local time to UTC. ``fold`` selects the occurrence of a repeated time."""
     return wall.replace(tzinfo=zone, fold=fold).astimezone(UTC)
 
 
 def change_at(wall: datetime, zone: ZoneInfo) -> ClockChange | None:
-    """Return the change that skips or repeats the naive time ``wall``; None for most times."""
+    """Return the change that skips or repeats the naive local time ``wall``, if any."""
     one = wall.replace(tzinfo=zone, fold=0, microsecond=0)
     first, second = _offset(one), _offset(one.replace(fold=1))
     if first == second:

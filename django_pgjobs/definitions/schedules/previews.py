@@ -13,11 +13,11 @@ from .timetables import Slot, Timetable, read_timetable
 
 @dataclass(frozen=True, slots=True)
 class UpcomingSlot:
-    """A future slot.
+    """A future scheduled time.
 
     Attributes:
-        at: in the zone of the schedule.
-        note: the effect of a change of the clock; empty on an ordinary day.
+        at: the time, in the schedule's time zone.
+        note: how a DST change affects this run. Empty on an ordinary day.
     """
 
     at: datetime
@@ -30,13 +30,13 @@ def preview(
     """Return the next times at which a cron expression is due.
 
     Args:
-        expression: five fields, or six with the seconds at the end, or ``@daily`` and the like.
-        timezone: IANA name of the zone whose wall clock the expression means.
-        count: how many to return.
-        after: an aware datetime; now unless given.
+        expression: five fields, six with seconds last, or a shortcut such as ``@daily``.
+        timezone: the IANA time zone of the expression.
+        count: how many times to return.
+        after: an aware datetime to start from. Defaults to now.
 
     Raises:
-        InvalidSchedule: the expression or the zone is invalid, or never due.
+        InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
     timetable = read_timetable(expression, timezone)
     slots = islice(timetable.slots(after or datetime.now(UTC)), count)
@@ -51,13 +51,11 @@ def _note(timetable: Timetable, slot: Slot) -> str:
         return ""
     wall = slot.wall.time().isoformat("auto" if slot.wall.second else "minutes")
     if change.is_gap:
-        text = _(
-            "There is no %(time)s on this day: it is due when the clock has been put forward."
-        )
+        text = _("%(time)s is skipped on this day (DST). Runs right after the clocks go forward.")
     elif not timetable.is_hourly:
-        text = _("The clock shows %(time)s twice on this day: it is due the first time.")
+        text = _("%(time)s occurs twice on this day (DST). Runs only the first time.")
     elif slot.at < change.at:
-        text = _("The clock shows %(time)s twice on this day: this is the first time.")
+        text = _("%(time)s occurs twice on this day (DST). This is the first time.")
     else:
-        text = _("The clock shows %(time)s twice on this day: this is the second time.")
+        text = _("%(time)s occurs twice on this day (DST). This is the second time.")
     return text % {"time": wall}

@@ -1,4 +1,4 @@
-"""Schedule slots: build the job of a slot, and read the slot back from the job's meta."""
+"""Build the job for a scheduled time (a "slot"), and read that time back from the job's meta."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ..definition import JobDefinition
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Defaults:
-    """Options of a job for which neither its schedule nor its declaration has any."""
+    """Fallbacks for options that neither the schedule nor the job declares."""
 
     queue: str
     max_attempts: int
@@ -22,13 +22,13 @@ class Defaults:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ScheduledSlot:
-    """The slot for which a schedule enqueued a job.
+    """The scheduled time for which a schedule enqueued a job.
 
     Attributes:
-        schedule: name of the schedule.
-        at: the due time, in UTC; None for a run by hand.
-        missed: missed slots that the job replaces, where the schedule collapses them; of many, the
-            latest.
+        schedule: the name of the schedule.
+        at: the scheduled time in UTC, or None for a manual run.
+        missed: with ``catch_up="collapse"``, the missed times that this job replaces. Only the
+            latest ``catch_up_limit`` are listed.
         is_all: whether ``missed`` is complete.
     """
 
@@ -39,7 +39,7 @@ class ScheduledSlot:
 
 
 class MissedSlots(Protocol):
-    """Slots without a job of their own, and whether these are all of them."""
+    """Scheduled times that got no job of their own, and whether the list is complete."""
 
     @property
     def slots(self) -> tuple[datetime, ...]: ...
@@ -59,17 +59,10 @@ def firing_of(
     jitter: timedelta = timedelta(0),
     missed: MissedSlots | None = None,
 ) -> Firing:
-    """Return the job to enqueue for a slot.
+    """Return the job to enqueue for a scheduled time.
 
-    Args:
-        schedule_id: of the schedule.
-        schedule_name: for the job's meta, with the slot.
-        slot: the due time; None for a run by hand.
-        definition: of the job, in a process that has it.
-        defaults: for what neither the schedule nor the definition says.
-        payload: of the schedule.
-        jitter: by how much later it may start.
-        missed: the slots that it stands for too.
+    ``slot`` is None for a manual run, and ``definition`` is None if the job is not registered in
+    this process. ``missed`` lists the other scheduled times that this job replaces.
     """
     meta: dict[str, Any] = {"schedule": schedule_name}
     if slot is not None:
@@ -91,14 +84,14 @@ def firing_of(
 
 
 def _key_of(definition: JobDefinition | None, payload: str) -> str | None:
-    # A slot has its time, and is not pushed back: its job has no key, as all that are debounced.
+    # A scheduled run must not be postponed, so the job of a debounced definition gets no key.
     if definition is None or definition.debounce is not None:
         return None
     return definition.unique_key_of(payload)
 
 
 def slot_of(meta: str | None) -> ScheduledSlot | None:
-    """Return the slot in a job's meta, a JSON text; None for a job of no schedule."""
+    """Return the scheduled time in a job's JSON meta, or None if no schedule enqueued it."""
     # Cheaper than decoding, and most jobs have no schedule.
     if meta is None or '"schedule"' not in meta:
         return None

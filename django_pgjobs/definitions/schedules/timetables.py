@@ -1,12 +1,11 @@
-"""Cron expressions with time zones: compute the due times, also across daylight saving time.
+"""Compute the scheduled times of a cron expression in a time zone, across DST changes.
 
-croniter only parses the expression and searches a calendar without time zones; changes of the
-clock are handled here. It depends on the expression:
+croniter only parses the expression and searches naive datetimes. DST is handled here:
 
-- One that is due in every hour of its days follows elapsed time. It is due whenever the clock
-  shows a matching time: twice where times are repeated, never where they are skipped.
-- Any other names hours, and is due once for each time that it names. A repeated time is due at its
-  first pass. Skipped times are due, all together, at the first instant after the gap.
+- An expression that matches every hour follows elapsed time. It is due whenever the local time
+  matches: twice for repeated times, and never for skipped times.
+- An expression with specific hours is due once for each matching time. A repeated time is due at
+  its first occurrence. Skipped times are due together, at the first instant after the gap.
 """
 
 from __future__ import annotations
@@ -28,27 +27,26 @@ from croniter.croniter import CroniterError
 from ...exceptions import InvalidSchedule
 from .dst import ClockChange, change_at, instant_of, zone_of
 
-#: croniter's random fields, such as R or R(0-10). No name of a month or a day has this letter
-#: alone.
+#: croniter's random fields, such as R or R(0-10). No month or weekday name matches this.
 _RANDOM: Final = re.compile(r"\br\b", re.IGNORECASE)
 
-#: An arbitrary start for the test whether an expression is ever due.
+#: An arbitrary starting point for checking that an expression is ever due.
 _SOME_TIME: Final = datetime(2026, 1, 1)
 
-_LONGEST: Final = 500
-_MOST_FIELDS: Final = 6
+_MAX_LENGTH: Final = 500
+_MAX_FIELDS: Final = 6
 _HOURS_OF_A_DAY: Final = 24
 _SECOND: Final = timedelta(seconds=1)
 
 
 @dataclass(frozen=True, slots=True)
 class Slot:
-    """One instant at which an expression is due.
+    """One scheduled time of an expression.
 
     Attributes:
-        at: in UTC.
-        wall: the time that the expression names; the clock does not show it if it is skipped.
-        change: the change of the clock that skips or repeats this time.
+        at: the instant, in UTC.
+        wall: the local time that matched. It may be a time that DST skips.
+        change: the DST change that skips or repeats this time, if any.
     """
 
     at: datetime
@@ -58,13 +56,7 @@ class Slot:
 
 @dataclass(frozen=True, slots=True, eq=False)
 class Timetable:
-    """A cron expression on the wall clock of a zone. Made by :func:`read_timetable`.
-
-    Attributes:
-        expression: as it was given.
-        zone: whose clock it means.
-        is_hourly: it is due in every hour of its days, and so follows elapsed time.
-    """
+    """A cron expression in a time zone. ``is_hourly`` means that it matches every hour."""
 
     expression: str
     zone: ZoneInfo
@@ -72,15 +64,11 @@ class Timetable:
     _cron: Any
 
     def next(self, after: datetime) -> Slot:
-        """Return the first slot after ``after``.
-
-        Raises:
-            InvalidSchedule: there is none within fifty years.
-        """
+        """Return the next scheduled time. Raise InvalidSchedule if there is none in 50 years."""
         return self._next_of_all(after) if self.is_hourly else self._next_of_named(after)
 
     def slots(self, after: datetime) -> Iterator[Slot]:
-        """Yield each slot after ``after``, for ever."""
+        """Yield every scheduled time after ``after``, without end."""
         while True:
             slot = self.next(after)
             yield slot
@@ -89,20 +77,17 @@ class Timetable:
     def latest(
         self, *, after: datetime, until: datetime, limit: int
     ) -> tuple[list[datetime], bool]:
-        """Return the last ``limit`` slots after ``after`` and not after ``until``, in order.
+        """Return the last ``limit`` scheduled times in (after, until], and whether that is all.
 
-        Takes time in proportion to ``limit``, however long the span is.
-
-        Returns:
-            The slots, and whether these are all of them.
+        The cost is proportional to ``limit``, regardless of the length of the range.
 
         Raises:
-            InvalidSchedule: the expression is not due within fifty years.
+            InvalidSchedule: the expression is not due within 50 years.
         """
         found = list(islice(self._until(after, until), limit + 1))
         if len(found) <= limit:
             return found, True
-        # Search the end of the span: as long a part as the first ones took, doubled if need be.
+        # Search a window at the end, as long as the first results spanned. Double it as needed.
         step, found = found[-1] - found[0], []
         while len(found) < limit:
             start = max(after, until - step)
@@ -116,7 +101,7 @@ class Timetable:
     def _next_of_named(self, after: datetime) -> Slot:
         wall, fold, change = self._read_clock(after)
         if change and fold:
-            # Every time of the second pass was due in the first.
+            # All repeated times were already due at their first occurrence.
             wall = change.end - _SECOND
         while True:
             wall = self._next_wall(wall)
@@ -129,7 +114,7 @@ class Timetable:
         wall, fold, change = self._read_clock(after)
         following = self._next_wall(wall)
         if change and not fold and following >= change.end:
-            # No more slots in the first pass: continue with the second.
+            # Nothing more is due before the clocks go back: continue with the repeated times.
             again = self._next_wall(change.first - _SECOND)
             if again < change.end:
                 return Slot(instant_of(again, self.zone, fold=1), again, change)
@@ -149,7 +134,7 @@ class Timetable:
         return wall, local.fold, change_at(wall, self.zone)
 
     def _next_wall(self, wall: datetime) -> datetime:
-        # A copy: a croniter keeps its position, and threads share this one.
+        # Use a copy, because a croniter is stateful and this one is shared between threads.
         try:
             following: datetime = copy.copy(self._cron).get_next(datetime, start_time=wall)
         except (CroniterError, ValueError, OverflowError) as error:
@@ -158,32 +143,26 @@ class Timetable:
 
 
 def read_timetable(expression: str, timezone: str) -> Timetable:
-    """Return when ``expression`` is due.
-
-    Args:
-        expression: five fields, or six with the seconds at the end, or ``@daily`` and the like.
-        timezone: IANA name of the zone whose wall clock the expression means.
+    """Parse a cron expression for an IANA time zone.
 
     Raises:
-        InvalidSchedule: the expression or the zone is invalid, or never due.
+        InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
-    if isinstance(expression, str) and len(expression) > _LONGEST:
-        raise _invalid(expression[:20] + "…", f"it has more than {_LONGEST} characters.")
-    if not isinstance(expression, str) or _RANDOM.search(expression):
-        raise _invalid(
-            expression,
-            "it must be text, and each reading of it must give the same times, so R is not "
-            "allowed.",
-        )
+    if not isinstance(expression, str):
+        raise _invalid(expression, "it must be a string, such as '0 6 * * *'.")
+    if len(expression) > _MAX_LENGTH:
+        raise _invalid(expression[:20] + "…", f"it has more than {_MAX_LENGTH} characters.")
+    if _RANDOM.search(expression):
+        raise _invalid(expression, "random fields (R) are not allowed. Use jitter instead.")
     return _read(expression, zone_of(timezone))
 
 
 @lru_cache(maxsize=1024)
 def _read(expression: str, zone: ZoneInfo) -> Timetable:
     if not expression.isascii():
-        # Some releases of croniter read the digits of other scripts.
+        # Some croniter versions accept non-ASCII digits.
         raise _invalid(expression, "it has characters that are not ASCII.")
-    if len(expression.split()) > _MOST_FIELDS:
+    if len(expression.split()) > _MAX_FIELDS:
         raise _invalid(expression, "it has more than six fields.")
     try:
         cron = croniter(expression, _SOME_TIME)
