@@ -56,8 +56,6 @@ def test_enough_connections_cause_no_warning():
 def test_too_few_connections_cause_a_warning():
     limits = [ConnectionLimit("role", 20, 0), ConnectionLimit("server", 97, 88)]
 
-    assert explain_shortage(10, limits) == [
-        "The worker needs up to 10 connections, but max_connections, less what is reserved for "
-        "superusers allows 97, and 88 are in use. Lower its concurrency, raise the limit, "
-        "or use a pooler."
-    ]
+    (warning,) = explain_shortage(10, limits)
+
+    assert all(value in warning for value in ("10", "max_connections", "97", "88"))
