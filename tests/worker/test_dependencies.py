@@ -139,8 +139,8 @@ class TestAfter:
 
     @pytest.mark.parametrize("option", ["after", "after_ended", "after_failed"])
     def test_a_parent_that_does_not_exist_is_rejected(self, connection, option):
-        for parent in (10**15, Batch(1), Batch(10**15)):
-            with pytest.raises(EnqueueError, match=rf"\b{parent}\b"):
+        for parent, missing in ((10**15, 10**15), (Batch(1), 1), (Batch(10**15), 10**15)):
+            with pytest.raises(EnqueueError, match=rf"\b{missing}\b"):
                 noop.using(**{option: parent}).enqueue()
         assert not ActiveJob.objects.exists()
 
