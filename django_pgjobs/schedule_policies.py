@@ -1,4 +1,4 @@
-"""Schedule policies: catch-up of missed slots, and overlap with an unfinished job."""
+"""Schedule policies: what to do about missed runs, and about overlap with an unfinished job."""
 
 from __future__ import annotations
 
@@ -8,26 +8,26 @@ from typing import Final
 from django.db import models
 from django.utils.translation import gettext_lazy as _
 
-#: A slot that is handled later than this was missed. Longer than a change of maintenance's leader
-#: takes, so that no slot is missed when a process dies.
+#: A scheduled time that is handled later than this counts as missed. It is longer than a leader
+#: failover, so the death of a maintenance process causes no missed runs.
 ON_TIME: Final = timedelta(minutes=1)
 
 
 class CatchUp(models.TextChoices):
-    """Policy for missed slots: those that maintenance handles a minute late or more."""
+    """What to do about missed runs: scheduled times that are handled a minute or more late."""
 
-    #: Only the latest is fired, late; none if a slot is due on time.
-    SKIP = "skip", _("skip them but for the latest")
-    #: Each is fired, of many the latest ``catch_up_limit``.
-    CATCH_UP = "catch_up", _("fire each of them")
-    #: As SKIP, and the job's meta lists the slots that it replaces.
-    COLLAPSE = "collapse", _("fire one job for all of them")
+    #: Enqueue only the latest missed run, and none if another run is due on time.
+    SKIP = "skip", _("run only the latest")
+    #: Enqueue each missed run, up to the latest ``catch_up_limit``.
+    CATCH_UP = "catch_up", _("run each one")
+    #: Like SKIP, but the job's meta lists the scheduled times that it replaces.
+    COLLAPSE = "collapse", _("run one job for all of them")
 
 
 class Overlap(models.TextChoices):
-    """Policy for a slot that is due while the schedule's last job is unfinished."""
+    """What to do when a run is due while the schedule's previous job is unfinished."""
 
-    ALLOW = "allow", _("fire it")
-    SKIP = "skip", _("skip it")
-    #: It waits until the job has finished; of several the latest waits.
-    QUEUE_ONE = "queue_one", _("fire the latest when the job has finished")
+    ALLOW = "allow", _("run anyway")
+    SKIP = "skip", _("skip the run")
+    #: Wait for the previous job. If several runs come due meanwhile, only the latest is kept.
+    QUEUE_ONE = "queue_one", _("run once after it finishes")

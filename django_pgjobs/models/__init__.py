@@ -1,8 +1,8 @@
-"""Models of all tables: to read jobs and to edit configuration.
+"""Models for all tables. Use them to read jobs and to edit configuration.
 
-The tables of jobs are written by the statements in ``sql/`` only, and guarded by the
-named constraints of the migrations; nothing here overrides ``save``.
-``tests/schema/test_mirror.py`` compares each field with the catalogue.
+Only the statements in ``sql/`` write to the job tables, and named constraints in the migrations
+protect them. No model overrides ``save``. ``tests/schema/test_mirror.py`` compares each field with
+the PostgreSQL catalog.
 """
 
 from __future__ import annotations

@@ -11,13 +11,13 @@ from .manager import AliasManager
 
 
 class AuditEntry(models.Model):
-    """Audit log entry: an act on jobs or their configuration. Never changed, by a trigger."""
+    """A recorded action on jobs or their configuration. A trigger prevents changes to it."""
 
     id = models.BigAutoField(_("id"), primary_key=True)
-    acted_at = models.DateTimeField(_("acted at"), db_default=Now())
+    acted_at = models.DateTimeField(_("time"), db_default=Now())
     actor = models.TextField(_("actor"))
     origin = models.TextField(_("origin"), default="", blank=True)
-    act = models.TextField(_("act"))
+    act = models.TextField(_("action"))
     subject = models.TextField(_("subject"))
     jobs = models.IntegerField(_("jobs"), null=True)
     tenants = IdListField(_("tenants"), null=True)

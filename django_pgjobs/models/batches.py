@@ -10,7 +10,7 @@ from .manager import AliasManager
 
 
 class JobBatch(models.Model):
-    """Jobs that others can wait for together."""
+    """A set of jobs that other jobs can depend on as a whole."""
 
     id = models.BigIntegerField(_("id"), primary_key=True, editable=False)
     name = models.TextField(_("name"), default="", blank=True)

@@ -14,14 +14,14 @@ class Breaker(models.Model):
     """A circuit breaker, with its state and its declared values."""
 
     class State(models.TextChoices):
-        """Closed lets all jobs through, half-open some as probes, open none."""
+        """Closed allows all jobs, half-open allows a few probes, and open allows none."""
 
         CLOSED = "closed", _("closed")
         OPEN = "open", _("open")
         HALF_OPEN = "half_open", _("half-open")
 
     name = models.TextField(_("name"), primary_key=True)
-    keyed_by = models.TextField(_("key of"), null=True)
+    keyed_by = models.TextField(_("parent breaker"), null=True)
     job_names = TextListField(_("jobs"))
     state = models.TextField(_("state"), choices=State.choices, default=State.CLOSED)
     reason = models.TextField(_("reason"), default="", blank=True)
@@ -29,7 +29,9 @@ class Breaker(models.Model):
     changed_at = models.DateTimeField(_("changed at"), db_default=Now())
     changed_by = models.TextField(_("changed by"), default="", blank=True)
     retry_at = models.DateTimeField(
-        _("probes from"), null=True, help_text=_("Empty: when it is closed by hand.")
+        _("next probe at"),
+        null=True,
+        help_text=_("If empty, it stays open until closed manually."),
     )
     failure_ratio = models.FloatField(_("failure ratio"))
     minimum = models.IntegerField(_("minimum"))

@@ -1,4 +1,4 @@
-"""Model of acts on many jobs, which maintenance works through."""
+"""Model of bulk actions, which the maintenance process runs in the background."""
 
 from __future__ import annotations
 
@@ -11,18 +11,18 @@ from .manager import AliasManager
 
 
 class BulkAct(models.Model):
-    """Bulk operation on many jobs, with its progress."""
+    """An action on many jobs, with its progress."""
 
     id = models.BigIntegerField(_("id"), primary_key=True)
-    act = models.TextField(_("act"))
-    asked_at = models.DateTimeField(_("asked at"), db_default=Now())
-    asked_by = models.TextField(_("asked by"))
+    act = models.TextField(_("action"))
+    asked_at = models.DateTimeField(_("requested at"), db_default=Now())
+    asked_by = models.TextField(_("requested by"))
     reason = models.TextField(_("reason"))
-    wanted = models.JSONField(_("wanted"))
+    wanted = models.JSONField(_("filter"))
     options = models.JSONField(_("options"), default=dict)
     tenants = IdListField(_("tenants"), null=True)
-    rate = models.FloatField(_("jobs a second"), null=True)
-    trial = models.IntegerField(_("first"), default=0)
+    rate = models.FloatField(_("jobs per second"), null=True)
+    trial = models.IntegerField(_("trial size"), default=0)
     tolerance = models.FloatField(_("tolerance"), null=True)
     total = models.IntegerField(_("total"))
     until_id = models.BigIntegerField(_("until id"))
@@ -31,15 +31,15 @@ class BulkAct(models.Model):
     skipped = models.IntegerField(_("skipped"), default=0)
     watched = IdListField(_("watched"), default=list)
     stepped_at = models.DateTimeField(_("last batch at"), db_default=Now())
-    ended_at = models.DateTimeField(_("ended at"), null=True)
-    stopped = models.JSONField(_("why it was stopped"), default=dict)
+    ended_at = models.DateTimeField(_("finished at"), null=True)
+    stopped = models.JSONField(_("stop reason"), default=dict)
 
     objects = AliasManager()
 
     class Meta:
         db_table = "bulk_acts"
-        verbose_name = _("bulk act")
-        verbose_name_plural = _("bulk acts")
+        verbose_name = _("bulk action")
+        verbose_name_plural = _("bulk actions")
 
     def __str__(self) -> str:
         return f"{self.act} ({self.done}/{self.total})"

@@ -1,4 +1,4 @@
-"""Models of the settings of queues and tenants, which operators edit."""
+"""Models of the queue and tenant settings that operators edit."""
 
 from __future__ import annotations
 
@@ -9,30 +9,28 @@ from .manager import AliasManager
 
 
 class QueueConfig(models.Model):
-    """Settings of a queue: pause, target, aging of priorities. A queue needs no row to exist."""
+    """A queue's pause state, target wait time and priority aging. The row is optional."""
 
     queue_name = models.TextField(_("queue"), primary_key=True)
     paused = models.BooleanField(_("paused"), default=False)
     paused_at = models.DateTimeField(_("paused at"), null=True, blank=True)
     paused_by = models.TextField(_("paused by"), default="", blank=True)
-    pause_reason = models.TextField(_("reason for the pause"), default="", blank=True)
+    pause_reason = models.TextField(_("pause reason"), default="", blank=True)
     paused_until = models.DateTimeField(_("paused until"), null=True, blank=True)
     priority_aging = models.DurationField(
         _("priority aging"),
         null=True,
         blank=True,
         help_text=_(
-            "How long a job has to wait to count as much as a new one of the next higher "
-            "priority; empty for strict order. Applies to jobs enqueued from now on."
+            "A waiting job gains one priority level each time this period passes. Leave empty for "
+            "strict priority order. Applies only to jobs enqueued from now on."
         ),
     )
     target = models.DurationField(
-        _("target"),
+        _("target wait time"),
         null=True,
         blank=True,
-        help_text=_(
-            "How long a job may be pending before that is a problem; empty for 5 minutes."
-        ),
+        help_text=_("Report a problem when a job is pending for longer. Defaults to 5 minutes."),
     )
 
     objects = AliasManager()
@@ -48,25 +46,25 @@ class QueueConfig(models.Model):
 
 
 class TenantConfig(models.Model):
-    """Settings of a tenant: cap, limits and share. A tenant needs no row to be served."""
+    """A tenant's concurrency limit, enqueue limit and fair share. The row is optional."""
 
     tenant_id = models.BigIntegerField(_("tenant"), primary_key=True)
     max_concurrent_jobs = models.IntegerField(
-        _("max concurrent jobs"), null=True, blank=True, help_text=_("Empty for no cap.")
+        _("max concurrent jobs"), null=True, blank=True, help_text=_("Empty for no limit.")
     )
     max_enqueue_per_minute = models.IntegerField(
-        _("max enqueue per minute"),
+        _("max enqueues per minute"),
         null=True,
         blank=True,
         help_text=_("Empty for no limit. Enforced only if quotas are turned on."),
     )
     quota_weight = models.IntegerField(
-        _("quota weight"), default=10, help_text=_("Share of the workers, 1 to 1000.")
+        _("fair-share weight"), default=10, help_text=_("Relative share of workers, 1 to 1000.")
     )
     priority_boost = models.SmallIntegerField(
         _("priority boost"),
         default=0,
-        help_text=_("Each step doubles the share, or halves it; -10 to 10."),
+        help_text=_("From -10 to 10. Each step up doubles the share; each step down halves it."),
     )
 
     objects = AliasManager()

@@ -9,7 +9,7 @@ from .manager import AliasManager
 
 
 class JobCursor(models.Model):
-    """How far a job has come, as its handler has saved it."""
+    """The checkpoint that a job's handler saved last."""
 
     job_id = models.BigIntegerField(_("job id"), primary_key=True)
     fence_token = models.BigIntegerField(_("fence token"))

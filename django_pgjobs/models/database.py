@@ -9,7 +9,7 @@ from .manager import AliasManager
 
 
 class DatabaseState(models.Model):
-    """Result of the latest inspection of the database: a single row."""
+    """The result of the latest database health check. The table has a single row."""
 
     id = models.SmallIntegerField(_("id"), primary_key=True, default=1)
     read_at = models.DateTimeField(_("read at"))
@@ -19,8 +19,8 @@ class DatabaseState(models.Model):
 
     class Meta:
         db_table = "database_state"
-        verbose_name = _("health of the database")
-        verbose_name_plural = _("health of the database")
+        verbose_name = _("database health")
+        verbose_name_plural = _("database health")
 
     def __str__(self) -> str:
         return f"as of {self.read_at}"

@@ -175,8 +175,8 @@ class JobDependency(InternalModel):
 
 
 class GateChange(InternalModel):
-    # The table has no primary key, because writers must not wait for each other. A copy keeps one
-    # row for each gate, which is enough.
+    # The table has no primary key, because writers must not wait for each other. A dump and
+    # reload keeps one row per gate, which is enough.
     gate = models.TextField(primary_key=True, db_collation="C")
 
     class Meta(InternalModel.Meta):

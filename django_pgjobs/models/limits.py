@@ -1,4 +1,4 @@
-"""Limits of how many jobs run."""
+"""Model of concurrency limits and rate limits."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from .manager import AliasManager
 
 
 class Limit(models.Model):
-    """How many jobs of some kind run at a time, and in a period."""
+    """A limit's values as declared in code, and the operator's overrides."""
 
     name = models.TextField(_("name"), primary_key=True)
-    at_a_time = models.IntegerField(_("declared at a time"), null=True)
-    per_period = models.IntegerField(_("declared per period"), null=True)
+    at_a_time = models.IntegerField(_("declared concurrency"), null=True)
+    per_period = models.IntegerField(_("declared jobs per period"), null=True)
     period = models.DurationField(_("period"), default=timedelta(minutes=1))
-    at_a_time_override = models.IntegerField(_("at a time"), null=True, blank=True)
-    per_period_override = models.IntegerField(_("per period"), null=True, blank=True)
+    at_a_time_override = models.IntegerField(_("concurrency"), null=True, blank=True)
+    per_period_override = models.IntegerField(_("jobs per period"), null=True, blank=True)
 
     objects = AliasManager()
 
@@ -32,12 +32,12 @@ class Limit(models.Model):
 
     @property
     def seats(self) -> int | None:
-        """How many may run at a time; None for any number."""
+        """The effective concurrency limit, or None for no limit."""
         override: int | None = self.at_a_time_override
         return self.at_a_time if override is None else override
 
     @property
     def uses(self) -> int | None:
-        """How many may begin in a period; None for any number."""
+        """The effective number of jobs that may start per period, or None for no limit."""
         override: int | None = self.per_period_override
         return self.per_period if override is None else override

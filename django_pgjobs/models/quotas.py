@@ -1,4 +1,4 @@
-"""Quotas of producers, which operators edit."""
+"""Model of the enqueue quotas that operators edit."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from .manager import AliasManager
 
 
 class Quota(models.Model):
-    """How many jobs may be enqueued in a minute, or be waiting, before more are refused.
+    """A cap on the enqueue rate or the number of waiting jobs. Enqueues above it are rejected.
 
-    It bounds the jobs of a tenant, of a queue, or of a tenant in a queue. Enforced where
-    ``PGJOBS["QUOTAS"]`` is on.
+    It applies to a tenant, a queue, or a tenant in a queue, and only if ``PGJOBS["QUOTAS"]`` is
+    True.
     """
 
     id = models.BigAutoField(primary_key=True)
@@ -26,10 +26,10 @@ class Quota(models.Model):
         _("below priority"),
         null=True,
         blank=True,
-        help_text=_("Refuse only jobs of a lower priority than this; empty for all."),
+        help_text=_("Reject only jobs with a priority below this. Empty for all priorities."),
     )
     max_enqueue_per_minute = models.IntegerField(
-        _("max enqueue per minute"), null=True, blank=True, help_text=_("Empty for no limit.")
+        _("max enqueues per minute"), null=True, blank=True, help_text=_("Empty for no limit.")
     )
     max_backlog = models.IntegerField(
         _("max backlog"),

@@ -13,10 +13,10 @@ from .manager import AliasManager
 
 
 class CronSchedule(models.Model):
-    """A schedule: enqueues its job at each slot of a cron expression.
+    """A schedule, which enqueues its job whenever a cron expression is due.
 
-    To change one from code, use ``administration.schedules``, which prevents that slots from
-    before the change are fired.
+    To change one from code, use the schedule operations rather than ``save()``. They prevent
+    scheduled times from before the change from firing.
     """
 
     id = models.BigAutoField(_("id"), primary_key=True)
@@ -26,40 +26,40 @@ class CronSchedule(models.Model):
     timezone = models.TextField(_("time zone"), default="UTC")
     tenant_id = models.BigIntegerField(_("tenant"), default=0, help_text=_("0 for none."))
     queue_name = models.TextField(
-        _("queue"), default="", blank=True, help_text=_("Empty for the job's own.")
+        _("queue"), default="", blank=True, help_text=_("Defaults to the job's setting.")
     )
     priority = models.SmallIntegerField(
-        _("priority"), null=True, blank=True, help_text=_("Empty for the job's own.")
+        _("priority"), null=True, blank=True, help_text=_("Defaults to the job's setting.")
     )
     max_attempts = models.IntegerField(
-        _("max attempts"), null=True, blank=True, help_text=_("Empty for the job's own.")
+        _("max attempts"), null=True, blank=True, help_text=_("Defaults to the job's setting.")
     )
     payload = models.JSONField(_("payload"), default=dict, blank=True)
     payload_version = models.SmallIntegerField(_("payload version"), default=1)
     catch_up = models.TextField(
-        _("missed slots"), choices=CatchUp.choices, default=CatchUp.SKIP.value
+        _("missed runs"), choices=CatchUp.choices, default=CatchUp.SKIP.value
     )
     catch_up_limit = models.IntegerField(
-        _("most missed slots"),
+        _("max missed runs"),
         default=100,
-        help_text=_("How many slots to fire late, or list in a job's meta; 1 to 1000."),
+        help_text=_("How many missed runs to enqueue or list in the job's meta, 1 to 1000."),
     )
     overlap = models.TextField(
-        _("while the last job is unfinished"),
+        _("if the previous job is unfinished"),
         choices=Overlap.choices,
         default=Overlap.ALLOW.value,
     )
     jitter = models.DurationField(
         _("jitter"),
         default=timedelta(0),
-        help_text=_("Jobs start up to so much later than their slots; at most a day."),
+        help_text=_("Delay each job by up to this long. At most one day."),
     )
     expires = models.DurationField(
         _("expires"),
         null=True,
         blank=True,
         help_text=_(
-            "Jobs that have not started so long after their slots are cancelled; empty for never."
+            "Cancel a job that has not started this long after it is due. Empty for never."
         ),
     )
     enabled = models.BooleanField(_("enabled"), default=True)
@@ -68,9 +68,11 @@ class CronSchedule(models.Model):
         _("removed from code at"), null=True, blank=True, editable=False
     )
     active_since = models.DateTimeField(_("active since"), db_default=Now(), editable=False)
-    last_slot_at = models.DateTimeField(_("last slot"), null=True, blank=True, editable=False)
+    last_slot_at = models.DateTimeField(
+        _("last scheduled time"), null=True, blank=True, editable=False
+    )
     next_run_at = models.DateTimeField(_("next run at"), null=True, blank=True, editable=False)
-    queued_slot_at = models.DateTimeField(_("queued slot"), null=True, blank=True, editable=False)
+    queued_slot_at = models.DateTimeField(_("queued run"), null=True, blank=True, editable=False)
     last_run_at = models.DateTimeField(_("last run at"), null=True, blank=True, editable=False)
     last_job_id = models.BigIntegerField(_("last job"), null=True, blank=True, editable=False)
     problem = models.TextField(_("problem"), default="", blank=True, editable=False)
@@ -87,7 +89,7 @@ class CronSchedule(models.Model):
         )
         permissions = (
             ("pause_schedule", _("Can pause and resume schedules")),
-            ("run_schedule", _("Can run schedules at once")),
+            ("run_schedule", _("Can run schedules manually")),
         )
 
     def __str__(self) -> str:

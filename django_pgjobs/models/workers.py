@@ -10,7 +10,7 @@ from .manager import AliasManager
 
 
 class JobWorker(models.Model):
-    """A worker process that is alive, or was at its last heartbeat."""
+    """A worker process, as of its last heartbeat."""
 
     worker_id = models.TextField(_("worker"), primary_key=True)
     hostname = models.TextField(_("host name"))
@@ -20,7 +20,7 @@ class JobWorker(models.Model):
     running = models.IntegerField(_("running"), default=0)
     slots = models.JSONField(_("slots by queue"), default=dict)
     started_at = models.DateTimeField(_("started at"))
-    heartbeat_at = models.DateTimeField(_("heartbeat at"))
+    heartbeat_at = models.DateTimeField(_("last seen"))
     channel = models.TextField(_("channel"), null=True)
     idle_queues = TextListField(_("idle for queues"), default=list)
     idle_since = models.DateTimeField(_("idle since"), null=True)
@@ -34,12 +34,14 @@ class JobWorker(models.Model):
         db_table = "job_workers"
         verbose_name = _("worker")
         verbose_name_plural = _("workers")
-        permissions = (("manage_worker", _("Can drain workers and run jobs of silent ones")),)
+        permissions = (
+            ("manage_worker", _("Can drain workers and requeue jobs of unresponsive workers")),
+        )
 
     def __str__(self) -> str:
         return self.worker_id
 
     def free_for(self, queue: str) -> int:
-        """Return how many more jobs of a queue could begin, as of the last heartbeat."""
+        """Return how many more jobs from a queue could start, as of the last heartbeat."""
         in_all_pools = max(0, self.concurrency - self.running)
         return int(self.slots.get(queue, {}).get("free", in_all_pools))
