@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from django.db import migrations
 from django.db.migrations.operations.base import Operation
 from django.db.migrations.state import ProjectState
@@ -92,7 +94,7 @@ CHOICES = {
     ],
 }
 
-MODEL_OPTIONS = {
+MODEL_OPTIONS: dict[str, dict[str, Any]] = {
     "activejob": {
         "permissions": (
             ("cancel_job", "Can cancel jobs"),
@@ -125,7 +127,11 @@ class Relabel(Operation):
     """Applies the tables above. ``AlterField`` would have to repeat each field in full."""
 
     def state_forwards(self, app_label: str, state: ProjectState) -> None:
-        tables = {"verbose_name": VERBOSE_NAMES, "help_text": HELP_TEXTS, "choices": CHOICES}
+        tables: dict[str, dict[str, Any]] = {
+            "verbose_name": VERBOSE_NAMES,
+            "help_text": HELP_TEXTS,
+            "choices": CHOICES,
+        }
         for option, table in tables.items():
             for path, value in table.items():
                 model, name = path.split(".")

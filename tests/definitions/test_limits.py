@@ -107,7 +107,7 @@ def test_a_pickle_without_the_alias_can_be_loaded():
         ({"group_by": 7}, "group_by .*7"),
         ({"group_by": "account"}, "'account'"),
         ({"limits": [Limit("a", concurrency=1, cost="weight")]}, "'weight'"),
-        ({"at_a_time": "3"}, "at_a_time .*'3'"),
+        ({"at_a_time": "3"}, "concurrency .*'3'"),
     ],
     ids=str,
 )

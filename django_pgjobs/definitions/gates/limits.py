@@ -114,7 +114,7 @@ def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
         limits = (limits,)
     if at_a_time is None or not isinstance(limits, tuple):
         return limits
-    return (*limits, Limit(job_name, at_a_time=at_a_time))
+    return (*limits, Limit(job_name, concurrency=at_a_time))
 
 
 def limit_problems(limits: object) -> list[str]:
