@@ -1,4 +1,4 @@
-"""Whatever makes a job claimable wakes a worker: each row of docs/explanation/wake-ups.md.
+"""Whatever makes a job claimable wakes a worker: each row of docs/internals/claiming.md.
 
 The worker is a row that is marked idle, and a connection that listens. It never polls, so that
 only a notification can reach it.
@@ -26,8 +26,7 @@ from django_pgjobs.producer.waking import awake
 from django_pgjobs.states import JobStatus, Outcome
 from tests import factories
 from tests.app.jobs import noop
-from tests.docs.blocks import DOCS
-from tests.docs.blocks import rows
+from tests.docs.blocks import DOCS, rows
 from tests.producer.test_waking import add_worker
 from tests.store import calls
 
@@ -103,18 +102,18 @@ def resume(connection):
     operations.resume(None, "default")
 
 
-@event("it was redriven", TRANSACTION)
+@event("it was redriven (retried manually)", TRANSACTION)
 def redrive(connection):
     operations.redrive(None, [factories.dead_job().id])
 
 
-@event("it was redriven", TRANSACTION)
+@event("it was redriven (retried manually)", TRANSACTION)
 def redrive_matching(connection):
     factories.dead_job()
     operations.redrive_matching(None, UnsuccessfulFilter())
 
 
-@event("its schedule was run by hand", TRANSACTION)
+@event("its schedule was run manually", TRANSACTION)
 def run_schedule(connection):
     schedules.run_schedule(None, factories.CronScheduleFactory().pk)
 
@@ -122,16 +121,13 @@ def run_schedule(connection):
 # Maintenance wakes a worker.
 
 
-@event(
-    "it was enqueued in a transaction that stayed open while the last worker fell asleep",
-    MAINTENANCE,
-)
+@event("its transaction was still open when the last worker went idle", MAINTENANCE)
 def enqueue_while_workers_are_awake(connection):
     awake.note("default", "default", since=monotonic())
     noop.enqueue()
 
 
-@event("it was written with SQL", MAINTENANCE)
+@event("it was inserted with SQL", MAINTENANCE)
 def insert(connection):
     factories.pending_job()
 
@@ -151,7 +147,7 @@ def let_backoff_pass(connection):
     factories.failed_job(due_in=PAST)
 
 
-@event("the cap of its tenant was raised or removed", MAINTENANCE)
+@event("its tenant's cap was raised or removed", MAINTENANCE)
 def raise_cap(connection):
     config = factories.TenantConfigFactory(max_concurrent_jobs=0)
     factories.pending_job(tenant_id=config.pk)
@@ -165,24 +161,24 @@ def resume_with_sql(connection):
     QueueConfig.objects.update(paused=False, paused_at=None)
 
 
-@event("its circuit breaker was closed, or lets it through as a probe", MAINTENANCE)
+@event("its circuit breaker closed, or lets it through as a probe", MAINTENANCE)
 def close_breaker(connection):
     factories.BreakerFactory()
     factories.ActiveJobFactory(status=JobStatus.BLOCKED, held_by="breaker bank")
 
 
-@event("its schedule has fired", MAINTENANCE)
+@event("its schedule fired", MAINTENANCE)
 def let_slot_come(connection):
     factories.CronScheduleFactory(active_since=factories.server_now() - timedelta(minutes=2))
 
 
-@event("its worker died, or lost its lease", MAINTENANCE)
+@event("its worker died or lost its lease", MAINTENANCE)
 def lose_worker(connection):
     factories.running_job(lease_expired_by=timedelta(seconds=1))
     assert len(calls.reap(connection)) == 1
 
 
-@event("its worker gave it back", MAINTENANCE)
+@event("its worker requeued it", MAINTENANCE)
 def give_back(connection):
     calls.end(connection, factories.running_job(), Outcome.RELEASED, delay=timedelta(0))
 
@@ -190,8 +186,8 @@ def give_back(connection):
 #: It takes real workers to test these: tests/acceptance/test_waking_process.py.
 WORKERS = {
     "the worker that was woken for it is full",
-    "an attempt of its tenant ended, and the tenant was at its cap",
-    "it waited for a limit, its turn or another job, and an attempt ended",
+    "an attempt ended while its tenant was at its cap",
+    "an attempt ended and freed its limit, group or dependency",
 }
 
 
@@ -217,10 +213,10 @@ def test_maintenance_wakes_a_worker(woken, connection, act):
 
 
 def test_each_row_of_the_page_has_a_test():
-    page = (DOCS / "explanation" / "wake-ups.md").read_text(encoding="utf-8")
-    (_, table) = page.split("## Each event")
+    page = (DOCS / "internals" / "claiming.md").read_text(encoding="utf-8")
+    (_, table) = page.split("### Wake-up latency by event")
 
-    assert set(rows(table)) - {"a job can be claimed because"} == {
+    assert set(rows(table)) - {"A job became claimable because"} == {
         *TRANSACTION.values(),
         *MAINTENANCE.values(),
         *WORKERS,

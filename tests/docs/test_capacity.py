@@ -1,59 +1,56 @@
-"""The calculator agrees with the measurements and the example of the page on capacity."""
+"""The estimates of pgjobs_capacity agree with the measured cost of a job."""
 
 from __future__ import annotations
 
 import json
-import re
 
 import pytest
 from django.core.management import CommandError, call_command
 
-from .blocks import DOCS
 
-PAGE = (DOCS / "internals" / "benchmarks.md").read_text(encoding="utf-8")
+def estimate(capsys, *arguments):
+    call_command("pgjobs_capacity", *arguments, "--json")
+    return json.loads(capsys.readouterr().out)
 
 
+# Rows, WAL bytes and history bytes per job, from `python -m benchmarks capacity`.
 @pytest.mark.parametrize(
-    ("row", "option"),
+    ("option", "measured"),
     [
-        ("100 bytes", "--size=100"),
-        ("1,000 bytes", "--size=1000"),
-        ("10,000 bytes", "--size=10000"),
-        ("fails once", "--retries=1"),
+        ("--size=100", (4, 1_989, 506)),
+        ("--size=1000", (4, 4_291, 1_544)),
+        ("--size=10000", (4, 24_298, 12_807)),
+        ("--retries=1", (8, 5_051, 2_279)),
     ],
 )
-def test_an_estimate_is_near_to_what_was_measured(row, option, capsys):
-    (cells,) = re.findall(rf"^\| {row}[^|]*\|(.+)\|$", PAGE, re.MULTILINE)
-    rows, wal, _, history = map(float, cells.replace(",", "").split("|"))
+def test_the_estimate_for_one_job_is_close_to_the_measurement(option, measured, capsys):
+    answer = estimate(capsys, "1", "--seconds=0.001", option)
 
-    call_command("pgjobs_capacity", "1", "--seconds=0.001", option, "--json")
-
-    answer = json.loads(capsys.readouterr().out)
     assert (
         answer["rows_per_second"],
         answer["wal_bytes_per_second"],
         answer["history_bytes_per_day"] / 86_400,
-    ) == pytest.approx((rows, wal, history), rel=0.15)
+    ) == pytest.approx(measured, rel=0.15)
 
 
-def test_the_example_is_what_the_command_prints(capsys, settings):
+def test_the_output_has_writes_disk_slots_and_workers(capsys, settings):
     settings.PGJOBS = {}
-    ((command, printed),) = re.findall(r"\$ python manage.py (.+)\n([^`]+)```", PAGE)
 
-    call_command(*command.split())
+    call_command("pgjobs_capacity", "100", "--seconds=0.5", "--size=300", "--retries=0.02")
 
-    assert capsys.readouterr().out.split() == printed.split()
+    numbers = [word for word in capsys.readouterr().out.split() if word[0].isdigit()]
+    assert numbers == ["411", "255.7", "21.1", "6.5", "593.8", "64", "10", "7"]
 
 
-def test_a_history_without_retention_has_no_total(capsys, settings):
+def test_history_without_retention_has_no_total(capsys, settings):
     settings.PGJOBS = {"HISTORY_RETENTION": None}
 
-    call_command("pgjobs_capacity", "1", "--retries=0")
-
-    assert "a day, kept for ever" in capsys.readouterr().out
+    assert estimate(capsys, "1", "--retries=0")["history_bytes"] is None
+    call_command("pgjobs_capacity", "1")
+    assert "forever" in capsys.readouterr().out
 
 
 @pytest.mark.parametrize("retries", ["-1", "nan", "inf", "many"])
-def test_what_is_no_count_is_refused(retries):
-    with pytest.raises(CommandError, match="at least 0"):
+def test_an_invalid_number_of_retries_is_rejected(retries):
+    with pytest.raises(CommandError, match="--retries"):
         call_command("pgjobs_capacity", "1", f"--retries={retries}")
