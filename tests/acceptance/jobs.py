@@ -80,7 +80,7 @@ def log_apart(context: JobContext) -> None:
 
 @job(at_a_time=2)
 def quick_pair(context: JobContext) -> None:
-    """Do nothing much, two at a time."""
+    """Do very little, with a concurrency of two."""
     note(context, "start")
     note(context, "end")
 
@@ -95,9 +95,9 @@ def gated(context: JobContext, gate: str) -> None:
 
 @contextmanager
 def alone_among(gate: str, places: int) -> Iterator[None]:
-    """Write down when there are more in here than ``places``, of all processes.
+    """Record it when more than ``places`` jobs are in this block, across all processes.
 
-    A place is a lock of the server's, which it takes back when a process dies. It knows nothing of
+    Each permit is a server-side lock, which is released when a process dies. It is independent of
     our tables.
     """
     with connection.cursor() as cursor:
@@ -118,7 +118,7 @@ THREE, TEN = Limit("three", at_a_time=3), Limit("ten", at_a_time=10, by="key", c
 
 @job(max_attempts=20, at_a_time=1)
 def one_at_a_time(context: JobContext) -> None:
-    """Be alone."""
+    """Run with a concurrency of one."""
     note(context, "start")
     with alone_among("one", 1):
         note(context, "end")
@@ -126,7 +126,7 @@ def one_at_a_time(context: JobContext) -> None:
 
 @job(max_attempts=20, limits=[THREE, TEN])
 def limited(context: JobContext, key: int, cost: int) -> None:
-    """Be one of three; take two to four places of ten, so that five of a key are too many."""
+    """Run with a concurrency of three, and take two to four of ten permits, so five can't fit."""
     note(context, "start")
     with alone_among("three", 3), alone_among(f"ten {key}", 5):
         note(context, "end")
@@ -134,7 +134,7 @@ def limited(context: JobContext, key: int, cost: int) -> None:
 
 @job(max_attempts=20, group_by="account")
 def ordered(context: JobContext, account: int, number: int) -> None:
-    """Write down when its turn has come."""
+    """Record when the job runs."""
     note(context, "start")
     write(f"began {account} {number}")
     with alone_among(f"account {account}", 1):
@@ -144,7 +144,7 @@ def ordered(context: JobContext, account: int, number: int) -> None:
 
 @job(max_attempts=20, discard_on=ValueError)
 def step(context: JobContext, grows: int = 0, fails: bool = False) -> None:
-    """Add jobs to the batch, and perhaps fail for good."""
+    """Add jobs to the batch, and perhaps fail permanently."""
     note(context, "start")
     for _ in range(grows):
         added = step.using(batch=context.batch).enqueue()
@@ -214,7 +214,7 @@ def own_port() -> int:
 
 @receiver(job_started)
 def pause_before_the_handler(*, context: JobContext, **kwargs: object) -> None:
-    """Pause where the attempt has begun and its transaction has not."""
+    """Pause after the attempt has started but before its transaction has."""
     pause_at(context, "before the handler")
 
 
@@ -257,7 +257,7 @@ stepping = {
 
 @job(max_attempts=5)
 def until_cancelled(context: JobContext) -> None:
-    """Run until somebody asks to cancel the job."""
+    """Run until the job is cancelled."""
     note(context, "start")
     wait_until_true(lambda: context.is_cancelled, "the job was never cancelled")
     note(context, "end")
@@ -311,7 +311,7 @@ async def gated_async_in_thread(context: JobContext, gate: str) -> None:
 
 @job
 async def count_async(context: JobContext) -> int:
-    """Ask the database something."""
+    """Run a query."""
     note(context, "start")
     count = await Group.objects.acount()
     note(context, "end")
@@ -320,7 +320,7 @@ async def count_async(context: JobContext) -> int:
 
 @job(max_attempts=1, timeout=timedelta(seconds=0.2))
 async def stubborn_async(context: JobContext, gate: str) -> None:
-    """Run until the file ``gate`` exists, whatever anybody says."""
+    """Run until the file ``gate`` exists, ignoring cancellation."""
     note(context, "start")
     while True:
         try:
@@ -353,7 +353,7 @@ async def exit_async(context: JobContext) -> None:
 
 @job(max_attempts=1, timeout=timedelta(seconds=0.2))
 def stuck(context: JobContext, pipe: str) -> None:
-    """Hang where no exception can be raised: in the kernel, until somebody opens the pipe."""
+    """Hang in the kernel, where no exception can be raised, until the pipe is opened."""
     note(context, "start")
     with open(pipe, "rb"):
         pass
@@ -361,7 +361,7 @@ def stuck(context: JobContext, pipe: str) -> None:
 
 
 def _stall_once(context: JobContext, gate: str) -> None:
-    """Get on for longer than a lease; then stand still, at the first attempt."""
+    """Report progress for longer than a lease; then stall, in the first attempt."""
     note(context, "start")
     until = monotonic() + 2
     while monotonic() < until:
@@ -375,19 +375,19 @@ def _stall_once(context: JobContext, gate: str) -> None:
 
 @job(max_attempts=2, progress_timeout=timedelta(seconds=0.5))
 def stall_in_thread(context: JobContext, gate: str) -> None:
-    """Stand still in a thread."""
+    """Stall in a thread."""
     _stall_once(context, gate)
 
 
 @job(queue="apart", max_attempts=2, progress_timeout=timedelta(seconds=0.5), pool="processes")
 def stall_in_process(context: JobContext, gate: str) -> None:
-    """Stand still in a process."""
+    """Stall in a process."""
     _stall_once(context, gate)
 
 
 @job(max_attempts=2, progress_timeout=timedelta(seconds=0.5))
 async def stall_in_loop(context: JobContext, gate: str) -> None:
-    """Stand still in the event loop."""
+    """Stall in the event loop."""
     await asyncio.to_thread(_stall_once, context, gate)
 
 
@@ -422,7 +422,7 @@ def hang_in_a_receiver(**kwargs: object) -> None:
 
 @job(max_attempts=1)
 def fork_and_return(context: JobContext) -> int:
-    """Go on in two processes, and return the exit code of the second."""
+    """Fork, continue in both processes, and return the child's exit code."""
     note(context, "start")
     return _exit_code_of(context, os.fork())
 
@@ -436,7 +436,7 @@ def fork_and_exit(context: JobContext) -> int:
 
 @job(max_attempts=1)
 async def fork_and_return_async(context: JobContext) -> int:
-    """Go on in two processes with an event loop, and return the exit code of the second."""
+    """Fork in an event loop, continue in both processes, and return the child's exit code."""
     note(context, "start")
     return _exit_code_of(context, os.fork())
 
@@ -526,13 +526,13 @@ def crash_apart(context: JobContext, way: str) -> None:
 
 
 def dereference_null() -> None:
-    """Read where nothing is."""
+    """Dereference a null pointer."""
     ctypes.string_at(0)
 
 
 @job(queue="apart", pool="processes", max_attempts=5)
 def hold_interpreter(context: JobContext, gate: str) -> None:
-    """Keep the interpreter's lock, in C, until the file ``gate`` exists."""
+    """Hold the GIL, in C, until the file ``gate`` exists."""
     note(context, "start")
     # PyDLL, and not CDLL: it does not let go of the lock.
     ctypes.PyDLL(None).system(f"while [ ! -e {gate} ]; do sleep 0.05; done".encode())
@@ -541,7 +541,7 @@ def hold_interpreter(context: JobContext, gate: str) -> None:
 
 @job(max_attempts=1)
 def freeze(context: JobContext, gate: str) -> None:
-    """Keep the interpreter's lock of the worker itself, until the file ``gate`` exists."""
+    """Hold the worker's own GIL until the file ``gate`` exists."""
     ctypes.PyDLL(None).system(
         f"touch {gate}.frozen; while [ ! -e {gate} ]; do sleep 0.05; done".encode()
     )
@@ -592,7 +592,7 @@ ALARM_AFTER = 1.0
 
 @job(queue="apart", pool="processes")
 def grow(context: JobContext, size: int) -> int:
-    """Keep so many bytes for as long as the process lives."""
+    """Allocate this many bytes for the life of the process."""
     note(context, "start")
     kept.append(bytes(b"x" * size))
     note(context, "end")
@@ -604,7 +604,7 @@ kept: list[bytes] = []
 
 @job(queue="apart", pool="processes")
 def return_much(context: JobContext) -> str:
-    """Return more than is kept."""
+    """Return a result that is too large to store."""
     note(context, "start")
     note(context, "end")
     return "x" * 1_000_000
@@ -655,7 +655,7 @@ class Exiting(Exception):
         raise SystemExit(3)
 
 
-#: What handlers raise and return that is hard to write down.
+#: Exceptions and results that are hard to store.
 HOSTILE = {
     "NUL": lambda: ValueError("a\x00b"),
     "surrogate": lambda: ValueError("\ud800"),
@@ -703,7 +703,7 @@ def poison(context: JobContext, gate: str) -> None:
 
 @job(max_attempts=2)
 def bystander(context: JobContext, gate: str) -> None:
-    """Run until the file ``gate`` exists; harm nobody."""
+    """Run until the file ``gate`` exists, without crashing."""
     note(context, "start")
     wait_for_gate(gate)
     note(context, "end")
@@ -727,7 +727,7 @@ def call_back(host: str) -> None:
 
 @job(max_attempts=1)
 def bill(context: JobContext, release: str) -> None:
-    """Die until the file ``release`` exists, as jobs do until a bug is mended."""
+    """Die until the file ``release`` exists, as jobs do until a bug is fixed."""
     note(context, "start")
     if not Path(release).exists():
         raise KeyError("vat_id")

@@ -8,7 +8,7 @@ from django.utils.decorators import sync_and_async_middleware
 
 @sync_and_async_middleware
 def marking(get_result):
-    """Wrap each result in an object that tells its colour."""
+    """Wrap each result in an object that says whether the middleware ran sync or async."""
 
     async def async_middleware(context):
         return {"async": await get_result(context)}

@@ -13,7 +13,7 @@ from tests.settings import DATABASES, INSTALLED_APPS, TASKS_FRAMEWORK, env
 
 INSTALLED_APPS = [*INSTALLED_APPS, "tests.acceptance"]
 
-# Past a pooler.
+# Bypasses the pooler.
 if "PGJOBS_TEST_DIRECT_URL" in os.environ:
     DATABASES["direct"] = env.db_url("PGJOBS_TEST_DIRECT_URL")
 
@@ -22,7 +22,7 @@ for _alias, _url in json.loads(os.environ.get("PGJOBS_TEST_SHARD_URLS", "{}")).i
     DATABASES[_alias] = env.db_url_config(_url)
     DATABASE_ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]
 
-# What keeps much: connections that live on, and Django's log of their queries.
+# Settings that use memory: persistent connections and Django's query log.
 if "PGJOBS_TEST_DEBUG" in os.environ:
     DEBUG = True
     DATABASES["default"]["CONN_MAX_AGE"] = None
@@ -33,7 +33,7 @@ if "PGJOBS_TEST_IDENTITY" in os.environ:
     socket.gethostname = lambda: _host
     os.getpid = lambda: int(_pid)
 
-# A clock that is wrong by so many seconds; durations stay right.
+# A clock that is off by this many seconds. Durations stay correct.
 if "PGJOBS_TEST_CLOCK_SHIFT" in os.environ:
     # It imports pytest, for which the other processes need not wait.
     import time_machine

@@ -117,7 +117,7 @@ def test_a_lost_lease_cancels_its_handler_alone(processes, tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_handler_that_ignores_its_timeout_is_written_off(processes, tmp_path):
+def test_a_handler_that_ignores_its_timeout_is_abandoned(processes, tmp_path):
     gate = tmp_path / "gate"
     job = stubborn_async.enqueue(gate=str(gate))
     worker = processes.worker("--async-concurrency", "2", durations={"TIMEOUT_GRACE": 0.2})
@@ -128,7 +128,7 @@ def test_a_handler_that_ignores_its_timeout_is_written_off(processes, tmp_path):
         "SELECT error_message, traceback FROM job_attempts WHERE job_id = %s", [job.id]
     ).fetchone()
     assert outcomes_of(processes, job.id) == ["timeout"]
-    assert "was written off" in message
+    assert "abandoned" in message
     assert "in stubborn_async\n    await gate_is_open(gate)" in trace
     others = [count_async.enqueue().id for _ in range(20)]
     gate.touch()
@@ -165,7 +165,7 @@ def test_a_handler_that_blocks_the_loop_costs_no_lease(processes, tmp_path):
 
 
 @pytest.mark.thorough
-def test_a_loop_that_is_blocked_for_good_ends_its_worker(processes, tmp_path):
+def test_a_permanently_blocked_loop_stops_its_worker(processes, tmp_path):
     gate = tmp_path / "gate"
     blocking = blocking_async.using(max_attempts=1).enqueue(gate=str(gate)).id
     durations = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3, "SHUTDOWN_TIMEOUT": 0.2}
@@ -217,7 +217,7 @@ def test_a_worker_that_drains_lets_its_handlers_finish(processes, tmp_path):
     processes.check_invariants([*running, waiting], quiet=False)
 
 
-def test_at_the_deadline_handlers_are_cancelled_and_their_jobs_given_back(processes, tmp_path):
+def test_at_the_deadline_handlers_are_cancelled_and_their_jobs_requeued(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated_async.enqueue(gate=str(gate)).id
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.2})

@@ -12,7 +12,7 @@ from tests.own_server import insert_job
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-#: The fifth: the server has committed, and the worker has not heard of it.
+#: The fifth step: the server has committed, but the worker hasn't received the reply.
 UNHEARD = "after the commit"
 
 
@@ -44,7 +44,7 @@ class Steps:
         self._processes.wait_for_status(unheard, "completed")
 
     def go_on(self):
-        """Let every job go on that still can, and nothing more get lost."""
+        """Let all jobs continue, and stop dropping replies."""
         for job_id in self.jobs.values():
             (self._folder / str(job_id)).touch()
         self._proxy.unmute()

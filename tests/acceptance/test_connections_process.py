@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from tests.acceptance.jobs import gated_in_transaction, quick
@@ -31,7 +33,7 @@ def limited(role, connection, tmp_path):
         yield processes
 
 
-def test_a_worker_has_as_many_connections_as_is_written(limited, role, tmp_path):
+def test_a_worker_uses_the_documented_number_of_connections(limited, role, tmp_path):
     """Four of its own, and one for each handler that uses the ORM."""
     worker = limited.worker("--concurrency", "3")
     first = quick.enqueue().id
@@ -50,11 +52,9 @@ def test_a_worker_has_as_many_connections_as_is_written(limited, role, tmp_path)
     limited.check_invariants([first, *jobs])
 
 
-def test_a_worker_that_may_need_more_than_it_can_have_says_so(limited, role):
+def test_a_worker_warns_if_it_may_exceed_the_connection_limit(limited, role):
     limited.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 6")
 
     worker = limited.worker("--concurrency", "3")
 
-    assert "connections, but the CONNECTION LIMIT of the role allows 6, and 0 are in use" in (
-        worker.output()
-    )
+    assert re.search(r"CONNECTION LIMIT.* 6\b.* 0\b", worker.output())

@@ -1,4 +1,4 @@
-"""Workers that an operator drains, and jobs of silent ones that he runs elsewhere."""
+"""Draining workers, and requeueing the jobs of unresponsive ones."""
 
 from __future__ import annotations
 
@@ -19,15 +19,13 @@ def worker_id_of(processes, process):
     return wait_until(lambda: processes.value(query, process.pid), "it is on the list")
 
 
-def test_a_drained_worker_finishes_what_it_has_and_claims_nothing_until_it_may(
-    processes, tmp_path
-):
+def test_a_drained_worker_finishes_its_jobs_and_claims_nothing_until_resumed(processes, tmp_path):
     worker = processes.worker()
     running = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.wait_for_start(running.id)
 
     drain_worker(None, worker_id_of(processes, worker))
-    wait_until(lambda: "claims nothing more" in worker.output(), "it has learned of it")
+    wait_until(lambda: "worker drained" in worker.output(), "it has learned of it")
     left = quick.enqueue()
     (tmp_path / "gate").touch()
     processes.wait_for_status(running.id, "completed")
@@ -40,11 +38,11 @@ def test_a_drained_worker_finishes_what_it_has_and_claims_nothing_until_it_may(
     assert processes.wait_for_start(quick.enqueue().id) == worker.pid
 
 
-def test_a_worker_goes_on_draining_when_the_list_of_workers_is_lost(processes):
+def test_a_worker_keeps_draining_when_the_list_of_workers_is_lost(processes):
     """As after a crash of the server, which empties unlogged tables."""
     worker = processes.worker()
     drain_worker(None, worker_id_of(processes, worker))
-    wait_until(lambda: "claims nothing more" in worker.output(), "it has learned of it")
+    wait_until(lambda: "worker drained" in worker.output(), "it has learned of it")
 
     processes.connection.execute("TRUNCATE job_workers")
 
@@ -56,7 +54,7 @@ def test_a_worker_goes_on_draining_when_the_list_of_workers_is_lost(processes):
 
 @pytest.fixture
 def beats(settings):
-    """Have this process know how often the workers of these tests are heard of."""
+    """Tell this process how often the workers of these tests send a heartbeat."""
     settings.PGJOBS = {
         "HEARTBEAT_INTERVAL": timedelta(seconds=0.5),
         "LEASE_DURATION": timedelta(seconds=300),
@@ -91,7 +89,7 @@ def test_jobs_of_a_suspended_worker_run_elsewhere_and_count_once(processes, tmp_
 
 
 @pytest.mark.usefixtures("beats")
-def test_a_worker_that_is_heard_of_keeps_its_jobs(processes, tmp_path):
+def test_a_responsive_worker_keeps_its_jobs(processes, tmp_path):
     worker = processes.worker(durations={"LEASE_DURATION": 300})
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.wait_for_start(job.id)

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.process
 
 
 @pytest.mark.parametrize("definition", [hostile, hostile_async], ids=["threads", "async"])
-def test_what_cannot_be_written_down_ends_its_job_and_no_other(processes, definition):
+def test_an_unstorable_error_or_result_affects_only_its_own_job(processes, definition):
     """In one batch: neither the statement nor the worker fails."""
     prepared = [definition.prepare(kind=kind) for kind in HOSTILE]
     jobs = dict(zip(HOSTILE, [row.id for row in enqueue_many(prepared)], strict=True))
@@ -40,7 +40,7 @@ def test_what_cannot_be_written_down_ends_its_job_and_no_other(processes, defini
     processes.check_invariants([*jobs.values(), *neighbours])
 
 
-def test_a_suspect_that_waits_for_a_process_is_put_off_and_stays_one(processes, tmp_path):
+def test_a_suspect_that_waits_for_a_process_is_postponed_and_stays_a_suspect(processes, tmp_path):
     # The jobs that this queue is known for run in threads.
     in_mail = bystander.using(queue="mail")
     ids = [in_mail.enqueue(gate=str(tmp_path / "gate")).id for _ in range(2)]
@@ -53,8 +53,8 @@ def test_a_suspect_that_waits_for_a_process_is_put_off_and_stays_one(processes, 
 
 
 @pytest.mark.thorough
-def test_a_crash_loop_ends_and_takes_nobody_with_it(processes, tmp_path):
-    """Two processes are lost; then the suspects run apart, and only the killer is buried."""
+def test_a_crash_loop_ends_without_killing_other_jobs(processes, tmp_path):
+    """After two processes are lost, the suspects run in isolation and only the culprit dies."""
     gates = [tmp_path / f"gate-{number}" for number in range(3)]
     killer = poison.enqueue(gate=str(gates[0])).id
     neighbours = [bystander.enqueue(gate=str(gates[2])).id for _ in range(3)]
@@ -77,14 +77,14 @@ def test_a_crash_loop_ends_and_takes_nobody_with_it(processes, tmp_path):
     # It ran in a process of its own, and the worker went on.
     assert pid not in {process.pid for process in processes.started}
     error = processes.value("SELECT error_message FROM jobs_completed WHERE id = %s", killer)
-    assert error.startswith("A poison pill: ")
+    assert error.startswith("Poison pill: ")
     assert [processes.status_of(job_id) for job_id in neighbours] == ["completed"] * 3
     attempts = "SELECT max(attempt) FROM jobs_completed WHERE id <> %s"
     assert processes.value(attempts, killer) == 1
     processes.check_invariants([killer, *neighbours])
 
 
-def test_a_row_that_is_deleted_in_mid_run_is_told_and_the_worker_goes_on(processes, tmp_path):
+def test_a_row_deleted_during_its_attempt_is_logged_and_the_worker_continues(processes, tmp_path):
     gate = tmp_path / "gate"
     deleted = gated.enqueue(gate=str(gate)).id
     worker = processes.worker()

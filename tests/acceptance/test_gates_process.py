@@ -1,4 +1,4 @@
-"""Gates, with real workers that are killed. The judges do not look at our tables of gates."""
+"""Gates, with real workers that are killed. The checks don't rely on our gate tables."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 WORKERS = 3
 
-#: A worker is killed after so many transactions that enqueue.
+#: A worker is killed after this many enqueueing transactions.
 KILL_EVERY = 30
 
 
@@ -51,7 +51,7 @@ def run_with_kills(processes, random, commits: Iterable[list[int]]) -> list[int]
 
 
 def lines(processes, word: str) -> list[list[str]]:
-    """Return the lines of the ledger that begin with a word."""
+    """Return the lines of the ledger that start with a word."""
     text = processes.ledger.read_text(encoding="utf-8")
     return [line.split()[1:] for line in text.splitlines() if line.startswith(f"{word} ")]
 
@@ -153,13 +153,13 @@ def test_killed_workers_run_callbacks_after_the_whole_batch(processes):
         processes,
         {job: members[batch] for batch, waiting in callbacks.items() for job in waiting},
     )
-    # A worker may have died before it could write down what it had added.
+    # A worker may have died before it could record what it had added.
     added = CompletedJob.objects.exclude(pk__in=ids).values_list("id", flat=True)
     processes.check_invariants([*ids, *added])
 
 
 def check_order(processes, parents) -> None:
-    """Check that no handler began before those of all parents had begun for the last time."""
+    """Check that no handler started before the last start of each of its parents."""
     first, last = {}, {}
     for place, event in enumerate(processes.events()):
         first.setdefault(event.job_id, place)

@@ -30,7 +30,7 @@ pytestmark = pytest.mark.process
     ids=["it returns", "it exits", "it returns in an event loop"],
 )
 @pytest.mark.thorough
-def test_a_copy_that_a_handler_makes_of_the_worker_ends_with_it(processes, definition, exit_code):
+def test_a_fork_of_the_worker_exits_when_the_handler_returns(processes, definition, exit_code):
     job_id = definition.enqueue().id
     processes.worker()
 
@@ -62,7 +62,7 @@ def in_terminal():
 
 @pytest.mark.parametrize("command", ["pgjobs_worker", "pgjobs_maintain"])
 @pytest.mark.thorough
-def test_a_process_whose_terminal_is_closed_stops_in_good_order(in_terminal, processes, command):
+def test_a_process_whose_terminal_is_closed_stops_gracefully(in_terminal, processes, command):
     process = processes.worker() if command == "pgjobs_worker" else processes.maintenance()
 
     process.send(signal.SIGHUP)
@@ -72,7 +72,7 @@ def test_a_process_whose_terminal_is_closed_stops_in_good_order(in_terminal, pro
 
 
 @pytest.mark.thorough
-def test_under_nohup_it_goes_on(processes):
+def test_under_nohup_it_keeps_running(processes):
     worker = processes.start("pgjobs_worker", under=["nohup"])
     processes.wait_for_status(quick.enqueue().id, "completed")
 
@@ -83,7 +83,7 @@ def test_under_nohup_it_goes_on(processes):
     assert worker.wait() == 0
 
 
-def test_a_worker_whose_log_nobody_reads_gives_back_its_jobs(processes, tmp_path):
+def test_a_worker_with_a_blocked_log_pipe_requeues_its_jobs(processes, tmp_path):
     fifo = tmp_path / "log"
     os.mkfifo(fifo)
     reader = os.open(fifo, os.O_RDONLY | os.O_NONBLOCK)
@@ -108,12 +108,12 @@ def test_a_worker_whose_log_nobody_reads_gives_back_its_jobs(processes, tmp_path
 
 
 def waiting_in(pipe: int) -> int:
-    """Return how many bytes nobody has read yet."""
+    """Return the number of unread bytes."""
     (count,) = struct.unpack("i", fcntl.ioctl(pipe, termios.FIONREAD, b"\0" * 4))
     return int(count)
 
 
-def test_a_worker_without_an_output_stops_in_good_order(processes, tmp_path):
+def test_a_worker_without_stdout_stops_gracefully(processes, tmp_path):
     gate = tmp_path / "gate"
     unfinished = gated.enqueue(gate=str(gate)).id
     worker = processes.start(

@@ -38,10 +38,10 @@ def test_the_slot_of_a_killed_worker_comes_back(processes, tmp_path):
     ],
     ids=["backs off", "snoozed", "delayed"],
 )
-def test_a_job_that_waits_for_its_time_takes_no_place_of_its_tenant(
+def test_a_job_that_is_not_due_does_not_count_against_the_tenant_cap(
     processes, tmp_path, status, enqueue
 ):
-    """A30, where the key is a tenant of which one job may run at a time."""
+    """The tenant has a cap of one running job."""
     TenantConfig.objects.create(tenant_id=7, max_concurrent_jobs=1)
     gate = tmp_path / "gate"
     processes.worker()

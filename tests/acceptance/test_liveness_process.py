@@ -26,7 +26,7 @@ COMMANDS = ["pgjobs_worker", "pgjobs_maintain"]
 
 @pytest.fixture
 def alive(tmp_path):
-    """Return a file for processes to show that they live."""
+    """Return the path for a liveness file."""
     return tmp_path / "alive"
 
 
@@ -46,7 +46,7 @@ def probe(file) -> bool:
 
 
 def let_pass_an_hour(file) -> None:
-    """Make the last sign of life an old one."""
+    """Make the liveness file look stale."""
     os.utime(file, (file.stat().st_mtime - 3600,) * 2)
     assert not probe(file)
 
@@ -58,7 +58,7 @@ def test_a_worker_whose_interpreter_is_blocked_fails_the_probe(processes, alive,
     wait_until(gate.with_suffix(".frozen").exists, "it is blocked")
     let_pass_an_hour(alive)
 
-    # The lease is of three seconds, in each of which a living worker would have given a sign.
+    # The lease is three seconds, and a live worker would touch the file within each.
     lease = "SELECT lease_expires < now() FROM jobs_active WHERE id = %s"
     wait_until(lambda: processes.value(lease, job_id), "the lease expires")
 
@@ -76,7 +76,7 @@ def test_maintenance_that_hangs_fails_the_probe(processes, alive, gate):
     maintenance = processes.start(
         "pgjobs_maintain", "--alive-file", str(alive), durations={"STATEMENT_TIMEOUT": 0.3}
     )
-    wait_until(lambda: "a thread hangs" in maintenance.output(), "it is noticed")
+    wait_until(lambda: "thread=pgjobs-" in maintenance.output(), "it is noticed")
     let_pass_an_hour(alive)
 
     assert "in hang_in_a_receiver" in maintenance.output()
@@ -112,7 +112,9 @@ def test_a_process_without_its_database_passes_the_probe(connection, tmp_path, a
 
 
 @pytest.mark.parametrize("command", [*COMMANDS, "pgjobs_worker --processes 1"])
-def test_systemd_gets_signs_of_life_of_the_process_that_it_watches(processes, tmp_path, command):
+def test_systemd_gets_watchdog_pings_from_the_process_that_it_watches(
+    processes, tmp_path, command
+):
     address = str(tmp_path / "notify")
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(address)
@@ -126,8 +128,8 @@ def test_systemd_gets_signs_of_life_of_the_process_that_it_watches(processes, tm
         assert systemd.recv(100) == b"WATCHDOG=1"
 
 
-def test_a_file_that_cannot_be_written_is_refused(processes, tmp_path):
+def test_an_unwritable_file_is_rejected(processes, tmp_path):
     worker = processes.start("pgjobs_worker", "--alive-file", str(tmp_path / "none" / "alive"))
 
     assert worker.wait() == 1
-    assert "--alive-file cannot be written: " in worker.output()
+    assert re.search(r"CommandError: .*--alive-file", worker.output())

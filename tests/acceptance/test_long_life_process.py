@@ -25,7 +25,7 @@ def resident_bytes(pid: int) -> int:
 
 
 @pytest.mark.thorough
-def test_a_handler_that_only_computes_costs_nobody_his_lease(processes, tmp_path):
+def test_a_cpu_bound_handler_costs_no_job_its_lease(processes, tmp_path):
     """In a thread of the worker, next to its heartbeat and to other handlers."""
     gate = tmp_path / "gate"
     jobs = [handler.enqueue(gate=str(gate)).id for handler in (hog, gated, gated)]
@@ -63,12 +63,12 @@ def test_memory_does_not_grow_with_the_jobs(processes):
     assert run(4_000) - before < 5 * MEGABYTE
 
 
-def test_a_worker_without_work_says_nothing(processes):
+def test_an_idle_worker_logs_nothing(processes):
     worker = processes.worker("--maintain", durations={"POLL_INTERVAL": 0.02})
     wait_until(lambda: "maintenance leads" in worker.output(), "maintenance leads")
     query = "SELECT heartbeat_at > started_at + interval '4 s' FROM job_workers"
 
-    # As many looks and runs of each service as there are in many hours.
+    # As many polls and service runs as would happen in many hours.
     wait_until(lambda: processes.value(query), "it idles")
 
     lines = [line.split(" ", 4)[-1] for line in worker.output().splitlines()]

@@ -19,7 +19,7 @@ pytestmark = pytest.mark.process
 MINUTE = timedelta(minutes=1)
 YEAR = timedelta(days=366)
 
-#: Who holds a table stops maintenance in a step: leading, reaping, expiring, firing, staging.
+#: Locking these tables stops maintenance in a step: leading, reaping, expiring, firing, staging.
 TABLES = [
     "jobs_active",
     *(
@@ -30,13 +30,15 @@ TABLES = [
 
 
 @pytest.mark.parametrize("table", TABLES)
-def test_what_a_killed_maintenance_has_begun_the_next_one_does(processes, connect, table):
+def test_the_next_maintenance_process_completes_the_work_of_a_killed_one(
+    processes, connect, table
+):
     lost = factories.running_job(lease_expired_by=MINUTE, job_name=quick.name)
     due = factories.scheduled_job(due_in=-MINUTE, job_name=quick.name)
     expired = factories.pending_job(
         job_name=quick.name, expires_at=factories.server_now() - MINUTE
     )
-    # The first of January that was the last is still to be dealt with.
+    # The most recent January 1 has yet to be fired.
     schedule = factories.CronScheduleFactory(
         job_name=quick.name,
         cron_expression="0 0 1 1 *",
@@ -137,7 +139,7 @@ def test_a_worker_with_the_name_of_a_dead_one_does_not_keep_its_jobs(processes, 
     processes.check_invariants([job.id])
 
 
-def test_a_bulk_act_goes_on_where_a_killed_maintenance_was(processes):
+def test_a_bulk_action_resumes_after_maintenance_is_killed(processes):
     dead = [factories.dead_job(job_name=quick.name).id for _ in range(6)]
     act = bulk.ask(None, "redrive", UnsuccessfulFilter(), pace=bulk.Pace(rate=4), total=6)
 

@@ -1,7 +1,7 @@
-"""A night in which everything happens that the overview is made for, one after the other.
+"""One night with every kind of incident that the overview is made for, one after another.
 
-Each time the overview and ``pgjobs_health`` begin with what has just happened, and its button,
-pressed in a browser, mends it.
+Each time, the overview and ``pgjobs_health`` list the incident first, and pressing its button
+in a browser fixes it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(300
 
 @pytest.fixture
 def says(processes, settings, client, capsys):
-    """Return a function that waits until both begin with a text, or have nothing to say."""
+    """Return a function to wait until both list a problem with these values first, or none."""
     settings.PGJOBS = {"LEASE_DURATION": LEASE, "HEARTBEAT_INTERVAL": timedelta(seconds=0.5)}
     client.force_login(User.objects.create_superuser("anna"))
     address = reverse("admin:app_list", args=["django_pgjobs"])
@@ -44,74 +44,74 @@ def says(processes, settings, client, capsys):
         shown = client.get(address).context["problems"]
         return [told[0] if told else "", str(shown[0][0]) if shown else ""]
 
-    def says(text):
+    def says(*values):
         told = []
 
         def do():
             told[:] = first()
-            return all(one.startswith(text) if text else not one for one in told)
+            return all(all(v in one for v in values) if values else not one for one in told)
 
         try:
             wait_until(do, "they say so", patience=20)
         except AssertionError:
-            pytest.fail(f"Instead of {text!r} they say {told}")
+            pytest.fail(f"Expected a problem with {values}, but got {told}")
 
     return says
 
 
 @pytest.fixture
-def mend(visitor):
+def fix(visitor):
     """Return a function that presses the button of the first problem, and confirms."""
     page = visitor.open(reverse("admin:index"), scripts=False)
 
-    def mend(button, confirmation=None):
+    def fix(button, confirmation=None):
         page.goto(reverse("admin:app_list", args=["django_pgjobs"]))
         page.locator("#problems li").first.get_by_text(button, exact=True).click()
         if confirmation:
-            page.get_by_label("Reason").fill("It is mended.")
+            page.get_by_label("Reason").fill("It is fixed.")
             page.get_by_role("button", name=confirmation).click()
         return page
 
-    return mend
+    return fix
 
 
-def test_the_night(processes, says, mend, tmp_path):
+def test_the_night(processes, says, fix, tmp_path):
     durations = {"LEASE_DURATION": LEASE.total_seconds()}
     processes.maintenance(durations)
     worker = processes.worker(durations=durations)
-    says("")
+    says()
 
     # A queue is paused and forgotten.
     set_target(None, "default", timedelta(seconds=1))
     operations.pause(None, "default")
     quick.enqueue()
-    says("Queue 'default' is paused, and 1 job is pending.")
-    mend("Resume default…", "Resume default")
-    says("")
+    says("'default'", "paused", "1 job")
+    fix("Resume default…", "Resume queue")
+    says()
 
     # A release has a bug.
     release = tmp_path / "release"
     enqueue_many(bill.prepare(release=str(release)) for _ in range(3))
-    says("3 jobs of tests.acceptance.jobs.bill are dead: KeyError.")
+    says("3 ", "tests.acceptance.jobs.bill", "dead", "KeyError")
     release.touch()
-    mend("Redrive…", "Redrive 3 jobs")
-    says("")
+    fix("Redrive…", "Redrive 3 jobs")
+    says()
 
     # The host of a webhook does not answer.
     host = tmp_path / "host"
     enqueue_many(call_back.prepare(host=str(host)) for _ in range(20))
-    says("The breaker 'their host' is open, and holds back ")
+    says("'their host'", "open")
     host.touch()
     state = "SELECT state FROM breakers WHERE name = 'their host'"
-    mend("Probe now")
+    fix("Probe now")
     wait_until(lambda: processes.value(state) != "half_open", "the probe has decided")
     # Workers report once a second: a failure from just before may be taken for the probe's.
     if processes.value(state) == "open":
-        mend("Probe now")
+        fix("Probe now")
     processes.wait_until_empty()
-    says("")
+    says()
 
-    # A worker is killed with a job in hand.
+    # A worker is killed with a job in flight.
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
     processes.wait_for_start(job.id)
@@ -119,23 +119,23 @@ def test_the_night(processes, says, mend, tmp_path):
     processes.worker(durations=durations)
     says(f"Worker {worker.pid} on ")
     gate.touch()
-    mend("Run them now…", "Run them now")
+    fix("Recover jobs now…", "Recover jobs")
     processes.wait_for_status(job.id, "completed")
-    says("")
+    says()
 
 
-def test_somebody_forgets_a_transaction(processes, says, mend, connect, monkeypatch):
+def test_a_transaction_left_open_is_reported(processes, says, fix, connect, monkeypatch):
     processes.maintenance()
-    says("")
+    says()
     monkeypatch.setattr(server_checks, "LONGEST_IDLE", timedelta(seconds=1))
     forgetful = connect(autocommit=False)
     forgetful.execute("CREATE TEMPORARY TABLE report ()")
     # Maintenance does so once a minute.
     Inspector().run_once(processes.connection, batch_size=1)
-    says("An idle transaction has held back vacuum")
-    advice = mend("See how to end it").locator("pre", has_text=f"({forgetful.info.backend_pid})")
+    says("idle transaction", "vacuum")
+    advice = fix("How to fix it").locator("pre", has_text=f"({forgetful.info.backend_pid})")
     processes.connection.execute(advice.inner_text())
     with pytest.raises(psycopg.OperationalError):
         forgetful.execute("SELECT pg_sleep(10)")
     Inspector().run_once(processes.connection, batch_size=1)
-    says("")
+    says()

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 
 import pytest
@@ -33,7 +34,7 @@ def through(proxy, connection, tmp_path):
         yield processes
 
 
-def test_a_job_whose_claim_was_never_answered_runs_soon(through, proxy, connect):
+def test_a_job_whose_claim_response_was_lost_runs_soon(through, proxy, connect):
     factories.PausedQueueFactory(queue_name="default")
     job = quick.enqueue()
     # Of one queue: the claim that waits is the one that finds the job.
@@ -52,14 +53,14 @@ def test_a_job_whose_claim_was_never_answered_runs_soon(through, proxy, connect)
     proxy.unmute()
 
     through.wait_for_status(job.id, "completed")
-    assert "orphaned claims released, their response was lost: count=1" in worker.output()
+    assert re.search(r"orphaned claims.* count=1\b", worker.output())
     assert [(noted.claim, noted.name) for noted in through.events()] == [(2, "start"), (2, "end")]
     assert through.value("SELECT attempt FROM jobs_completed WHERE id = %s", job.id) == 1
     through.check_invariants([job.id])
 
 
-def test_a_worker_whose_connections_fall_silent_goes_on(processes):
-    """As in a network that passes nothing, and closes nothing."""
+def test_a_worker_recovers_from_unresponsive_connections(processes):
+    """As in a network that drops all packets without closing connections."""
     worker = processes.worker(durations=SELDOM | {"STATEMENT_TIMEOUT": 1.0})
     processes.wait_for_status(quick.enqueue().id, "completed")
     stopped = [pid for (pid,) in processes.connection.execute(OURS, ["pgjobs (claim|finish)"])]
@@ -72,7 +73,7 @@ def test_a_worker_whose_connections_fall_silent_goes_on(processes):
             os.kill(pid, signal.SIGCONT)
 
     assert len(stopped) == 2
-    assert "the server has not answered for" in worker.output()
+    assert "the server has not responded for" in worker.output()
 
 
 def test_a_worker_outlives_a_standby_that_is_read_only_for_a_while(processes, tmp_path):

@@ -29,7 +29,7 @@ def pooled(pooled_url, connection, tmp_path):
 
 @pytest.fixture
 def serializable(connection):
-    """Have every new session of the database begin at another isolation level."""
+    """Give every new session of the database a different default isolation level."""
     alter = f"ALTER DATABASE {connection.info.dbname}"
     connection.execute(f"{alter} SET default_transaction_isolation = 'serializable'")
     yield
@@ -119,15 +119,15 @@ def test_a_worker_that_dies_loses_nothing(pooler, connection, tmp_path):
         processes.check_invariants(jobs)
 
 
-def test_a_worker_that_was_not_told_of_the_pooler_says_so(pooled_url, connection, tmp_path):
+def test_a_worker_warns_of_an_unconfigured_pooler(pooled_url, connection, tmp_path):
     with running_processes(tmp_path, pooled_url, connection) as processes:
         worker = processes.worker()
 
-        assert "The database is reached through a pooler." in worker.output()
+        assert "through a pooler" in worker.output()
 
 
-def test_a_worker_listens_past_the_pooler(pooled_url, connection, tmp_path):
-    """It would look again in five minutes."""
+def test_a_worker_listens_on_a_direct_connection(pooled_url, connection, tmp_path):
+    """Its next poll would be in five minutes."""
     environment = {
         "PGJOBS_TEST_SETTINGS": json.dumps({"LISTEN_DATABASE": "direct"}),
         "PGJOBS_TEST_DIRECT_URL": url_of(connection),

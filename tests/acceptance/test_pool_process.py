@@ -11,6 +11,7 @@ import pytest
 
 from django_pgjobs.administration import operations
 from django_pgjobs.definitions.arguments.payloads import unkept_reason
+from django_pgjobs.worker.pools.process import Killed
 from tests.acceptance.jobs import (
     crash_apart,
     fork_and_crash,
@@ -52,7 +53,7 @@ def result_of(processes, job_id):
 
 
 def is_gone(pid):
-    """Say whether there is no such process, or it waits only to be noticed."""
+    """Return whether the process no longer exists or is a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
     except FileNotFoundError:
@@ -119,7 +120,7 @@ def test_a_crash_costs_only_its_own_attempt(processes, tmp_path, way, message):
 
 
 @pytest.mark.thorough
-def test_a_crash_in_c_leaves_the_place_in_the_code_on_record(processes):
+def test_a_crash_in_c_records_the_stack(processes):
     processes.worker(*QUEUE)
 
     crashing = crash_apart.using(max_attempts=1).enqueue(way="segfault")
@@ -142,7 +143,7 @@ def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_p
 
 
 @pytest.mark.thorough
-def test_a_handler_that_keeps_the_interpreter_keeps_its_lease(processes, tmp_path):
+def test_a_handler_that_holds_the_gil_keeps_its_lease(processes, tmp_path):
     gate = tmp_path / "gate"
     durations = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3}
     processes.maintenance(durations)
@@ -180,10 +181,8 @@ def test_a_handler_that_does_not_end_is_killed_with_all_it_has_started(processes
 
     ((outcome, error_class, message),) = attempts_of(processes, job.id)
     assert (outcome, error_class) == ("timeout", "django_pgjobs.exceptions.JobTimeout")
-    assert message == (
-        "The handler did not end at its timeout. The process was killed by signal 9 (SIGKILL). "
-        "It was killed by the worker after a grace."
-    )
+    assert "signal 9 (SIGKILL)" in message
+    assert message.endswith(Killed.TIMEOUT.value)
     assert "in never_end" in traceback_of(processes, job.id)
     wait_until(lambda: is_gone(pid), "the process is gone")
     started = int(Path(f"{gate}.pid").read_text())
@@ -191,7 +190,7 @@ def test_a_handler_that_does_not_end_is_killed_with_all_it_has_started(processes
 
 
 @pytest.mark.thorough
-def test_a_cancelled_handler_is_told_and_killed_if_it_goes_on(processes, tmp_path):
+def test_a_cancelled_handler_is_notified_and_killed_if_it_keeps_running(processes, tmp_path):
     durations = {"TIMEOUT_GRACE": 0.5}
     processes.worker(*QUEUE, durations=durations)
     job = hold_interpreter.enqueue(gate=str(tmp_path / "gate"))
@@ -203,14 +202,12 @@ def test_a_cancelled_handler_is_told_and_killed_if_it_goes_on(processes, tmp_pat
     wait_until(lambda: is_gone(pid), "the process is gone")
     ((outcome, error_class, message),) = attempts_of(processes, job.id)
     assert (outcome, error_class) == ("cancelled", "django_pgjobs.exceptions.ProcessDied")
-    assert message == (
-        "The process was killed by signal 9 (SIGKILL). Its job was cancelled or its lease lost, "
-        "and the handler went on."
-    )
+    assert "signal 9 (SIGKILL)" in message
+    assert message.endswith(Killed.CANCELLED.value)
     processes.check_invariants([job.id])
 
 
-def test_a_handler_hears_that_its_job_was_cancelled(processes):
+def test_a_handler_sees_that_its_job_was_cancelled(processes):
     worker = processes.worker(*QUEUE, durations={"TIMEOUT_GRACE": 60.0})
     job = until_cancelled_apart.enqueue()
     processes.wait_for_start(job.id)
@@ -268,7 +265,7 @@ def test_a_program_that_a_handler_starts_can_be_stopped(processes):
     assert result_of(processes, job.id) == -signal.SIGTERM
 
 
-def test_what_runs_at_the_deadline_is_killed_and_given_back_uncounted(processes, tmp_path):
+def test_jobs_running_at_the_deadline_are_killed_and_requeued_uncounted(processes, tmp_path):
     worker = processes.worker(*QUEUE, durations={"SHUTDOWN_TIMEOUT": 0.2})
     job = hold_interpreter.enqueue(gate=str(tmp_path / "gate"))
     pid = processes.wait_for_start(job.id)
@@ -330,8 +327,8 @@ def test_a_result_that_is_too_large_does_not_undo_the_success(processes):
 
     processes.wait_for_status(job.id, "completed")
 
-    assert unkept_reason(result_of(processes, job.id)).startswith("The result takes ")
-    assert "The result was not kept" in worker.output()
+    assert "MAX_PAYLOAD_BYTES" in unkept_reason(result_of(processes, job.id))
+    assert "result was not stored" in worker.output()
 
 
 @pytest.mark.parametrize(
@@ -341,7 +338,7 @@ def test_a_result_that_is_too_large_does_not_undo_the_success(processes):
         pytest.param({"PROCESS_MAX_MEMORY_BYTES": 1}, 1, "bytes=", marks=pytest.mark.thorough),
     ],
 )
-def test_a_process_is_replaced_when_it_has_done_its_part(processes, limit, size, reason):
+def test_a_process_is_replaced_at_its_limits(processes, limit, size, reason):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(limit)
     worker = processes.worker("--queues", "apart", "--process-concurrency", "1")
     jobs = [grow.enqueue(size=size).id for _ in range(4)]
@@ -355,13 +352,13 @@ def test_a_process_is_replaced_when_it_has_done_its_part(processes, limit, size,
 
 
 @pytest.mark.thorough
-def test_processes_that_cannot_start_give_their_jobs_to_others(processes, tmp_path):
+def test_jobs_are_requeued_when_processes_cannot_start(processes, tmp_path):
     processes.environment["PGJOBS_TEST_BROKEN_PROCESSES"] = "1"
     worker = processes.worker(*QUEUE)
     job = gated_apart.enqueue(gate=str(tmp_path / "gate"))
 
     wait_until(lambda: processes.status_of(job.id) == "retryable", "the job is given back")
-    assert "A process has ended before it was ready" in worker.output()
+    assert "exited before it was ready" in worker.output()
     assert [outcome for outcome, _, _ in attempts_of(processes, job.id)] == ["released"]
     worker.send(signal.SIGTERM)
     assert worker.wait() == 0

@@ -20,9 +20,7 @@ DURATIONS = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.2}
         pytest.param(stall_in_process, marks=pytest.mark.thorough),
     ],
 )
-def test_a_handler_that_stands_still_loses_its_lease_and_no_other_does(
-    processes, tmp_path, handler
-):
+def test_only_a_stalled_handler_loses_its_lease(processes, tmp_path, handler):
     gate = tmp_path / "gate"
     job = handler.enqueue(gate=str(gate))
     processes.maintenance(DURATIONS)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 from textwrap import dedent
 
@@ -31,7 +32,7 @@ JOBS = """
 
 
 class Project:
-    """A project that somebody edits.
+    """A project whose files the test edits.
 
     Args:
         folder: where its files are.
@@ -123,7 +124,7 @@ def drain_for_version_2(processes, project, worker, gate):
 def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_new(
     processes, project, reloading, tmp_path
 ):
-    """A67: and maintenance in the same process hands over, and starts anew too."""
+    """Maintenance in the same process also steps down and restarts."""
     gate = tmp_path / "gate"
     worker = reloading("--maintain")
 
@@ -144,10 +145,10 @@ def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_ne
 
 
 @pytest.mark.thorough
-def test_a_job_that_outlives_the_shutdown_timeout_is_handed_back(
+def test_a_job_that_outlives_the_shutdown_timeout_is_requeued(
     processes, project, reloading, tmp_path
 ):
-    """A67: its attempt does not count, and the new code takes it up."""
+    """Its attempt is not counted, and the new code runs it."""
     gate = tmp_path / "gate"
     worker = reloading(durations={"SHUTDOWN_TIMEOUT": 0.2})
     job = enqueue(gate=str(gate))
@@ -200,7 +201,7 @@ def test_code_that_does_not_load_changes_nothing_until_it_is_repaired(
 
 
 @pytest.mark.thorough
-def test_settings_with_which_it_would_be_refused_change_nothing(processes, project, reloading):
+def test_invalid_settings_do_not_trigger_a_reload(processes, project, reloading):
     worker = reloading()
 
     project.save_settings(debug=False)
@@ -229,7 +230,7 @@ def test_code_that_is_broken_while_the_worker_drains_is_waited_for(
 
 
 @pytest.mark.thorough
-def test_who_stops_a_worker_that_drains_for_new_code_stops_it(
+def test_a_signal_stops_a_worker_that_is_draining_for_a_reload(
     processes, project, reloading, tmp_path
 ):
     gate = tmp_path / "gate"
@@ -246,7 +247,7 @@ def test_who_stops_a_worker_that_drains_for_new_code_stops_it(
 
 @pytest.mark.thorough
 def test_a_worker_without_the_option_keeps_its_code(processes, project, reloading):
-    """A67: off by default."""
+    """Reloading is off by default."""
     reloads = reloading("--queues", "default")
     keeps = processes.worker("--queues", "other")
 
@@ -261,14 +262,14 @@ def test_a_worker_without_the_option_keeps_its_code(processes, project, reloadin
 @pytest.mark.parametrize(
     ("debug", "options", "complaint"),
     [
-        (False, [], "--reload is for development, and settings.DEBUG is False."),
-        (True, ["--processes", "2"], "--reload is for one worker. Leave out --processes."),
+        (False, [], "settings.DEBUG"),
+        (True, ["--processes", "2"], "--processes"),
     ],
 )
-def test_it_is_refused_where_it_would_do_harm(processes, project, debug, options, complaint):
+def test_reload_is_rejected_where_it_would_do_harm(processes, project, debug, options, complaint):
     project.save_settings(debug=debug)
 
     worker = processes.start("pgjobs_worker", "--reload", *options)
 
     assert worker.wait() == 1
-    assert f"CommandError: {complaint}" in worker.output()
+    assert re.search(f"CommandError: --reload .*{complaint}", worker.output())

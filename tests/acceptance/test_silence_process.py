@@ -58,8 +58,8 @@ def test_they_start_when_the_network_is_back(through, proxy):
 
 
 @pytest.mark.thorough
-def test_the_health_answer_tells_of_what_is_cut_off_and_of_its_return(through, proxy, connection):
-    """Within a lease, here 3 s: for as long a worker may say nothing."""
+def test_the_health_check_reports_cut_off_processes_and_their_return(through, proxy, connection):
+    """Within one lease, here 3 s, which is how long a worker may be unresponsive."""
 
     quick_settings = replace(
         get_settings(),
@@ -76,11 +76,11 @@ def test_the_health_answer_tells_of_what_is_cut_off_and_of_its_return(through, p
 
     proxy.darken()
     job = quick.enqueue()
-    wait_until(lambda: "no worker runs" in problems(), "somebody notices")
-    wait_until(lambda: "No maintenance runs" in problems(), "somebody notices")
+    wait_until(lambda: "no workers" in problems(), "somebody notices")
+    wait_until(lambda: "maintenance process" in problems(), "somebody notices")
 
     proxy.lighten()
-    # What was cut off for so long ends, and its manager starts it anew.
+    # A process that was cut off this long exits, and its manager restarts it.
     for process in (maintenance, worker):
         process.kill()
     through.maintenance()
@@ -90,9 +90,9 @@ def test_the_health_answer_tells_of_what_is_cut_off_and_of_its_return(through, p
 
 
 @pytest.mark.thorough
-def test_a_worker_can_be_stopped_when_the_network_falls_silent(through, proxy):
+def test_a_worker_can_be_stopped_when_the_network_drops_all_packets(through, proxy):
     proxy.lighten()
-    # No statement is given up before the test is.
+    # No statement times out before the test does.
     worker = through.worker(durations={"STATEMENT_TIMEOUT": 3600, "SHUTDOWN_TIMEOUT": 1})
 
     proxy.darken()

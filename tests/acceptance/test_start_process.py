@@ -84,7 +84,7 @@ def test_it_can_be_stopped_while_it_waits(worker):
 
 @pytest.mark.thorough
 def test_an_outage_costs_little_and_ends_without_a_restart(server, worker):
-    """All of its loops fail many times, and say so a few times."""
+    """All of its loops fail many times, but log only a few errors."""
     process, log = worker
     server.start()
     wait_until(lambda: "worker started" in log.read_text(), "the worker starts")
@@ -111,6 +111,6 @@ OUTAGE = 8.0
 
 
 def seconds_of_cpu(pid: int) -> float:
-    """Return what a process has used of the processor."""
+    """Return the CPU time that a process has used."""
     fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")

@@ -1,4 +1,4 @@
-"""Handlers that do not end at their timeout."""
+"""Handlers that keep running after their timeout."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ SOON = {"TIMEOUT_GRACE": 0.2}
 
 @pytest.fixture
 def pipe(tmp_path):
-    """Return a pipe; whoever opens it for reading hangs until it is opened for writing."""
+    """Return a named pipe. Opening it for reading blocks until it is opened for writing."""
     os.mkfifo(tmp_path / "pipe")
     return tmp_path / "pipe"
 
 
-def test_a_stuck_thread_is_written_off_and_another_takes_its_place(processes, pipe):
+def test_a_stuck_thread_is_abandoned_and_replaced(processes, pipe):
     job = stuck.enqueue(pipe=str(pipe))
     worker = processes.worker("--concurrency", "2", durations=SOON)
 
@@ -30,9 +30,9 @@ def test_a_stuck_thread_is_written_off_and_another_takes_its_place(processes, pi
         "SELECT outcome, error_message, traceback FROM job_attempts WHERE job_id = %s", [job.id]
     ).fetchone()
     assert outcome == "timeout"
-    assert "was written off" in message
+    assert "abandoned" in message
     assert 'in stuck\n    with open(pipe, "rb")' in trace
-    # When the pipe opens at last, how the handler ends is not wanted any more.
+    # When the pipe finally opens, the handler's outcome is ignored.
     pipe.write_bytes(b"")
     others = [quick.enqueue(number=number).id for number in range(20)]
     processes.wait_until_empty()
@@ -48,5 +48,5 @@ def test_a_worker_of_stuck_threads_asks_to_be_restarted(processes, pipe):
     assert worker.wait() == 3
 
     assert processes.status_of(job.id) == "dead"
-    assert "written off" in worker.output()
+    assert "handler abandoned" in worker.output()
     processes.check_invariants([job.id])

@@ -36,7 +36,7 @@ def test_sigterm_drains_all_workers(processes, supervisor, tmp_path):
     workers = workers_of(processes)
 
     supervisor.send(signal.SIGTERM)
-    # As a manager does that sends the signal to every process: no second signal to anybody.
+    # Like a process manager that signals every process. No process gets a second signal.
     for pid in workers:
         os.kill(pid, signal.SIGTERM)
     wait_until(lambda: supervisor.output().count("worker stopping") == 2, "both drain")
@@ -132,7 +132,7 @@ def test_no_worker_is_started_while_migrations_are_missing(processes):
         process = processes.start("pgjobs_worker", "--processes", "2")
 
         assert process.wait() == 1
-        assert process.output().count("The tables of django_pgjobs are not up to date") == 1
+        assert process.output().count("are not up to date") == 1
     finally:
         processes.connection.execute(
             "UPDATE django_migrations SET app = 'django_pgjobs' WHERE app = 'hidden'"

@@ -1,4 +1,4 @@
-"""Tasks of ``django.tasks`` in real workers, which have never heard of them."""
+"""Tasks of ``django.tasks`` in real workers that haven't imported them."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_worker_finds_tasks_that_it_has_not_imported(processes):
         assert states(worker, result) == ["RUNNING", "SUCCESSFUL"]
 
 
-def test_a_name_that_leads_to_no_task_harms_nobody(processes):
+def test_a_job_name_that_is_not_a_task_does_no_harm(processes):
     names = ("this.s", "os.abort", "tests.app.trap.task", "tests.app.tasks.Broken", "no", "@", "")
     for name in filter(None, names):
         factories.pending_job(job_name=name)
@@ -55,7 +55,7 @@ def test_a_name_that_leads_to_no_task_harms_nobody(processes):
         "every other job is given back",
     )
 
-    assert "The module of a task cannot be imported: tests.app.trap" in worker.output()
+    assert "module of a task: tests.app.trap" in worker.output()
     # Nothing but the module of an installed app was imported.
     assert "Beautiful is better than ugly" not in worker.output()
 

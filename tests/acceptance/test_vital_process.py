@@ -31,7 +31,7 @@ pytestmark = pytest.mark.process
         pytest.param("process-1", MemoryError, quick_apart, marks=pytest.mark.thorough),
     ],
 )
-def test_a_worker_that_has_lost_a_thread_ends_for_another_to_go_on(processes, thread, error, work):
+def test_a_worker_exits_when_one_of_its_threads_dies(processes, thread, error, work):
     worker = processes.worker("--maintain", durations={"SHUTDOWN_TIMEOUT": 2})
     # Its threads wait for work by then. One that is hit while it takes a lock would keep it.
     jobs = [work.enqueue(number=0).id]
@@ -46,14 +46,14 @@ def test_a_worker_that_has_lost_a_thread_ends_for_another_to_go_on(processes, th
     wait_until(has_ended, "the worker ends")
 
     assert worker.popen.returncode == 4
-    assert f"so the worker stops: thread=pgjobs-{thread}" in worker.output()
+    assert f"died, stopping the worker: thread=pgjobs-{thread}" in worker.output()
     processes.worker("--maintain")
     processes.wait_until_empty()
     processes.check_invariants(jobs)
 
 
 @pytest.mark.thorough
-def test_a_worker_whose_heartbeat_hangs_ends_for_another_to_go_on(processes, tmp_path):
+def test_a_worker_exits_when_its_heartbeat_hangs(processes, tmp_path):
     gate = tmp_path / "gate"
     job_id = gated.enqueue(gate=str(gate)).id
     processes.environment["PGJOBS_TEST_HANG"] = str(tmp_path / "never")
@@ -62,17 +62,17 @@ def test_a_worker_whose_heartbeat_hangs_ends_for_another_to_go_on(processes, tmp
     )
     processes.wait_for_start(job_id)
 
-    # Somebody else has it now.
+    # Another worker has it now.
     processes.connection.execute("UPDATE jobs_active SET fence_token = fence_token + 1000")
 
     assert worker.wait() == 3
     output = worker.output()
-    assert "a thread hangs, so the worker stops: thread=pgjobs-heartbeat" in output
+    assert "hung, stopping the worker: thread=pgjobs-heartbeat" in output
     assert "hang_in_a_receiver" in output
 
 
 @pytest.mark.thorough
-def test_a_worker_whose_claimer_hangs_ends_for_another_to_go_on(processes, tmp_path):
+def test_a_worker_exits_when_its_claimer_hangs(processes, tmp_path):
     processes.environment["PGJOBS_TEST_HANG"] = str(tmp_path / "never")
     job_id = break_thread.enqueue(name="pgjobs-claimer", error="Hang").id
     worker = processes.worker(
@@ -80,14 +80,14 @@ def test_a_worker_whose_claimer_hangs_ends_for_another_to_go_on(processes, tmp_p
     )
 
     assert worker.wait() == 3
-    assert "a thread hangs, so the worker stops: thread=pgjobs-claimer" in worker.output()
+    assert "hung, stopping the worker: thread=pgjobs-claimer" in worker.output()
     processes.maintenance()
     processes.worker()
     processes.wait_for_status(job_id, "completed")
 
 
 @pytest.mark.thorough
-def test_a_worker_whose_event_loop_is_broken_ends_for_another_to_go_on(processes):
+def test_a_worker_exits_when_its_event_loop_is_broken(processes):
     broken = break_loop.enqueue().id
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 1})
 
@@ -100,7 +100,7 @@ def test_a_worker_whose_event_loop_is_broken_ends_for_another_to_go_on(processes
     processes.check_invariants([broken])
 
 
-def test_a_worker_without_memory_for_a_handler_ends_for_another_to_go_on(processes):
+def test_a_worker_exits_after_a_memory_error_in_a_handler(processes):
     job_id = devour.enqueue().id
 
     assert processes.worker().wait() == 6
@@ -111,7 +111,7 @@ def test_a_worker_without_memory_for_a_handler_ends_for_another_to_go_on(process
     assert processes.value(attempts, job_id) == ["builtins.MemoryError"]
 
 
-def test_a_process_without_memory_for_a_handler_is_replaced(processes):
+def test_a_child_process_is_replaced_after_a_memory_error(processes):
     job_id = devour_apart.enqueue().id
     worker = processes.worker("--maintain", "--process-concurrency", "1")
 

@@ -17,7 +17,7 @@ from tests.worker.claims import configure
 
 pytestmark = pytest.mark.process
 
-#: They would look again in five minutes.
+#: Their next poll would be in five minutes.
 HARDLY_POLLS = {"POLL_INTERVAL": 300.0}
 
 
@@ -34,7 +34,7 @@ BACKENDS = """
 """
 
 
-def test_a_bulk_keeps_every_slot_of_every_worker_busy(processes, tmp_path):
+def test_a_bulk_insert_keeps_every_slot_of_every_worker_busy(processes, tmp_path):
     for _ in range(2):
         processes.worker("--concurrency", "4", durations=HARDLY_POLLS)
     processes.wait_for_sleepers(2)
@@ -73,7 +73,7 @@ def test_a_worker_is_woken_only_for_what_it_has_room_for(processes, tmp_path):
     wait_until(lambda: is_idle_for("default"), "it is idle again")
 
 
-def test_a_worker_that_nobody_notifies_finds_its_jobs(processes):
+def test_a_worker_finds_its_jobs_without_a_notification(processes):
     """As when the notification got lost, or was never sent."""
     processes.worker()
     processes.wait_for_sleepers(1)
@@ -94,7 +94,7 @@ def test_a_worker_that_does_not_listen_finds_its_jobs(processes):
     assert processes.connection.execute(BACKENDS, ["pgjobs listen %"]).fetchall() == []
 
 
-def test_an_idle_worker_whose_backends_were_all_terminated_works_on(processes):
+def test_an_idle_worker_recovers_when_its_backends_are_terminated(processes):
     worker = processes.worker(durations=HARDLY_POLLS)
     processes.wait_for_sleepers(1)
     before = processes.connection.execute(BACKENDS, [f"%:{worker.pid}:%"]).fetchall()
@@ -110,7 +110,7 @@ def test_an_idle_worker_whose_backends_were_all_terminated_works_on(processes):
 
 
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
-def test_a_tenant_at_its_cap_goes_on_when_an_attempt_ends(processes, workers):
+def test_a_tenant_at_its_cap_continues_when_an_attempt_ends(processes, workers):
     configure(processes.connection, 7, cap=2)
     for _ in range(workers):
         processes.worker(durations=HARDLY_POLLS)
@@ -123,7 +123,7 @@ def test_a_tenant_at_its_cap_goes_on_when_an_attempt_ends(processes, workers):
 
 
 @pytest.mark.parametrize("workers", [pytest.param(1, marks=pytest.mark.thorough), 2])
-def test_jobs_that_wait_in_line_go_on_when_an_attempt_ends(processes, workers):
+def test_blocked_jobs_continue_when_an_attempt_ends(processes, workers):
     for _ in range(workers):
         processes.worker(durations=HARDLY_POLLS)
     processes.wait_for_sleepers(workers)
@@ -137,9 +137,9 @@ def test_jobs_that_wait_in_line_go_on_when_an_attempt_ends(processes, workers):
 class TestAHandover:
     @pytest.fixture
     def jobs(self, processes, tmp_path):
-        """Return a running job under a cap of 1, and the one that waits for its place."""
+        """Return a running job under a cap of 1, and the one that waits for its slot."""
         configure(processes.connection, 7, cap=1)
-        # No heartbeat writes a running row anew.
+        # No heartbeat updates the running row.
         processes.worker(
             "--queues",
             "default",
@@ -171,7 +171,7 @@ class TestAHandover:
         processes.check_invariants([job.id for job in jobs])
 
 
-def test_a_worker_hands_a_place_under_a_cap_to_one_that_serves_another_queue(processes, tmp_path):
+def test_a_worker_passes_a_capped_slot_to_one_that_serves_another_queue(processes, tmp_path):
     configure(processes.connection, 7, cap=1)
     for queue in ("default", "other"):
         processes.worker("--queues", queue, durations=HARDLY_POLLS)
@@ -187,7 +187,7 @@ def test_a_worker_hands_a_place_under_a_cap_to_one_that_serves_another_queue(pro
     processes.wait_for_status(second.id, "completed")
 
 
-def test_a_job_that_is_blocked_leaves_its_place_under_a_cap_to_another_worker(processes, tmp_path):
+def test_a_blocked_job_leaves_its_capped_slot_to_another_worker(processes, tmp_path):
     configure(processes.connection, 7, cap=1)
     for queue in ("a", "b"):
         processes.worker("--queues", queue, durations=HARDLY_POLLS)
@@ -202,7 +202,7 @@ def test_a_job_that_is_blocked_leaves_its_place_under_a_cap_to_another_worker(pr
     processes.wait_for_status(last.id, "completed")
 
 
-def test_a_backlog_under_a_cap_leaves_a_place_to_the_worker_of_another_queue(processes):
+def test_a_backlog_under_a_cap_leaves_a_slot_to_the_worker_of_another_queue(processes):
     configure(processes.connection, 7, cap=1)
     for queue in ("default", "other"):
         processes.worker("--queues", queue, durations=HARDLY_POLLS)
@@ -243,7 +243,7 @@ def test_a_worker_that_is_woken_too_late_wakes_another(processes, tmp_path):
         wake_idle_workers(processes.connection, ["default"], count=1)
         wait_until(lambda: not processes.value(IS_IDLE, "default"), "it is busy")
         processes.worker("--concurrency", "1", durations=HARDLY_POLLS)
-        # The first has places left in its other pool.
+        # The first has free slots in its other pool.
         processes.wait_for_sleepers(2)
 
     assert processes.wait_for_start(job.id) != first.pid
@@ -265,7 +265,7 @@ def test_a_worker_that_drains_is_not_woken(processes, tmp_path):
     assert worker.wait() == 0
 
 
-def test_maintenance_wakes_a_worker_for_what_nobody_was_notified_of(processes):
+def test_maintenance_wakes_a_worker_after_a_missed_notification(processes):
     processes.worker(durations=HARDLY_POLLS)
     processes.maintenance()
     processes.wait_for_sleepers(1)
@@ -275,7 +275,7 @@ def test_maintenance_wakes_a_worker_for_what_nobody_was_notified_of(processes):
     processes.wait_for_status(job_id, "completed")
 
 
-def test_maintenance_wakes_a_worker_for_what_another_has_given_back(processes, tmp_path):
+def test_maintenance_wakes_a_worker_for_jobs_that_another_has_requeued(processes, tmp_path):
     leaving = processes.worker(durations={**HARDLY_POLLS, "SHUTDOWN_TIMEOUT": 0.0})
     processes.wait_for_sleepers(1)
     gate = tmp_path / "gate"

@@ -113,12 +113,12 @@ def test_a_worker_stopped_past_its_lease_cannot_finish_its_job(processes, tmp_pa
     processes.check_invariants([job.id])
 
 
-#: The heartbeat comes too late for the patience of a test.
+#: The heartbeat interval is longer than a test waits.
 SELDOM = {"LEASE_DURATION": 900.0, "HEARTBEAT_INTERVAL": 300.0}
 
 
 @pytest.mark.parametrize("listen", [True, False])
-def test_a_running_job_hears_of_its_cancellation_before_the_next_heartbeat(processes, listen):
+def test_a_running_job_sees_its_cancellation_before_the_next_heartbeat(processes, listen):
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"LISTEN": listen})
     job = until_cancelled.enqueue()
     processes.worker(durations=SELDOM)
@@ -177,7 +177,7 @@ def test_what_was_claimed_behind_a_longer_job_runs_elsewhere(processes, tmp_path
     processes.check_invariants([job.id for job in (*learned, long, *others)])
 
 
-def test_sigterm_lets_running_jobs_finish_and_gives_back_the_others(processes, tmp_path):
+def test_sigterm_lets_running_jobs_finish_and_requeues_the_others(processes, tmp_path):
     gate = tmp_path / "gate"
     running = [gated.enqueue(gate=str(gate)).id for _ in range(2)]
     worker = processes.worker("--concurrency", "2")
@@ -197,7 +197,7 @@ def test_sigterm_lets_running_jobs_finish_and_gives_back_the_others(processes, t
 
 
 @pytest.mark.thorough
-def test_a_job_still_running_at_the_deadline_is_given_back_uncounted(processes, tmp_path):
+def test_a_job_still_running_at_the_deadline_is_requeued_uncounted(processes, tmp_path):
     gate = tmp_path / "gate"
     job = gated.enqueue(gate=str(gate))
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.2})
@@ -229,7 +229,7 @@ def test_a_job_that_must_not_run_twice_is_dead_after_the_deadline(processes, tmp
     assert worker.wait() == 0
     assert (started.status, waiting.is_finished) == ("dead", False)
     assert "max_attempts=1" in started.error
-    assert f"is not run again. id={started.id}" in worker.output()
+    assert f"will not run again. id={started.id}" in worker.output()
 
 
 @pytest.mark.thorough
@@ -321,7 +321,7 @@ def test_nothing_runs_before_the_commit(processes):
 
 
 def test_a_sleeping_worker_is_woken_when_its_job_commits(processes):
-    """It would look again in five minutes."""
+    """Its next poll would be in five minutes."""
     processes.worker(durations={"POLL_INTERVAL": 300.0})
     wait_for_sleep(processes)
 
@@ -342,7 +342,7 @@ def test_a_worker_whose_listener_was_killed_listens_again(processes):
     processes.wait_for_status(job.id, "completed")
 
 
-def test_a_delayed_job_does_not_wait_for_the_next_look(processes):
+def test_a_delayed_job_does_not_wait_for_the_next_poll(processes):
     processes.worker(durations={"POLL_INTERVAL": 300.0})
     wait_for_sleep(processes)
 
@@ -357,7 +357,7 @@ def test_an_atomic_job_has_its_effect_once_whenever_its_workers_die(processes, t
         gates = [tmp_path / f"gate-{number}" for number in range(5)]
         jobs = [gated_atomic.enqueue(gate=str(gate)).id for gate in gates]
         processes.maintenance()
-        # Not a third time: it would be taken for a job that kills.
+        # Not a third time, which would make it a suspected poison pill.
         for claim, gate in enumerate(gates[:2], start=1):
             worker = processes.worker()
             processes.wait_for_start(jobs[-1], claim)
@@ -380,7 +380,7 @@ def test_an_atomic_job_has_its_effect_once_whenever_its_workers_die(processes, t
 
 
 def wait_for_sleep(processes):
-    """Return when a worker sleeps: it has been idle for longer than it looks on."""
+    """Wait until a worker sleeps, having been idle for longer than it keeps polling."""
     query = "SELECT EXISTS (SELECT FROM job_workers WHERE idle_since < now() - interval '1.5 s')"
     wait_until(lambda: processes.value(query), "the worker sleeps")
 
