@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping, Sequence
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, cast
 
 from django.conf import settings
 from django.utils import timezone
@@ -30,7 +30,7 @@ from .tasks import changed, find_task
 if TYPE_CHECKING:
     from ..models import ActiveJob, CompletedJob, JobAttempt
 
-    Failure = JobAttempt | ActiveJob | CompletedJob
+    Failure = JobAttempt | CompletedJob
 
 #: Every other job status maps to READY.
 _STATUSES: Final = {
@@ -126,7 +126,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
     status = _STATUSES.get(job.status, TaskResultStatus.READY)
     if status == TaskResultStatus.FAILED and not failures:
         # It was cancelled or expired before its first attempt, so the reason is on the job.
-        failures = [job]
+        failures = [cast("CompletedJob", job)]
     result = new_result(
         _as_enqueued(task, job.priority, job.queue_name, job.meta or {}),
         job.id,
