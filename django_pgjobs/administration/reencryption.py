@@ -145,6 +145,6 @@ def _encrypted(row: ActiveJob | CompletedJob | CronSchedule) -> dict[str, Any] |
         names |= set(names_to_encrypt(definition, payload, by_default=by_default))
     if names == encrypted_names(payload) and not needs_new_key(payload):
         return None
-    context = {"job_name": row.job_name, "tenant_id": row.tenant_id}
+    context: dict[str, Any] = {"job_name": row.job_name, "tenant_id": row.tenant_id}
     encrypted = encrypt_arguments(decrypt_arguments(payload, **context), names, **context)
     return write_files(encrypted, files_of(row.payload))

@@ -18,6 +18,7 @@ from django_pgjobs.administration import (
     bulk,
     cloning,
     erasure,
+    limits,
     mutes,
     operations,
     priorities,
@@ -43,20 +44,20 @@ def anna(tables):
 
 
 def entries():
-    """Return what the log says, oldest first."""
+    """Return the audit log entries, oldest first."""
     rows = AuditEntry.objects.order_by("id")
     return [(row.actor, row.act, row.subject, row.jobs, row.reason) for row in rows]
 
 
-def run_jobs_of_silent_worker(actor):
-    """Act on a worker that was not heard of for two minutes."""
+def run_jobs_of_unresponsive_worker(actor):
+    """Act on a worker that was last seen two minutes ago."""
     long_ago = factories.server_now() - timedelta(minutes=2)
     worker = factories.JobWorkerFactory(heartbeat_at=long_ago)
     factories.running_job(worker=worker.pk, lease_expires_in=timedelta(seconds=20))
     workers.run_jobs_of(actor, worker.pk)
 
 
-#: A call of every function that changes something for an actor, with what it writes.
+#: A call to every function that changes something on behalf of an actor.
 ACTS = {
     "cancel": lambda who: operations.cancel(who, [factories.pending_job().pk]),
     "cancel_matching": lambda who: (
@@ -97,11 +98,14 @@ ACTS = {
         factories.BreakerFactory(name="erp", state="open", retry_at=factories.server_now())
         and probes.probe_breaker(who, "erp")
     ),
+    "override_limit": lambda who: limits.override_limit(
+        who, factories.LimitFactory().pk, "", concurrency=1
+    ),
     "drain_worker": lambda who: workers.drain_worker(who, factories.JobWorkerFactory().pk),
     "resume_worker": lambda who: workers.resume_worker(
         who, factories.JobWorkerFactory(is_draining=True).pk
     ),
-    "run_jobs_of": run_jobs_of_silent_worker,
+    "run_jobs_of": run_jobs_of_unresponsive_worker,
     "mute": lambda who: mutes.mute(who, "ab12"),
     "unmute": lambda who: mutes.mute(None, "ab12") or mutes.unmute(who, "ab12"),
     "pause_schedule": lambda who: schedules.pause_schedule(
@@ -127,8 +131,8 @@ READS = {
     "require",
     "tenants_of",
     "within_reach",
-    # These write for others.
-    "because",
+    # These are helpers of the operations.
+    "attribution",
     "name_of",
     "record",
 }
@@ -147,12 +151,12 @@ def functions_of_actors():
     }
 
 
-def test_whatever_changes_something_is_known_here():
+def test_every_function_that_changes_something_is_covered():
     assert functions_of_actors() - READS == set(ACTS)
 
 
 @pytest.mark.parametrize("name", ACTS)
-def test_every_operation_is_on_record_in_its_transaction(anna, name):
+def test_every_operation_is_logged_in_its_own_transaction(anna, name):
     with transaction.atomic():
         ACTS[name](anna)
         written = entries()
@@ -176,7 +180,7 @@ def test_an_entry_says_who_did_what_to_which_jobs_and_why(anna):
     assert (first.details, first.tenants) == ({"ids": [job.id]}, [7])
 
 
-def test_a_change_of_configuration_in_the_admin_is_on_record(anna, client):
+def test_a_configuration_change_in_the_admin_is_logged(anna, client):
     client.force_login(anna)
     address = reverse("admin:django_pgjobs_tenantconfig_add")
 
@@ -186,7 +190,7 @@ def test_a_change_of_configuration_in_the_admin_is_on_record(anna, client):
     assert AuditEntry.objects.get().details == {"tenant_id": "7", "quota_weight": "20"}
 
 
-def test_what_changes_nothing_is_not_on_record(anna):
+def test_an_operation_that_changes_nothing_is_not_logged(anna):
     operations.cancel(anna, [1])
     operations.redrive(anna, [1])
     operations.purge(anna, [1])
@@ -198,8 +202,8 @@ def test_what_changes_nothing_is_not_on_record(anna):
 @pytest.mark.parametrize(
     "act", ["UPDATE admin_audit_log SET actor = 'otto'", "DELETE FROM admin_audit_log"]
 )
-def test_nobody_changes_the_log(connection, act):
+def test_audit_entries_cannot_be_changed_or_deleted(connection, act):
     record(None, "pause queue", "email")
 
-    with pytest.raises(psycopg.errors.InsufficientPrivilege, match="never changed or deleted"):
+    with pytest.raises(psycopg.errors.InsufficientPrivilege, match="changed or deleted"):
         connection.execute(act)

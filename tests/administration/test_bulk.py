@@ -26,7 +26,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 def small_parts(monkeypatch):
-    """Look at three rows at a time, and act on two."""
+    """Examine three rows per statement, and change two."""
     monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 3)
     monkeypatch.setattr(operations.selection, "BATCH", 2)
 
@@ -59,7 +59,7 @@ def ids(jobs):
     ],
     ids=str,
 )
-def test_what_matches_is_redriven_and_nothing_else(small_parts, wanted, fields, others):
+def test_only_matching_jobs_are_redriven(small_parts, wanted, fields, others):
     wanted_jobs = [factories.dead_job(**fields) for _ in range(5)]
     other_jobs = [factories.dead_job(**others) for _ in range(5)]
     factories.completed_job(**{**fields, "status": JobStatus.COMPLETED})
@@ -71,7 +71,7 @@ def test_what_matches_is_redriven_and_nothing_else(small_parts, wanted, fields, 
     assert CompletedJob.objects.filter(id__in=ids(other_jobs)).count() == 5
 
 
-def test_a_time_is_of_the_end_of_a_job():
+def test_the_time_filters_of_a_redrive_use_the_finish_time():
     now = factories.server_now()
     old, new = (factories.dead_job(completed_at=now - hours * HOUR) for hours in (3, 1))
 
@@ -80,7 +80,7 @@ def test_a_time_is_of_the_end_of_a_job():
     assert redrive(since=now - HOUR).redriven == [new.id]
 
 
-def test_conditions_add_up():
+def test_a_job_must_match_every_filter():
     job = factories.dead_job(job_name="a", tenant_id=3)
     factories.dead_job(job_name="a", tenant_id=4)
     factories.dead_job(job_name="b", tenant_id=3)
@@ -88,7 +88,7 @@ def test_conditions_add_up():
     assert redrive(job="a", tenant=3).redriven == [job.id]
 
 
-def test_conflicts_are_told_and_stop_nothing(small_parts):
+def test_conflicts_are_reported_and_do_not_stop_the_redrive(small_parts):
     factories.pending_job(idempotency_key="k")
     jobs = [factories.dead_job(idempotency_key=key) for key in ("a", "k", "b", "c")]
 
@@ -107,7 +107,7 @@ def test_attempts_are_reset_and_lineage_is_kept():
     assert (back.attempt, back.claims, back.generation) == (0, job.claims, 5)
 
 
-def test_what_fails_again_meanwhile_is_not_redriven_twice(small_parts, tables, connect):
+def test_a_job_that_dies_again_is_not_redriven_twice(small_parts, tables, connect):
     factories.dead_job(max_attempts=1)
     factories.dead_job()
     factories.dead_job()
@@ -122,7 +122,7 @@ def test_what_fails_again_meanwhile_is_not_redriven_twice(small_parts, tables, c
     assert CompletedJob.objects.filter(status="dead").count() == 1
 
 
-def test_jobs_that_die_after_the_beginning_are_left_alone(monkeypatch):
+def test_jobs_that_die_after_the_start_are_not_redriven(monkeypatch):
     monkeypatch.setattr(operations.selection, "BATCH", 1)
     first = factories.dead_job()
     factories.dead_job()
@@ -135,7 +135,7 @@ def test_jobs_that_die_after_the_beginning_are_left_alone(monkeypatch):
     assert CompletedJob.objects.get() == later
 
 
-def test_a_sleeping_worker_is_woken_for_what_is_redriven(tables, connect):
+def test_a_redrive_wakes_an_idle_worker(tables, connect):
     listener = connect()
     add_worker(listener, "a")
     listener.execute("LISTEN channel_a")
@@ -169,7 +169,7 @@ def test_counting_changes_nothing(small_parts):
     ],
     ids=str,
 )
-def test_what_matches_is_cancelled_and_nothing_else(small_parts, wanted, fields, others):
+def test_only_matching_jobs_are_cancelled(small_parts, wanted, fields, others):
     wanted_jobs = factories.pending_jobs(5, **fields)
     other_jobs = factories.pending_jobs(5, **others)
 
@@ -187,7 +187,7 @@ def test_running_jobs_that_match_are_asked_to_stop():
     assert (done.cancelled, done.requested) == ([waiting.id], [running.id])
 
 
-def test_a_time_is_of_the_enqueue_of_a_job():
+def test_the_time_filters_of_a_cancellation_use_the_enqueue_time():
     now = factories.server_now()
     old, new = (factories.pending_job(created_at=now - hours * HOUR) for hours in (3, 1))
 
@@ -195,7 +195,7 @@ def test_a_time_is_of_the_enqueue_of_a_job():
     assert cancel(since=now - HOUR).cancelled == [new.id]
 
 
-def test_jobs_enqueued_after_the_beginning_are_not_cancelled(small_parts):
+def test_jobs_enqueued_after_the_start_are_not_cancelled(small_parts):
     jobs = factories.pending_jobs(4)
     parts = operations.iter_cancellations(None, UnfinishedFilter())
 
@@ -206,7 +206,7 @@ def test_jobs_enqueued_after_the_beginning_are_not_cancelled(small_parts):
     assert ActiveJob.objects.get() == later
 
 
-def test_a_call_alone_does_everything(small_parts):
+def test_matching_operations_run_without_being_iterated(small_parts):
     factories.pending_jobs(5)
     dead = [factories.dead_job() for _ in range(5)]
 
@@ -216,7 +216,7 @@ def test_a_call_alone_does_everything(small_parts):
     assert ids(ActiveJob.objects.order_by("id")) == ids(dead)
 
 
-# Refusals
+# Errors
 
 
 @pytest.mark.parametrize(
@@ -228,7 +228,7 @@ def test_a_call_alone_does_everything(small_parts):
         (operations.iter_redrives, UnsuccessfulFilter()),
     ],
 )
-def test_the_permission_is_asked_for_at_once(act, wanted):
+def test_the_permission_is_checked_before_iteration(act, wanted):
     user = get_user_model().objects.create_user("ada")
 
     with pytest.raises(PermissionRequired):
@@ -238,30 +238,28 @@ def test_the_permission_is_asked_for_at_once(act, wanted):
 @pytest.mark.parametrize(
     ("kind", "values", "message"),
     [
-        (UnfinishedFilter, {"job": ""}, "job must be text of 1 to 255 bytes, not ''."),
-        (UnfinishedFilter, {"queue": "a\x00"}, "queue must be text of 1 to 255 bytes, not 'a\\x"),
-        (UnfinishedFilter, {"tenant": "3"}, "tenant must be a whole number, not '3'."),
-        (UnfinishedFilter, {"tenant": 2**63}, "tenant must be a whole number"),
-        (UnfinishedFilter, {"status": "dead"}, "status must be one of blocked, failed, pending"),
-        (UnsuccessfulFilter, {"status": "pending"}, "status must be one of cancelled, dead, not"),
-        (UnsuccessfulFilter, {"status": None}, "status must be one of cancelled, dead, not None."),
-        (UnsuccessfulFilter, {"fingerprint": 7}, "fingerprint must be text"),
-        (UnsuccessfulFilter, {"since": datetime(2026, 1, 1)}, "since must be an aware datetime"),
-        (UnsuccessfulFilter, {"until": "now"}, "until must be an aware datetime, not 'now'."),
+        (UnfinishedFilter, {"job": ""}, "job .*255.* ''"),
+        (UnfinishedFilter, {"queue": "a\x00"}, r"queue .*255.* 'a\\x00'"),
+        (UnfinishedFilter, {"tenant": "3"}, "tenant .* '3'"),
+        (UnfinishedFilter, {"tenant": 2**63}, f"tenant .* {2**63}"),
+        (UnfinishedFilter, {"status": "dead"}, "status .* blocked, failed, pending.* 'dead'"),
+        (UnsuccessfulFilter, {"status": "pending"}, "status .* cancelled, dead.* 'pending'"),
+        (UnsuccessfulFilter, {"status": None}, "status .* cancelled, dead.* None"),
+        (UnsuccessfulFilter, {"fingerprint": 7}, "fingerprint .* 7"),
+        (UnsuccessfulFilter, {"since": datetime(2026, 1, 1)}, "since .* aware"),
+        (UnsuccessfulFilter, {"until": "now"}, "until .* aware .* 'now'"),
     ],
     ids=repr,
 )
-def test_a_filter_that_makes_no_sense_is_refused(kind, values, message):
-    with pytest.raises(OperationError) as refused:
+def test_an_invalid_filter_is_rejected(kind, values, message):
+    with pytest.raises(OperationError, match=f"^{message}"):
         kind(**values)
 
-    assert str(refused.value).startswith(message)
+
+# Throttling
 
 
-# Pace
-
-
-def test_items_come_at_the_rate_asked_for():
+def test_items_are_throttled_to_the_rate():
     waits, now = [], [100.0]
 
     def wait(seconds):
@@ -275,7 +273,7 @@ def test_items_come_at_the_rate_asked_for():
     assert now[0] == 102.5
 
 
-def test_without_a_rate_nobody_waits():
+def test_nothing_is_throttled_without_a_rate():
     parts = throttled([[1]] * 3, None, size=len, wait=lambda seconds: pytest.fail("waited"))
 
     assert len(list(parts)) == 3

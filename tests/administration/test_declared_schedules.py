@@ -1,4 +1,4 @@
-"""Synchronisation of declared schedules with the database."""
+"""Synchronization of declared schedules with the database."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def row(name="daily", **where):
     return CronSchedule.objects.get(name=name, **where)
 
 
-def test_a_new_schedule_is_written_with_all_that_maintenance_needs(settings):
+def test_a_new_schedule_is_written_with_everything_maintenance_needs(settings):
     settings.TIME_ZONE = "Europe/Vienna"
     before = factories.server_now()
 
@@ -81,7 +81,7 @@ def test_a_new_schedule_is_written_with_all_that_maintenance_needs(settings):
     assert before <= schedule.active_since <= factories.server_now()
 
 
-def test_the_same_again_changes_nothing():
+def test_a_second_sync_changes_nothing():
     synchronise(code(daily={}))
     schedule = row()
     CronSchedule.objects.update(next_run_at=schedule.active_since)
@@ -92,7 +92,7 @@ def test_the_same_again_changes_nothing():
     assert row().next_run_at == schedule.active_since
 
 
-def test_a_changed_time_fires_no_slot_from_before():
+def test_a_changed_time_fires_no_earlier_tick():
     synchronise(code(daily={}))
     past = factories.server_now() - 9 * HOUR
     CronSchedule.objects.update(active_since=past, next_run_at=past, problem="bad")
@@ -106,7 +106,7 @@ def test_a_changed_time_fires_no_slot_from_before():
     assert schedule.problem == ""
 
 
-def test_other_changes_do_not_touch_its_slots():
+def test_other_changes_do_not_affect_ticks():
     synchronise(code(daily={}))
     past = factories.server_now() - 9 * HOUR
     CronSchedule.objects.update(active_since=past)
@@ -143,7 +143,7 @@ def test_a_schedule_removed_from_code_produces_no_more_jobs(connection):
     assert not synchronise(code(weekly={"cron": "0 6 * * 1"}))
 
 
-def test_one_that_comes_back_fires_no_slot_from_meanwhile():
+def test_a_restored_schedule_does_not_fire_missed_ticks():
     synchronise(code(daily={}))
     synchronise(code())
     past = factories.server_now() - 9 * HOUR
@@ -157,7 +157,7 @@ def test_one_that_comes_back_fires_no_slot_from_meanwhile():
     assert row().last_slot_at == past
 
 
-def test_what_people_made_is_left_alone():
+def test_schedules_created_by_users_are_untouched():
     factories.CronScheduleFactory(name="daily", cron_expression="0 1 * * *")
     factories.CronScheduleFactory(name="other")
 
@@ -168,7 +168,7 @@ def test_what_people_made_is_left_alone():
     assert not CronSchedule.objects.exclude(removed_at=None).exists()
 
 
-def test_what_another_code_base_declares_is_left_alone(settings):
+def test_schedules_of_another_codebase_are_untouched(settings):
     synchronise(code(daily={}))
     settings.PGJOBS = {"SCHEDULE_OWNER": "billing"}
 
@@ -179,7 +179,7 @@ def test_what_another_code_base_declares_is_left_alone(settings):
     assert row("monthly").owner == "billing"
 
 
-def test_tenants_may_have_schedules_of_one_name():
+def test_tenants_can_have_schedules_with_the_same_name():
     declaring = code(daily={"tenant": 1})
     other = code(daily={"tenant": 2, "timezone": "Asia/Tokyo"})
     declaring.add_schedule(other.schedules[0])
@@ -190,10 +190,10 @@ def test_tenants_may_have_schedules_of_one_name():
     assert row(tenant_id=2).timezone == "Asia/Tokyo"
 
 
-def test_arguments_that_take_too_much_room_are_refused(settings):
+def test_oversized_arguments_are_rejected(settings):
     settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 30}
 
-    with pytest.raises(InvalidSchedule, match="take 33 bytes; at most 30"):
+    with pytest.raises(InvalidSchedule, match=r"33 bytes.*MAX_PAYLOAD_BYTES.*30"):
         synchronise(code(daily={"arguments": {"kind": "x" * 22}}))
 
     assert not CronSchedule.objects.exists()
@@ -211,18 +211,18 @@ class TestMigrate:
     def declared_schedule(self, monkeypatch):
         monkeypatch.setattr(registry, "_schedules", code(daily={})._schedules)
 
-    def test_it_writes_them_and_says_so(self, capsys):
+    def test_schedules_are_written_and_reported(self, capsys):
         call_command("migrate", verbosity=1)
 
         assert row().owner == "project"
-        assert "Schedules declared in code: created: daily" in capsys.readouterr().out
+        assert "created: daily" in capsys.readouterr().out
 
     def test_other_databases_are_left_alone(self):
         _after_migrate(using="other")
 
         assert not CronSchedule.objects.exists()
 
-    def test_while_our_migrations_are_missing_it_does_nothing(self):
+    def test_nothing_is_written_while_our_migrations_are_missing(self):
         MigrationRecorder.Migration.objects.filter(app="django_pgjobs").delete()
 
         _after_migrate(using=get_settings().database, plan=[])

@@ -1,4 +1,4 @@
-"""Ready groups of users."""
+"""Predefined auth groups."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from django.db import connection
 pytestmark = pytest.mark.django_db
 
 
-def test_the_command_makes_groups_of_three_kinds():
+def test_the_command_creates_three_groups():
     call_command("pgjobs_groups", verbosity=0)
 
     rights = {
@@ -28,7 +28,7 @@ def test_the_command_makes_groups_of_three_kinds():
     assert rights["Job administrators"] > {*operators, "purge_job", "change_queueconfig"}
 
 
-def test_a_second_run_completes_them_and_leaves_the_rest(capsys):
+def test_a_second_run_adds_missing_permissions_and_keeps_others(capsys):
     call_command("pgjobs_groups")
     group = Group.objects.get(name="Job viewers")
     group.permissions.remove(group.permissions.get(codename="view_breaker"))
@@ -41,7 +41,7 @@ def test_a_second_run_completes_them_and_leaves_the_rest(capsys):
     assert group.permissions.filter(codename="view_breaker").exists()
 
 
-def test_the_command_says_in_words_that_the_database_refuses(db):
+def test_a_database_error_is_reported_with_advice(db):
     with connection.cursor() as cursor:
         cursor.execute("SET LOCAL transaction_read_only = on")
 

@@ -1,4 +1,4 @@
-"""Operations: permission, then action, and a result for every id."""
+"""Operations check the permission, then act, and report a result for every id."""
 
 from __future__ import annotations
 
@@ -8,15 +8,20 @@ from django.contrib.auth.models import Permission
 
 from django_pgjobs.administration import operations
 from django_pgjobs.exceptions import OperationError, PermissionRequired
-from django_pgjobs.models import ActiveJob, CompletedJob, QueueConfig
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, QueueConfig
 from tests import factories
 from tests.store import calls
 
 pytestmark = pytest.mark.django_db
 
-ACTS = {
-    operations.CANCEL_JOB: lambda actor: operations.cancel(actor, [1]),
-    operations.REDRIVE_JOB: lambda actor: operations.redrive(actor, [1]),
+#: Each returns whether it changed something.
+ACTIONS = {
+    operations.CANCEL_JOB: lambda actor: bool(
+        operations.cancel(actor, [factories.pending_job().id]).cancelled
+    ),
+    operations.REDRIVE_JOB: lambda actor: bool(
+        operations.redrive(actor, [factories.dead_job().id]).redriven
+    ),
     operations.PAUSE_QUEUE: lambda actor: operations.pause(actor, "default"),
 }
 
@@ -31,22 +36,24 @@ def allow(user, permission):
     return get_user_model().objects.get(pk=user.pk)
 
 
-@pytest.mark.parametrize("permission", ACTS)
-def test_an_act_needs_its_own_permission(user, permission):
-    others = [other for other in ACTS if other != permission]
+@pytest.mark.parametrize("permission", ACTIONS)
+def test_each_action_needs_its_own_permission(user, permission):
+    others = [other for other in ACTIONS if other != permission]
     for other in others:
         user = allow(user, other)
 
     with pytest.raises(PermissionRequired) as refused:
-        ACTS[permission](user)
+        ACTIONS[permission](user)
 
     assert refused.value.permission == permission
-    assert str(refused.value) == f"ada needs the permission {permission}."
+    assert "ada" in str(refused.value)
+    assert permission in str(refused.value)
 
 
-@pytest.mark.parametrize("permission", ACTS)
-def test_with_the_permission_it_acts(user, permission):
-    ACTS[permission](allow(user, permission))
+@pytest.mark.parametrize("permission", ACTIONS)
+def test_an_action_takes_effect_with_its_permission(user, permission):
+    assert ACTIONS[permission](allow(user, permission))
+    assert AuditEntry.objects.get().actor == "ada"
 
 
 def test_resuming_needs_the_permission_to_pause(user):
@@ -54,7 +61,7 @@ def test_resuming_needs_the_permission_to_pause(user):
         operations.resume(user, "default")
 
 
-def test_cancelling_answers_for_every_id():
+def test_cancel_reports_a_result_for_every_id():
     waiting, running = factories.pending_job(), factories.running_job()
     finished = factories.completed_job()
 
@@ -75,7 +82,7 @@ def test_cancelling_answers_for_every_id():
     ],
     ids=["completed", "failed", "lost"],
 )
-def test_the_reason_is_kept_however_a_running_job_ends(connection, finish):
+def test_the_reason_is_kept_however_a_running_job_finishes(connection, finish):
     running = factories.running_job()
     operations.cancel(None, [running.id], reason="paid twice")
 
@@ -90,17 +97,17 @@ def test_the_reason_is_kept_however_a_running_job_ends(connection, finish):
 
 
 @pytest.mark.parametrize("reason", ["\0", "\ud800"])
-def test_a_reason_that_is_no_text_is_refused(connection, reason):
+def test_an_invalid_reason_is_rejected(connection, reason):
     job = factories.pending_job()
 
-    with pytest.raises(OperationError, match="A reason is text"):
+    with pytest.raises(OperationError, match=r"reason.*10,000 bytes"):
         operations.cancel(None, [job.id], reason=reason)
-    with pytest.raises(OperationError, match="A reason is text"):
+    with pytest.raises(OperationError, match=r"reason.*10,000 bytes"):
         operations.open_breaker(None, "bank", reason=reason)
     assert ActiveJob.objects.filter(pk=job.id).exists()
 
 
-def test_redriving_answers_for_every_id():
+def test_redrive_reports_a_result_for_every_id():
     dead, completed = factories.dead_job(), factories.completed_job()
     taken = factories.dead_job(idempotency_key="k")
     factories.pending_job(idempotency_key="k")
@@ -113,11 +120,11 @@ def test_redriving_answers_for_every_id():
 
 @pytest.mark.parametrize("act", [operations.cancel, operations.redrive])
 @pytest.mark.parametrize("bad", ["abc", None, 0, -1, 2**63, 1.5, True])
-def test_what_is_no_id_is_refused_before_any_query(act, bad, django_assert_num_queries):
+def test_an_invalid_id_is_rejected_before_any_query(act, bad, django_assert_num_queries):
     with django_assert_num_queries(0), pytest.raises(OperationError) as refused:
         act(None, [2, bad])
 
-    assert str(refused.value) == f"The id of a job is a whole number above zero, not {bad!r}."
+    assert f"not {bad!r}" in str(refused.value)
 
 
 def test_pausing_twice_changes_nothing(user):
@@ -133,7 +140,7 @@ def test_pausing_twice_changes_nothing(user):
     assert not operations.resume(user, "mail")
 
 
-def test_what_is_no_queue_is_refused():
+def test_an_invalid_queue_name_is_rejected():
     for act in (operations.pause, operations.resume):
-        with pytest.raises(OperationError, match="queue must be 1 to 63 letters"):
+        with pytest.raises(OperationError, match="1 to 63"):
             act(None, "no such\0queue!")

@@ -1,4 +1,4 @@
-"""Jobs get another priority after they were enqueued."""
+"""Changing the priority of enqueued jobs."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def test_a_job_with_a_higher_priority_is_claimed_first(db):
     assert (entry.act, entry.details["priority"]) == ("change priority", 5)
 
 
-def test_a_job_of_an_old_epoch_moves_to_one_whose_beginning_is_looked_at(db):
-    """Else it would lie before the floor at which claims of its epoch begin."""
+def test_a_job_in_an_old_epoch_moves_to_one_that_claims_scan_from_the_start(db):
+    """Otherwise it would be below the floor at which claims of its epoch start."""
     job = factories.pending_job(epoch=0)
     running = factories.running_job(epoch=0)
 
@@ -35,6 +35,6 @@ def test_a_job_of_an_old_epoch_moves_to_one_whose_beginning_is_looked_at(db):
 
 
 @pytest.mark.parametrize("priority", [40_000, "1", None, True])
-def test_a_priority_that_cannot_be_stored_is_refused(db, priority):
-    with pytest.raises(OperationError, match="priority must be a whole number"):
+def test_an_out_of_range_priority_is_rejected(db, priority):
+    with pytest.raises(OperationError, match=r"priority .*32767"):
         prioritize(None, [1], priority)

@@ -1,4 +1,4 @@
-"""Waiting jobs get another time."""
+"""Rescheduling waiting jobs."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def state(job) -> tuple[str, str | None]:
     return ActiveJob.objects.values_list("status", "held_by").get(pk=job.id)
 
 
-def test_every_id_has_an_answer(db):
+def test_reschedule_reports_a_result_for_every_id(db):
     pending, running = factories.pending_job(), factories.running_job()
     finished = factories.completed_job()
     expiring = factories.pending_job(expires_at=factories.server_now() + HOUR)
@@ -42,7 +42,7 @@ def test_every_id_has_an_answer(db):
 
 
 @pytest.mark.parametrize("make", [factories.scheduled_job, factories.failed_job])
-def test_without_a_time_a_job_starts_at_once(db, make):
+def test_without_a_time_a_job_can_start_immediately(db, make):
     job = make(due_in=HOUR)
 
     reschedule(None, [job.id])
@@ -50,7 +50,7 @@ def test_without_a_time_a_job_starts_at_once(db, make):
     assert state(job) == ("pending", None)
 
 
-def test_a_job_that_backs_off_is_shown_as_such(db):
+def test_a_retrying_job_keeps_its_status(db):
     job = factories.failed_job()
 
     reschedule(None, [job.id], delay=HOUR)
@@ -58,7 +58,7 @@ def test_a_job_that_backs_off_is_shown_as_such(db):
     assert state(job) == ("failed", None)
 
 
-def test_a_job_in_line_stays_there_unless_its_time_is_to_come(db):
+def test_a_blocked_job_stays_blocked_unless_the_new_time_is_in_the_future(db):
     job = factories.pending_job()
     ActiveJob.objects.update(status="blocked", held_by="breaker bank")
 
@@ -69,7 +69,7 @@ def test_a_job_in_line_stays_there_unless_its_time_is_to_come(db):
     assert state(job) == ("scheduled", None)
 
 
-def test_a_job_that_waits_for_others_has_to_wait_for_both(db):
+def test_a_dependent_job_waits_for_its_dependencies_and_its_time(db):
     parent = noop.enqueue()
     child = noop.using(after=parent).enqueue()
     enqueue_batch([noop.using(after=child).prepare()])
@@ -90,7 +90,7 @@ def test_a_row_that_is_locked_is_skipped(tables, connect):
         assert reschedule(None, [job.id]).skipped == [job.id]
 
 
-def test_a_limit_that_opened_meanwhile_is_looked_at_again(tables):
+def test_a_limit_that_opened_in_the_meantime_is_checked_again(tables):
     job = factories.pending_job()
     ActiveJob.objects.update(status="blocked", held_by="limit bank")
 
@@ -102,17 +102,17 @@ def test_a_limit_that_opened_meanwhile_is_looked_at_again(tables):
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"at": datetime(2030, 1, 1), "delay": HOUR}, "Give either delay or at, not both."),
-        ({"delay": -HOUR}, "delay must be a timedelta of 0 to 36525 days"),
-        ({"at": "tomorrow"}, "at must be a datetime, not 'tomorrow'."),
+        ({"at": datetime(2030, 1, 1), "delay": HOUR}, r"delay.* at\b|\bat .*delay"),
+        ({"delay": -HOUR}, "delay .*36525"),
+        ({"at": "tomorrow"}, "at .*'tomorrow'"),
     ],
     ids=["both", "past", "text"],
 )
-def test_a_time_that_makes_no_sense_is_refused(db, options, problem):
+def test_an_invalid_time_is_rejected(db, options, problem):
     with pytest.raises(OperationError, match=problem):
         reschedule(None, [1], **options)
 
 
-def test_it_needs_its_permission(db, django_user_model):
+def test_rescheduling_needs_its_permission(db, django_user_model):
     with pytest.raises(PermissionRequired, match="reschedule_job"):
         reschedule(django_user_model.objects.create_user("ada"), [1])

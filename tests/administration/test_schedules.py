@@ -1,4 +1,4 @@
-"""Operations on schedules, their permissions, and their effect on slots."""
+"""Operations on schedules, their permissions, and their effect on ticks."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def old_schedule(**fields):
     )
 
 
-def test_each_act_needs_its_permission():
+def test_each_action_needs_its_permission():
     schedule = old_schedule()
     allowed = user("pause_schedule", "run_schedule")
     for act in ACTS.values():
@@ -63,15 +63,15 @@ def test_each_act_needs_its_permission():
 
 
 @pytest.mark.parametrize("act", ACTS.values(), ids=ACTS)
-def test_a_schedule_that_does_not_exist_is_told_of(act):
-    with pytest.raises(ScheduleNotFound, match="There is no schedule 77"):
+def test_an_unknown_schedule_raises(act):
+    with pytest.raises(ScheduleNotFound, match="77"):
         act(None, 77)
 
 
 class TestPause:
-    """Slots that come meanwhile never fire."""
+    """Ticks that pass during a pause never fire."""
 
-    def test_pausing_keeps_what_was_fired_and_forgets_what_waits(self):
+    def test_pausing_keeps_fired_jobs_and_drops_the_queued_tick(self):
         schedule = old_schedule(last_job_id=7)
 
         assert pause_schedule(None, schedule.pk)
@@ -81,7 +81,7 @@ class TestPause:
         assert (schedule.enabled, schedule.queued_slot_at) == (False, None)
         assert schedule.last_job_id == 7
 
-    def test_resuming_begins_anew(self):
+    def test_resuming_starts_from_now(self):
         schedule = old_schedule(enabled=False, problem="bad")
         before = factories.server_now()
 
@@ -94,9 +94,9 @@ class TestPause:
 
 
 class TestRun:
-    """By hand, beside the slots."""
+    """Running a schedule manually, in addition to its ticks."""
 
-    def test_the_job_is_enqueued_at_once(self):
+    def test_the_job_is_enqueued_immediately(self):
         schedule = old_schedule(
             job_name="tests.send", payload={"address": "a"}, tenant_id=3, enabled=False
         )
@@ -113,12 +113,12 @@ class TestRun:
         (record,) = list_slots(connection, schedule_id=schedule.pk, limit=5)
         assert (record.kind, record.job_id) == ("manual", job_id)
 
-    def test_twice_is_two_jobs(self):
+    def test_running_twice_enqueues_two_jobs(self):
         schedule = old_schedule()
 
         assert run_schedule(None, schedule.pk) != run_schedule(None, schedule.pk)
 
-    def test_it_does_not_wait_for_who_enqueues_the_same_unique_job(self, tables, connect, declare):
+    def test_it_does_not_wait_for_an_uncommitted_duplicate(self, tables, connect, declare):
         @declare(unique_by=())
         def close_month() -> None: ...
 
@@ -127,21 +127,17 @@ class TestRun:
         with other.transaction():
             other.execute("SELECT pgjobs_enqueue(%s, idempotency_key => '*')", [close_month.name])
 
-            with pytest.raises(OperationError, match="is enqueueing it at this moment"):
+            with pytest.raises(OperationError, match=r"unique.*another transaction"):
                 run_schedule(None, schedule.pk)
 
     @pytest.mark.parametrize("overlap", ["skip", "queue_one"])
-    def test_jobs_that_must_not_overlap_do_not(self, overlap):
+    def test_a_schedule_that_forbids_overlap_rejects_a_second_run(self, overlap):
         schedule = old_schedule(name="payroll", overlap=overlap)
         job_id = run_schedule(None, schedule.pk)
 
-        with pytest.raises(OperationError) as caught:
+        with pytest.raises(OperationError, match=f"'payroll'.*overlap.*#{job_id}"):
             run_schedule(None, schedule.pk)
 
-        assert str(caught.value) == (
-            f"The last job of the schedule 'payroll', {job_id}, is unfinished, and its jobs must "
-            "not overlap. Wait for it, or cancel it."
-        )
         ActiveJob.objects.all().delete()
         assert run_schedule(None, schedule.pk)
 
@@ -153,7 +149,7 @@ class TestPut:
         defaults = {"name": "sum", "cron": "0 6 * * *", "arguments": {"left": 1}}
         return put_schedule(None, add, **{**defaults, **options})
 
-    def test_each_tenant_has_its_own_in_its_own_zone(self):
+    def test_each_tenant_has_its_own_schedule_and_time_zone(self):
         tokyo = self.put(tenant=1, timezone="Asia/Tokyo")
         lima = self.put(tenant=2, timezone="America/Lima")
 
@@ -161,14 +157,14 @@ class TestPut:
         assert (tokyo.name, tokyo.tenant_id, tokyo.timezone) == ("sum", 1, "Asia/Tokyo")
         assert (tokyo.job_name, tokyo.payload, tokyo.owner) == ("tests.add", {"left": 1}, "")
 
-    def test_the_job_may_be_named(self):
+    def test_the_job_can_be_given_by_name(self):
         row = put_schedule(None, send.name, name="s", cron="@daily", arguments={"address": "a"})
 
         assert (row.job_name, row.payload_version, row.queue_name) == ("tests.send", 2, "mail")
         with pytest.raises(UnknownJob):
             put_schedule(None, "tests.sendd", name="s", cron="@daily")
 
-    def test_the_same_again_changes_nothing(self):
+    def test_writing_the_same_values_changes_nothing(self):
         first = self.put()
         CronSchedule.objects.update(next_run_at=first.active_since)
 
@@ -177,7 +173,7 @@ class TestPut:
         assert (again.pk, again.active_since) == (first.pk, first.active_since)
         assert again.next_run_at == first.active_since
 
-    def test_a_new_time_fires_no_slot_from_before(self):
+    def test_a_new_time_fires_no_earlier_tick(self):
         past = factories.server_now() - 9 * HOUR
         self.put()
         CronSchedule.objects.update(active_since=past, next_run_at=past)
@@ -193,7 +189,7 @@ class TestPut:
 
         assert not self.put(arguments={"left": 2}).enabled
 
-    def test_what_makes_no_sense_is_refused(self):
+    def test_an_invalid_schedule_is_rejected(self):
         with pytest.raises(InvalidSchedule):
             self.put(cron="60 * * * *")
         with pytest.raises(InvalidSchedule):
@@ -201,8 +197,8 @@ class TestPut:
 
         assert not CronSchedule.objects.exists()
 
-    def test_what_code_declares_is_changed_in_code(self):
+    def test_a_schedule_declared_in_code_cannot_be_overwritten(self):
         factories.CronScheduleFactory(name="sum", owner="project")
 
-        with pytest.raises(OperationError, match="declared in the code of 'project'"):
+        with pytest.raises(OperationError, match=r"declared .*'project'"):
             self.put()

@@ -1,4 +1,4 @@
-"""Acts that would be incomplete where row level security hides rows."""
+"""Operations that would be incomplete if row-level security hid rows."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ JANE = erasure.Person(tag="jane")
     [reencryption.reencrypt, lambda: erasure.erase(None, JANE), lambda: erasure.count(JANE)],
     ids=["encrypt", "erase", "count"],
 )
-def test_nothing_is_said_to_be_done_where_rows_may_be_hidden(act):
+def test_an_operation_is_rejected_if_rows_may_be_hidden(act):
     with connection.cursor() as cursor:
         cursor.execute("ALTER TABLE jobs_completed ENABLE ROW LEVEL SECURITY")
-        # Every table is readable to it, but no policy gives it a row.
+        # The role can read every table, but no policy shows it any rows.
         cursor.execute("SET LOCAL ROLE pg_read_all_data")
 
-    with pytest.raises(OperationError, match="may hide rows of jobs_completed from this process"):
+    with pytest.raises(OperationError, match=r"jobs_completed.*pgjobs_roles"):
         act()

@@ -1,4 +1,4 @@
-"""Operations on workers: who may, what is recorded, and which leases end."""
+"""Operations on workers: permissions, audit entries, and which leases expire."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def worker():
     return factories.JobWorkerFactory()
 
 
-def test_a_drain_and_its_end_are_recorded_once(worker):
+def test_drain_and_resume_are_each_logged_once(worker):
     assert drain_worker(None, worker.pk, reason="new disk")
     assert not drain_worker(None, worker.pk)
     assert resume_worker(None, worker.pk)
@@ -36,17 +36,17 @@ def test_a_drain_and_its_end_are_recorded_once(worker):
     ]
 
 
-def test_they_need_a_right_of_their_own_and_a_worker(worker):
+def test_worker_operations_need_their_permission_and_an_existing_worker(worker):
     user = User.objects.create_user("kim")
 
     for act in (drain_worker, resume_worker, run_jobs_of):
         with pytest.raises(PermissionRequired, match="manage_worker"):
             act(user, worker.pk)
-    with pytest.raises(OperationError, match="There is no worker 'gone'"):
+    with pytest.raises(OperationError, match="'gone'"):
         drain_worker(None, "gone")
 
 
-def test_only_leases_end_that_a_silent_worker_has_not_renewed():
+def test_only_leases_that_an_unresponsive_worker_has_not_renewed_expire():
     """A worker that comes back renews its leases before it records its heartbeat."""
     now = factories.server_now()
     silent = factories.JobWorkerFactory(heartbeat_at=now - timedelta(minutes=2))
@@ -64,8 +64,8 @@ def test_only_leases_end_that_a_silent_worker_has_not_renewed():
     assert JobWorker.objects.filter(pk=silent.pk).exists()
 
 
-def test_with_default_settings_a_worker_is_silent_while_its_leases_last():
-    """Else the button would appear only when there is nothing left for it to do."""
+def test_by_default_a_worker_is_unresponsive_before_its_leases_expire():
+    """Otherwise the button would appear only when it has nothing left to do."""
     settings, silence = get_settings(), timedelta(seconds=31)
     worker = factories.JobWorkerFactory(heartbeat_at=factories.server_now() - silence)
     job = factories.running_job(

@@ -12,7 +12,7 @@ from django_pgjobs.management.autoreload import Watch
 
 @pytest.fixture
 def reads_anew():
-    """Have a receiver deal with templates, as Django's own does."""
+    """Connect a receiver that handles templates, as Django's own does."""
 
     def read_anew(*, file_path, **kwargs):
         return file_path.suffix == ".html"
@@ -22,7 +22,7 @@ def reads_anew():
     file_changed.disconnect(read_anew)
 
 
-def test_a_file_that_a_receiver_has_dealt_with_is_no_change(reads_anew):
+def test_a_file_that_a_receiver_handled_is_not_a_change(reads_anew):
     watch = Watch()
 
     watch.notify_file_changed(Path("/shop/receipt.html"))

@@ -1,4 +1,4 @@
-"""Commands with hostile rows, senseless options and broken databases."""
+"""Commands with untrusted text in rows, invalid options and broken databases."""
 
 from __future__ import annotations
 
@@ -29,12 +29,12 @@ def test_an_error_cannot_control_the_terminal(command, capsys):
     assert r"\x1b[2J" in shown
 
 
-def test_a_number_beyond_measure_is_refused():
+def test_a_number_that_is_too_large_is_rejected():
     with pytest.raises(CommandError, match="too large"):
         call_command("pgjobs_list", f"--limit={10**30}")
 
 
-def test_bytes_that_are_no_text_are_refused():
+def test_invalid_utf8_is_rejected():
     with pytest.raises(CommandError, match="not valid utf-8"):
         call_command("pgjobs_list", "--queue=\udcff")
 
@@ -47,7 +47,7 @@ def test_bytes_that_are_no_text_are_refused():
         ("role=pg_signal_backend", ["pgjobs_doctor"], "pgjobs_roles", 2),
     ],
 )
-def test_a_database_that_refuses_is_no_traceback(monkeypatch, setting, command, advice, status):
+def test_a_database_error_has_no_traceback(monkeypatch, setting, command, advice, status):
     with closing(connections["default"]) as connection, monkeypatch.context() as patch:
         connection.close()
         patch.setitem(connection.settings_dict, "OPTIONS", {"options": f"-c {setting}"})
@@ -57,7 +57,7 @@ def test_a_database_that_refuses_is_no_traceback(monkeypatch, setting, command, 
     assert refused.value.returncode == status
 
 
-def test_a_command_ends_quietly_when_nobody_reads_its_output():
+def test_a_command_exits_quietly_on_a_broken_pipe():
     reader, writer = os.pipe()
     os.close(reader)
     with os.fdopen(writer, "w") as pipe:

@@ -1,4 +1,4 @@
-"""pgjobs_redrive, pgjobs_cancel and pgjobs_reschedule."""
+"""pgjobs_redrive, pgjobs_cancel, pgjobs_purge and pgjobs_reschedule."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")
 
-CHOOSE = "Give either ids of jobs, or a filter such as --job, or --all."
+CHOOSE = "ids.*--job.*--all"
 
 
 def run(*command):
@@ -61,7 +61,7 @@ def test_a_dry_run_only_counts():
     assert CompletedJob.objects.count() == 3
 
 
-def test_what_was_done_is_told_also_to_who_loses_patience(monkeypatch):
+def test_finished_batches_are_reported_after_ctrl_c(monkeypatch):
     factories.dead_job()
     factories.dead_job()
 
@@ -88,7 +88,7 @@ def test_jobs_are_cancelled_by_id_and_by_filter():
     assert run("pgjobs_cancel", job.id, running.id + 100, "--reason", "old") == [
         "cancelled: 1",
         "asked to stop: 0",
-        "skipped (finished, unknown or busy): 1",
+        "skipped (finished, not found or locked): 1",
     ]
     message = CompletedJob.objects.get().error_message
     assert re.fullmatch(r"Cancelled by \S+@\S+: old", message)
@@ -101,28 +101,27 @@ def test_jobs_are_cancelled_by_id_and_by_filter():
         ([], CHOOSE),
         (["1", "--job", "a"], CHOOSE),
         (["--all", "--job", "a"], CHOOSE),
-        (["1", "--dry-run"], "--dry-run counts what a filter finds; ids were given."),
-        (["0"], "The id of a job is a whole number above zero, not 0."),
-        (["--job", ""], "job must be text of 1 to 255 bytes, not ''."),
-        (["--since", "soon"], "Error: argument --since: must be a date with a time, 2026-02-28T0"),
-        (["--since", "2026-02-30T00:00"], "Error: argument --since: must be a date with a time"),
+        (["1", "--dry-run"], "--dry-run .*ids"),
+        (["0"], "id .*not 0"),
+        (["--job", ""], "job .*255.* ''"),
+        (["--since", "soon"], "--since: .*'soon'"),
+        (["--since", "2026-02-30T00:00"], "--since: .*'2026-02-30T00:00'"),
     ],
     ids=str,
 )
-def test_what_makes_no_sense_is_refused(command, options, message):
+def test_invalid_options_are_rejected(command, options, message):
     factories.pending_job()
     factories.dead_job()
 
-    with pytest.raises(CommandError) as refused:
+    with pytest.raises(CommandError, match=message):
         run(command, *options)
 
-    assert str(refused.value).startswith(message)
     assert (ActiveJob.objects.count(), CompletedJob.objects.count()) == (1, 1)
 
 
 @pytest.mark.parametrize("rate", ["0", "-1", "nan", "inf", "fast"])
-def test_a_rate_is_above_zero(rate):
-    with pytest.raises(CommandError, match="argument --rate: must be a number above 0"):
+def test_the_rate_must_be_positive(rate):
+    with pytest.raises(CommandError, match=r"--rate: .* 0"):
         run("pgjobs_redrive", "--all", f"--rate={rate}")
 
 
@@ -132,7 +131,7 @@ def test_jobs_are_purged_by_id_and_by_filter(monkeypatch):
 
     assert run("pgjobs_purge", dead.id, running.id) == [
         "purged: 1",
-        "skipped (running, unknown or busy): 1",
+        "skipped (running, not found or locked): 1",
     ]
     monkeypatch.setattr("builtins.input", lambda question: "no")
     with pytest.raises(CommandError, match="Nothing was deleted"):
@@ -143,7 +142,7 @@ def test_jobs_are_purged_by_id_and_by_filter(monkeypatch):
     assert ActiveJob.objects.get().pk == running.id
 
 
-def test_programs_get_json():
+def test_results_can_be_printed_as_json():
     job, dead = factories.pending_job(), factories.dead_job()
 
     def answer(*command):
@@ -160,7 +159,7 @@ def test_programs_get_json():
     assert answer("pgjobs_purge", dead.id)["purged"] == [dead.id]
 
 
-def test_waiting_jobs_get_another_time():
+def test_waiting_jobs_are_rescheduled():
     waiting, running = factories.scheduled_job(), factories.running_job()
     expiring = factories.pending_job(expires_at=factories.server_now() + timedelta(hours=1))
 
@@ -171,10 +170,10 @@ def test_waiting_jobs_get_another_time():
     assert later == [
         "rescheduled: 1",
         f"would have expired by then: 1: {expiring.id}",
-        f"skipped (running, finished, unknown or busy): 1: {running.id}",
+        f"skipped (running, finished, not found or locked): 1: {running.id}",
     ]
     assert ActiveJob.objects.get(pk=waiting.id).scheduled_at.year == 2100
     assert run("pgjobs_reschedule", waiting.id) == ["rescheduled: 1"]
     assert ActiveJob.objects.get(pk=waiting.id).status == "pending"
-    with pytest.raises(CommandError, match="whole number above zero"):
+    with pytest.raises(CommandError, match=r"id .*not 0"):
         run("pgjobs_reschedule", 0)

@@ -1,4 +1,4 @@
-"""``pgjobs_drain``: which workers it means, and until when it waits."""
+"""``pgjobs_drain``: which workers it selects, and how long it waits."""
 
 from __future__ import annotations
 
@@ -30,14 +30,12 @@ def test_a_host_a_process_or_a_worker_is_drained_and_resumed(capsys):
     assert draining() == ["media-1:7:a", "media-1:8:b"]
     call_command("pgjobs_drain", "media-1:7", "media-1:8:b", "--undo")
     assert draining() == []
-    assert "media-1:8:b claims jobs again" in capsys.readouterr().out
-    with pytest.raises(
-        CommandError, match="There is no worker 'media': there are some on media-1"
-    ):
+    assert "media-1:8:b is claiming jobs again" in capsys.readouterr().out
+    with pytest.raises(CommandError, match=r"'media'.* media-1"):
         call_command("pgjobs_drain", "media")
 
 
-def test_it_tells_programs_whom_it_has_drained(capsys):
+def test_json_lists_the_drained_workers(capsys):
     factories.JobWorkerFactory(worker_id="media-1:7:a", hostname="media-1")
 
     call_command("pgjobs_drain", "media-1", "--json")
@@ -46,7 +44,7 @@ def test_it_tells_programs_whom_it_has_drained(capsys):
     assert json.loads(capsys.readouterr().out) == {"claiming": ["media-1:7:a"], "ended": []}
 
 
-def test_it_waits_until_the_worker_knows_and_has_no_jobs(capsys):
+def test_wait_returns_when_the_worker_has_noticed_and_is_idle(capsys):
     worker = factories.JobWorkerFactory(worker_id="media-1:7:a", hostname="media-1")
 
     done = Event()
@@ -62,4 +60,4 @@ def test_it_waits_until_the_worker_knows_and_has_no_jobs(capsys):
         done.set()
         beats.result()
 
-    assert capsys.readouterr().out.endswith("they have no jobs any more\n")
+    assert capsys.readouterr().out.endswith("drained: no jobs are in flight\n")

@@ -1,4 +1,4 @@
-"""Commands that show jobs and queues, and pause and resume these."""
+"""Commands that show jobs and queues, and that pause and resume queues."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import re
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.models import AuditEntry, JobAttempt, QueueConfig
+from django_pgjobs.models import ActiveJob, AuditEntry, JobAttempt, QueueConfig
 from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")
@@ -25,7 +25,7 @@ def ids(*options):
     return [job["id"] for job in json.loads(run("pgjobs_list", "--json", *options))]
 
 
-def test_jobs_of_both_tables_are_listed_the_newest_first():
+def test_jobs_of_both_tables_are_listed_newest_first():
     dead = factories.dead_job(queue_name="mail", tenant_id=7)
     pending = factories.pending_job(job_name="shop.old")
     completed = factories.completed_job()
@@ -49,13 +49,33 @@ def test_a_job_is_shown_with_its_arguments_and_attempts():
     assert '"order": 17' in text
     assert shown["payload"] == {"order": 17}
     assert [attempt["outcome"] for attempt in shown["attempts"]] == ["failed", "failed"]
-    with pytest.raises(CommandError, match=f"There is no job {job.id + 1}"):
+    with pytest.raises(CommandError, match=f"Job {job.id + 1} "):
         run("pgjobs_show", job.id + 1)
+
+
+@pytest.mark.parametrize(("stored", "shown"), [("failed", "retrying"), ("retryable", "snoozed")])
+def test_text_shows_the_readable_status_and_json_the_stored_one(stored, shown):
+    job = factories.failed_job()
+    ActiveJob.objects.update(status=stored)
+    factories.pending_job()
+
+    assert ids("--status", stored) == ids("--status", shown) == [job.id]
+    assert run("pgjobs_list", "--status", stored).splitlines()[1].split()[1] == shown
+    assert f"status: {shown}\n" in run("pgjobs_show", job.id)
+    assert json.loads(run("pgjobs_show", job.id, "--json"))["status"] == stored
+    for command in ("pgjobs_cancel", "pgjobs_purge"):
+        for status in (stored, shown):
+            counted = json.loads(run(command, "--status", status, "--dry-run", "--json"))
+            assert counted == {"matching": 1}
+
+
+def test_explain_prints_colors_unescaped():
+    assert run("pgjobs_explain", "--force-color").startswith("\x1b[")
 
 
 def test_queues_are_paused_and_resumed():
     assert run("pgjobs_pause", "mail", "--reason", "bounces") == "mail: paused\n"
-    assert run("pgjobs_pause", "mail") == "mail: paused before\n"
+    assert run("pgjobs_pause", "mail") == "mail: already paused\n"
     assert QueueConfig.objects.get().pause_reason == "bounces"
     assert json.loads(run("pgjobs_resume", "mail", "other", "--json")) == {
         "resumed": ["mail"],
@@ -66,7 +86,7 @@ def test_queues_are_paused_and_resumed():
         run("pgjobs_pause", "a b")
 
 
-def test_figures_of_queues():
+def test_stats_shows_the_numbers_of_each_queue():
     factories.pending_jobs(3, queue_name="mail")
     factories.running_job(queue_name="mail")
 
@@ -88,7 +108,7 @@ def test_the_traceback_of_the_last_attempt_is_shown():
 
 
 @pytest.mark.parametrize("command", ["pgjobs_pause", "pgjobs_resume"])
-def test_a_misspelt_queue_is_pointed_out(command, capsys):
+def test_a_misspelled_queue_gets_a_warning(command, capsys):
     factories.pending_job(queue_name="payroll")
 
     run(command, "payroll", "default")

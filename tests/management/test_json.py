@@ -1,4 +1,4 @@
-"""Answers for programs, of all commands alike."""
+"""JSON output, across all commands."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ import pytest
 
 from django_pgjobs.management import commands
 
-#: Two run until they are stopped, two print SQL, and one has no other answer than JSON.
+#: Two run until they are stopped, two print SQL, and one always prints JSON.
 WITHOUT = {"pgjobs_worker", "pgjobs_maintain", "pgjobs_roles", "sqlsequencereset", "pgjobs_health"}
 
 
 @pytest.mark.parametrize(
     "name", sorted({module.name for module in iter_modules(commands.__path__)} - WITHOUT)
 )
-def test_every_command_that_answers_has_an_answer_for_programs(name):
+def test_every_command_with_a_result_has_a_json_option(name):
     command = import_module(f"{commands.__name__}.{name}").Command()
 
     options = command.create_parser("manage.py", name).format_help()

@@ -1,4 +1,4 @@
-"""Signs of life of a process whose maintenance hangs."""
+"""Liveness reports of a process whose maintenance hangs."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from django_pgjobs.management import liveness
 from django_pgjobs.management.liveness import SignsOfLife, run_maintenance
 from django_pgjobs.store.connections.sessions import Session
 
-#: More checks than a loop may make no progress for.
+#: Enough checks without progress for a loop to count as stalled.
 CHECKS = 1_000
 
 
 @dataclass
 class Gated:
-    """A service whose steps wait until they are let through."""
+    """A service whose steps block until they are released."""
 
     name: str = "gated"
     interval: timedelta = timedelta(0)
@@ -50,7 +50,7 @@ def service(tables, monkeypatch):
     assert not thread.is_alive()
 
 
-def test_maintenance_that_hangs_ends_the_signs_of_life(service, tmp_path, caplog):
+def test_liveness_reports_stop_while_maintenance_hangs(service, tmp_path, caplog):
     signs = SignsOfLife(file=tmp_path / "alive")
 
     def lives():

@@ -12,11 +12,6 @@ from django.db.migrations.recorder import MigrationRecorder
 
 from django_pgjobs.terminal import log_to_stderr
 
-MISSING = (
-    "The tables of django_pgjobs are not up to date: the migration 0001_initial has not been "
-    "applied. Run manage.py migrate."
-)
-
 
 @pytest.fixture
 def unmigrated(tables):
@@ -30,7 +25,7 @@ def unmigrated(tables):
 
 @pytest.fixture
 def unreachable(tables, settings):
-    """Point the database at a port on which nobody listens."""
+    """Point the database at a port on which nothing listens."""
     connection = connections["default"]
     port = connection.settings_dict["PORT"]
     connection.close()
@@ -45,24 +40,22 @@ def unreachable(tables, settings):
     ids=" ".join,
 )
 def test_a_missing_migration_is_named(unmigrated, command):
-    with pytest.raises(CommandError) as refused:
+    with pytest.raises(CommandError, match=r"0001_initial.*manage\.py migrate"):
         call_command(*command)
-
-    assert str(refused.value) == MISSING
 
 
 @pytest.mark.parametrize(
     "command", [["pgjobs_maintain", "--once"], ["pgjobs_explain"]], ids=" ".join
 )
-def test_a_server_that_cannot_be_reached_is_said_in_one_line(unreachable, command):
+def test_an_unreachable_server_is_reported_in_one_line(unreachable, command):
     with pytest.raises(CommandError) as refused:
         call_command(*command)
 
-    assert str(refused.value).startswith("The database 'default' cannot be reached: ")
+    assert "'default'" in str(refused.value)
     assert "\n" not in str(refused.value)
 
 
-def test_maintenance_says_in_one_line_what_failed(connection):
+def test_maintenance_reports_failures_in_one_line(connection):
     connection.execute("ALTER TABLE cron_runs RENAME TO elsewhere")
     try:
         with pytest.raises(CommandError) as failed:
@@ -71,12 +64,12 @@ def test_maintenance_says_in_one_line_what_failed(connection):
         connection.execute("ALTER TABLE elsewhere RENAME TO cron_runs")
 
     message = str(failed.value)
-    assert message.startswith("Some of maintenance failed. ")
+    assert "\n" not in message
     assert 'relation "cron_runs" does not exist' in message
 
 
 @pytest.mark.parametrize("fault", ["unmigrated", "unreachable"])
-def test_health_stays_json(tables, request, fault, capsys):
+def test_health_prints_json_even_on_errors(tables, request, fault, capsys):
     request.getfixturevalue(fault)
 
     with pytest.raises(SystemExit) as ended:

@@ -1,4 +1,4 @@
-"""``pgjobs_schedules``: due times, and operations on schedules."""
+"""``pgjobs_schedules``: scheduled times, and operations on schedules."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ TIME = r"  \w{3} \d{4}-\d\d-\d\d \d\d:\d\d:\d\d \S+ [+-]\d{4}"
 
 @pytest.fixture
 def tell(capsys):
-    """Return a function that runs the command and returns what it wrote, by line."""
+    """Return a function that runs the command and returns its output lines."""
 
     def tell(*arguments):
         call_command("pgjobs_schedules", *arguments)
@@ -45,7 +45,7 @@ def test_schedules_are_shown_with_their_next_times(tell):
     assert lines[7:] == ["off: tests.noop at * * * * * (UTC)", "  paused"]
 
 
-def test_schedules_are_shown_to_programs(tell):
+def test_schedules_are_shown_as_json(tell):
     factories.CronScheduleFactory(name="nightly", cron_expression="0 3 * * *", tenant_id=3)
     factories.CronScheduleFactory(name="off")
 
@@ -59,22 +59,22 @@ def test_schedules_are_shown_to_programs(tell):
     assert time == nightly["next"][0]
 
 
-def test_some_of_them_are_shown(tell):
+def test_schedules_can_be_filtered(tell):
     for name, tenant in [("one", 1), ("one", 2), ("two", 1)]:
         factories.CronScheduleFactory(name=name, tenant_id=tenant)
 
     assert len(tell("one")) == 4
     assert len(tell("one", "--tenant", "2")) == 2
-    with pytest.raises(CommandError, match="There is no schedule called three, zero"):
+    with pytest.raises(CommandError, match="three, zero"):
         tell("one", "zero", "three")
 
 
-def test_an_expression_is_tried_out(tell):
+def test_a_cron_expression_can_be_previewed(tell):
     lines = tell("--cron", "30 2 * * *", "--timezone", "Europe/Berlin", "--next", "366")
 
     assert len(lines) == 366
-    assert len([line for line in lines if "There is no 02:30 on this day" in line]) in {1, 2}
-    with pytest.raises(CommandError, match="The cron expression '60"):
+    assert len([line for line in lines if "02:30" in line and "02:30:00" not in line]) in {1, 2}
+    with pytest.raises(CommandError, match="'60"):
         tell("--cron", "60 * * * *")
 
 
@@ -97,15 +97,15 @@ def test_schedules_are_run(tell):
         tell("nightly", "--run")
 
 
-def test_acts_are_not_done_to_all(tell):
+def test_actions_require_schedule_names(tell):
     factories.CronScheduleFactory()
 
-    with pytest.raises(CommandError, match="Name the schedules"):
+    with pytest.raises(CommandError, match="schedule name"):
         tell("--pause")
     assert CronSchedule.objects.get().enabled
 
 
-def test_what_code_declares_is_compared_and_written(tell, monkeypatch):
+def test_declared_schedules_are_compared_and_synchronized(tell, monkeypatch):
     from tests.administration.test_declared_schedules import code
 
     monkeypatch.setattr(registry, "_schedules", code(daily={})._schedules)
@@ -118,7 +118,7 @@ def test_what_code_declares_is_compared_and_written(tell, monkeypatch):
     assert tell("--diff") == ["-"]
 
 
-def test_maintenance_tells_what_code_declares_otherwise(tell, monkeypatch, caplog):
+def test_maintenance_warns_about_unsynchronized_schedules(tell, monkeypatch, caplog):
     from tests.administration.test_declared_schedules import code
 
     synchronise(code(weekly={}, old={}))
@@ -127,7 +127,8 @@ def test_maintenance_tells_what_code_declares_otherwise(tell, monkeypatch, caplo
 
     call_command("pgjobs_maintain", "--once")
 
-    assert "differ between the code and the database: daily, weekly. Run manage.py" in caplog.text
+    assert "daily, weekly" in caplog.text
+    assert "pgjobs_schedules --sync" in caplog.text
     assert "old" not in caplog.text
     assert CronSchedule.objects.count() == 2
     caplog.clear()

@@ -1,4 +1,4 @@
-"""Forced exit of a process that hangs while it stops."""
+"""The forced exit of a process that hangs during shutdown."""
 
 from __future__ import annotations
 
@@ -14,13 +14,13 @@ run_in_thread(Event().wait, is_stopping=lambda: True, stop_timeout=timedelta(sec
 """
 
 
-def test_work_that_does_not_stop_is_given_up():
+def test_the_process_exits_if_the_work_does_not_stop():
     process = subprocess.run([sys.executable, "-c", HANGING], timeout=60, check=False)
 
     assert process.returncode == 3
 
 
-def test_work_is_waited_for_until_it_is_told_to_stop():
+def test_the_stop_timeout_applies_only_after_a_stop_request():
     working = HANGING.replace("Event().wait", "lambda: Event().wait(1)").replace("True", "False")
 
     process = subprocess.run([sys.executable, "-c", working], timeout=60, check=False)

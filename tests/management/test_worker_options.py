@@ -1,4 +1,4 @@
-"""Options that the worker's command refuses. Its behaviour is in tests/acceptance."""
+"""Options that pgjobs_worker rejects. Its behavior is tested in tests/acceptance."""
 
 from __future__ import annotations
 
@@ -6,18 +6,18 @@ import pytest
 from django.core.management import CommandError, call_command
 
 
-def test_a_strict_order_needs_queues():
-    with pytest.raises(CommandError, match="--strict keeps to the order of --queues"):
+def test_strict_requires_queues():
+    with pytest.raises(CommandError, match=r"--strict .*--queues"):
         call_command("pgjobs_worker", strict=True)
 
 
 @pytest.mark.parametrize("option", [{"processes": 2}, {"reload": True}], ids=str)
-def test_only_one_worker_can_end_when_nothing_is_left(option, settings):
+def test_until_empty_requires_a_single_worker(option, settings):
     settings.DEBUG = True
-    with pytest.raises(CommandError, match="--until-empty is for one worker that ends"):
+    with pytest.raises(CommandError, match=r"--until-empty .*--processes.*--reload"):
         call_command("pgjobs_worker", until_empty=True, **option)
 
 
-def test_a_file_shows_the_life_of_one_worker_only(tmp_path):
-    with pytest.raises(CommandError, match="--alive-file is for one worker"):
+def test_alive_file_requires_a_single_worker(tmp_path):
+    with pytest.raises(CommandError, match=r"--alive-file .*--processes"):
         call_command("pgjobs_worker", alive_file=tmp_path / "alive", processes=2)

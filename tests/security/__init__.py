@@ -1,3 +1,3 @@
-"""What a security officer asks for."""
+"""Tests of privacy, encryption, database roles and TLS."""
 
 from __future__ import annotations

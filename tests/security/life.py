@@ -1,4 +1,4 @@
-"""What the processes of a site do with jobs whose arguments are private, step by step.
+"""The lifecycle of jobs with private arguments, as steps that a deployment's processes take.
 
 CANARY=… python -m tests.security.life enqueue operate redrive
 """
@@ -14,7 +14,7 @@ from django.db import DatabaseError, connection, transaction
 
 
 def enqueue(canary: str) -> None:
-    """Enqueue in every way there is."""
+    """Enqueue in every supported way."""
     from django_pgjobs import enqueue_batch, enqueue_many
     from tests.app.jobs import echo, noop, refuse
 
@@ -33,7 +33,7 @@ def enqueue(canary: str) -> None:
 
 
 def enqueue_in_vain(canary: str) -> None:
-    """Enqueue where the server refuses it, and print the errors."""
+    """Enqueue jobs that the server rejects, and print the errors."""
     from django_pgjobs import enqueue_many
     from tests.app.jobs import echo
 
@@ -57,7 +57,7 @@ def enqueue_in_vain(canary: str) -> None:
 
 
 def operate(canary: str) -> None:
-    """Do what operators do, and write schedules."""
+    """Perform operator actions, and write schedules."""
     from django_pgjobs.administration.erasure import Person, erase
     from django_pgjobs.administration.operations import cancel, pause, resume
     from django_pgjobs.administration.schedules import put_schedule, run_schedule
@@ -75,14 +75,14 @@ def operate(canary: str) -> None:
 
 
 def enqueue_watched(canary: str) -> None:
-    """Enqueue a job that writes down what others see; the canary backwards is encrypted."""
+    """Enqueue a job that records what other sessions see. The reversed canary is encrypted."""
     from tests.app.jobs import look_around
 
     look_around.enqueue(canary, secret=canary[::-1])
 
 
 def forget(canary: str) -> None:
-    """Erase all that has the canary in it."""
+    """Erase everything that contains the canary."""
     from django_pgjobs.administration.erasure import Person, erase
 
     assert erase(None, Person(text=canary)).jobs > 100

@@ -1,4 +1,4 @@
-"""Run the steps of ``tests.security.life`` in a process of their own, and dump what they leave."""
+"""Run the steps of ``tests.security.life`` in a separate process, and dump the database."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tools.postgres_binaries import find_binaries
 
 
 def run_steps(url: str, canary: str, *steps: str, **environment: str) -> str:
-    """Run some steps against a database; return all that they print.
+    """Run some steps against a database, and return their output.
 
     Args:
         url: of the database.
@@ -42,7 +42,7 @@ def run_steps(url: str, canary: str, *steps: str, **environment: str) -> str:
 
 
 def dump(address: str) -> str:
-    """Return all that a database says, as a backup has it."""
+    """Return the contents of a database as a backup would have them."""
     program = find_binaries() / "pg_dump"
     done = subprocess.run([program, address], capture_output=True, check=True)
     return done.stdout.decode()

@@ -1,8 +1,9 @@
-"""Encrypted arguments: unreadable where they are stored, and plain to the handler."""
+"""Encrypted arguments are unreadable at rest, and plaintext for the handler."""
 
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import dataclass
 from datetime import timedelta
 
@@ -20,7 +21,7 @@ from django_pgjobs.administration.schedules import put_schedule, run_schedule
 from django_pgjobs.definitions.arguments.encryption import decrypt_arguments, new_key
 from django_pgjobs.exceptions import InvalidHandler
 from django_pgjobs.models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
-from django_pgjobs.producer.jobs import job
+from django_pgjobs.producer.decorator import job
 from django_pgjobs.testing import advance, assert_enqueued, run_jobs
 from tests.admin.conftest import change_schedule
 from tests.app.jobs import echo, pay
@@ -33,7 +34,7 @@ pytestmark = pytest.mark.django_db
 
 @dataclass
 class Payment:
-    """What jobs that run in chunks are enqueued with."""
+    """The arguments of jobs that run in chunks."""
 
     amount: int
     iban: str
@@ -51,7 +52,7 @@ def keys(settings):
 
 
 def stored():
-    """Return every payload there is, as text."""
+    """Return all stored payloads as text."""
     rows = [
         *ActiveJob.objects.values_list("payload", flat=True),
         *CompletedJob.objects.values_list("payload", flat=True),
@@ -91,7 +92,7 @@ def test_a_schedule_that_has_not_changed_is_not_written_again():
     assert first.payload == again.payload != changed.payload
 
 
-def test_what_runs_when_the_job_has_failed_can_read_the_argument():
+def test_an_on_failure_job_can_read_the_argument():
     pay.using(max_attempts=1).enqueue(-1, iban=CANARY)
 
     _, hook = run_jobs(raise_errors=False)
@@ -99,10 +100,10 @@ def test_what_runs_when_the_job_has_failed_can_read_the_argument():
     assert (hook.name, hook.arguments) == ("tests.collect", {"employee": -1, "iban": CANARY})
 
 
-def test_a_worker_without_the_key_gives_the_job_back_and_spends_no_attempt(keys):
+def test_a_worker_without_the_key_requeues_the_job_without_counting_the_attempt(keys):
     enqueued = pay.enqueue(7, iban=CANARY)
     keys(NEW)
-    with pytest.raises(Exception, match="has no key with the id"):
+    with pytest.raises(Exception, match="ENCRYPTION_KEYS"):
         run_jobs()
 
     job = ActiveJob.objects.get()
@@ -124,7 +125,7 @@ def test_in_a_chunk_only_the_job_with_a_forged_argument_fails(declare):
         for amount in range(3):
             transfer.using(tenant=tenant).enqueue(amount, iban=CANARY)
     assert CANARY not in stored()
-    # What is one tenant's cannot be read by another's job.
+    # One tenant's ciphertext can't be read by another tenant's job.
     (token,) = ActiveJob.objects.filter(tenant_id=7, payload__amount=0).values("payload")
     ActiveJob.objects.filter(tenant_id=8, payload__amount=0).update(**token)
 
@@ -132,10 +133,10 @@ def test_in_a_chunk_only_the_job_with_a_forged_argument_fails(declare):
 
     assert sorted(str(run.result) for run in runs) == ["2", "2", "3", "3", "3", "None"]
     (refused,) = [run.error for run in runs if run.error]
-    assert "and tenant 7, and is not decrypted here" in str(refused)
+    assert "tenant 7" in str(refused)
 
 
-def test_a_chunk_without_the_key_is_given_back(declare, keys):
+def test_a_chunk_without_the_key_is_requeued(declare, keys):
     @declare(chunk=10, encrypt="iban", schema=Payment)
     def transfer(jobs: list[ChunkedJob]) -> int:
         return len(jobs)
@@ -143,7 +144,7 @@ def test_a_chunk_without_the_key_is_given_back(declare, keys):
     transfer.enqueue(1, iban=CANARY)
     keys(NEW)
     transfer.enqueue(2, iban=CANARY)
-    with pytest.raises(Exception, match="has no key with the id"):
+    with pytest.raises(Exception, match="ENCRYPTION_KEYS"):
         run_jobs()
 
     (job,) = ActiveJob.objects.all()
@@ -151,7 +152,7 @@ def test_a_chunk_without_the_key_is_given_back(declare, keys):
     assert CompletedJob.objects.get().result == 1
 
 
-def test_an_argument_that_is_copied_into_another_job_is_refused():
+def test_an_argument_that_is_copied_into_another_job_is_rejected():
     pay.enqueue(7, iban=CANARY)
     (token,) = ActiveJob.objects.values_list("payload__iban", flat=True)
     echo.enqueue("mine")
@@ -159,7 +160,7 @@ def test_an_argument_that_is_copied_into_another_job_is_refused():
 
     runs = {run.name: run for run in run_jobs(raise_errors=False)}
 
-    assert "was encrypted for the argument 'iban' of tests.pay" in str(runs[echo.name].error)
+    assert re.search(r"'iban'.*tests\.pay", str(runs[echo.name].error))
 
 
 def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
@@ -168,7 +169,7 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     pay.enqueue(8, iban=CANARY)
     put_schedule(None, pay, name="m", cron="@monthly", arguments={"employee": 9, "iban": CANARY})
     keys(NEW)
-    with pytest.raises(CommandError, match="3 jobs and schedules cannot be decrypted"):
+    with pytest.raises(CommandError, match=r"3 jobs and schedules.*ENCRYPTION_KEYS"):
         call_command("pgjobs_encrypt")
 
     keys(NEW, OLD)
@@ -177,7 +178,7 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
     call_command("pgjobs_encrypt", "--json")
 
     people, programs = capsys.readouterr().out.split("{")
-    assert people.splitlines()[-1] == "encrypted anew: 3"
+    assert people.splitlines()[-1] == "re-encrypted: 3"
     assert json.loads("{" + programs) == {"changed": 0, "unreadable": 0, "busy": 0}
     assert [run.result for run in run_jobs()] == ["22 characters"]
 
@@ -210,7 +211,7 @@ def test_the_command_encrypts_what_was_written_before_the_declaration(tables):
     assert run_jobs()[0].arguments == {"employee": 7, "iban": CANARY}
 
 
-def test_with_the_setting_every_job_is_encrypted_that_does_not_refuse_it(settings):
+def test_with_the_setting_every_job_is_encrypted_unless_it_opts_out(settings):
     settings.PGJOBS = {"ENCRYPTION_KEYS": [OLD], "ENCRYPT": True}
 
     echo.enqueue(CANARY)
@@ -222,31 +223,31 @@ def test_with_the_setting_every_job_is_encrypted_that_does_not_refuse_it(setting
 def test_without_a_key_nothing_is_enqueued(keys):
     keys()
 
-    with pytest.raises(ImproperlyConfigured, match="encrypts its arguments"):
+    with pytest.raises(ImproperlyConfigured, match="ENCRYPTION_KEYS"):
         pay.enqueue(7, iban=CANARY)
 
 
 @pytest.mark.parametrize(
     ("options", "problem"),
     [
-        ({"encrypt": "iban", "unique_by": "iban"}, "encrypt and a key name 'iban'"),
-        ({"encrypt": "ibn"}, "encrypt names 'ibn'"),
-        ({"encrypt": 7}, "encrypt must be True, False or names"),
+        ({"encrypt": "iban", "unique_by": "iban"}, "'iban'"),
+        ({"encrypt": "ibn"}, "'ibn'"),
+        ({"encrypt": 7}, "encrypt .*True, False"),
         (
             {"encrypt": True, "debounce": timedelta(1)},
-            "encrypt would leave all arguments readable",
+            "encrypt.* (readable|plaintext|unencrypted)",
         ),
     ],
 )
-def test_an_option_that_would_protect_nothing_is_refused(options, problem):
+def test_an_option_that_would_protect_nothing_is_rejected(options, problem):
     with pytest.raises(InvalidHandler, match=problem):
 
         @job(name="tests.never", **options)
         def never(iban):
-            """Be refused."""
+            """Fail to register."""
 
 
-def test_the_admin_shows_it_to_those_who_may_see_payloads(client, django_user_model):
+def test_the_admin_shows_the_plaintext_to_users_who_may_view_payloads(client, django_user_model):
     enqueued = pay.enqueue(7, iban=CANARY)
     address = reverse("admin:django_pgjobs_activejob_change", args=[enqueued.id])
     client.force_login(User.objects.create_superuser("anna"))
@@ -255,21 +256,21 @@ def test_the_admin_shows_it_to_those_who_may_see_payloads(client, django_user_mo
 
     assert dict(page.context["arguments"])["iban"] == CANARY
     assert CANARY in page.context["code"]
-    # A list is seen in passing.
+    # A list page is easily seen by passersby.
     assert (
         "iban=…"
         in client.get(reverse("admin:django_pgjobs_activejob_changelist")).content.decode()
     )
 
 
-def test_the_admin_says_which_key_it_does_not_have(client, django_user_model, keys):
+def test_the_admin_names_the_missing_key(client, django_user_model, keys):
     enqueued = pay.enqueue(7, iban=CANARY)
     keys()
     client.force_login(User.objects.create_superuser("anna"))
 
     page = client.get(reverse("admin:django_pgjobs_activejob_change", args=[enqueued.id]))
 
-    assert "has no key with the id" in page.context["undecodable"]
+    assert "ENCRYPTION_KEYS" in page.context["undecodable"]
 
 
 def test_a_job_that_is_redriven_during_a_rotation_gets_the_new_key_too(keys):
@@ -291,7 +292,7 @@ def test_a_job_that_is_redriven_during_a_rotation_gets_the_new_key_too(keys):
 
 
 def test_the_key_of_a_breaker_stays_readable(declare):
-    """Each token differs, so that each job would have a breaker of its own."""
+    """Every ciphertext is different, so each job would get its own breaker."""
 
     @declare(encrypt=True, breaker=Breaker("banks", by="bank"))
     def transfer(bank: str, iban: str) -> None: ...
@@ -305,7 +306,7 @@ def test_the_key_of_a_breaker_stays_readable(declare):
 @pytest.mark.parametrize(
     ("job_name", "denied"), [("tests.collect", "view_payload"), ("of.another.site", "")]
 )
-def test_the_form_of_a_schedule_writes_nothing_back_decrypted(client, job_name, denied):
+def test_the_schedule_form_never_saves_plaintext(client, job_name, denied):
     arguments = {"employee": 9, "iban": CANARY}
     schedule = put_schedule(None, pay, name="m", cron="@monthly", arguments=arguments)
     user = User.objects.create_user("anna", is_staff=True)

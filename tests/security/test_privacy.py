@@ -1,4 +1,4 @@
-"""The arguments of jobs are in their tables only, and encrypted ones not even there."""
+"""Job arguments appear only in the job tables, and encrypted ones not even there."""
 
 from __future__ import annotations
 
@@ -28,14 +28,14 @@ UNFINISHED = "SELECT EXISTS (SELECT FROM jobs_active WHERE job_name = 'tests.loo
 @pytest.mark.process
 @pytest.mark.timeout(300)
 @pytest.mark.thorough
-def test_in_its_whole_life_no_job_shows_its_arguments_outside_of_the_tables(tmp_path):
+def test_arguments_never_appear_outside_the_tables(tmp_path):
     environment = {
         "DJANGO_SETTINGS_MODULE": "tests.acceptance.settings",
         "PGJOBS_TEST_SETTINGS": json.dumps({"ENCRYPTION_KEYS": [new_key()]}),
         "PGJOBS_TEST_FOLDER": str(tmp_path),
     }
     with (
-        # What a statement's text has, pg_stat_activity shows too.
+        # pg_stat_activity shows whatever is in a statement's text.
         migrated_server(log_statement="all", log_parameter_max_length=0) as server,
         psycopg.connect(server.url(), autocommit=True) as connection,
         running_processes(tmp_path, server.url(), connection, environment) as processes,
@@ -46,7 +46,7 @@ def test_in_its_whole_life_no_job_shows_its_arguments_outside_of_the_tables(tmp_
 
         said = run("enqueue", "operate", "enqueue_in_vain", "enqueue_watched")
         for steps in (["redrive"], ["forget"]):
-            # The worker leaves behind what backs off.
+            # The worker leaves the jobs that are waiting to retry.
             while processes.value(UNFINISHED):
                 worker = processes.start("pgjobs_worker", "--until-empty", "--maintain")
                 worker.wait()

@@ -1,4 +1,4 @@
-"""Retention of single queues and jobs: they go earlier than their partition, and nothing else."""
+"""Retention per queue and per job deletes only those jobs, before their partition is dropped."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from tests.app.jobs import echo, noop
 DAY = timedelta(days=1)
 
 
-def test_maintenance_deletes_them_with_their_attempts(tables):
+def test_maintenance_deletes_expired_jobs_with_their_attempts(tables):
     old = {"completed_at": factories.server_now() - 2 * DAY}
     factories.dead_job(queue_name="applicants", **old)
     factories.dead_job(job_name="payslip", **old)
@@ -35,7 +35,7 @@ def test_maintenance_deletes_them_with_their_attempts(tables):
     assert ActiveJob.objects.filter(queue_name="applicants").exists()
 
 
-def test_a_job_stays_while_it_is_waited_for_or_locked(connection, connect):
+def test_a_job_is_kept_while_it_has_dependents_or_is_locked(connection, connect):
     later = noop.using(delay=DAY)
     enqueue_batch([echo.prepare(), later.prepare()], on_success=noop.prepare())
     later.using(after=echo.enqueue()).enqueue()
@@ -49,6 +49,6 @@ def test_a_job_stays_while_it_is_waited_for_or_locked(connection, connect):
 
 
 @pytest.mark.parametrize("given", [DAY, {"a": 7}, {7: DAY}, {"a": 0 * DAY}, {"a": 91 * DAY}])
-def test_a_retention_that_could_not_be_kept_is_refused(given):
+def test_an_impossible_retention_is_rejected(given):
     with pytest.raises(ImproperlyConfigured, match="JOB_RETENTION"):
         PgJobsSettings(job_retention=given)

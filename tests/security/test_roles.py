@@ -20,7 +20,7 @@ from django_pgjobs.administration import bulk
 from django_pgjobs.administration.filters import UnfinishedFilter
 from django_pgjobs.management.role_script import ROLES, role_script
 from django_pgjobs.models import Quota
-from tests.admin.test_rights import every_address
+from tests.admin.test_rights import every_url
 from tests.admin.test_tenants import jobs_of
 from tests.administration.test_audit import ACTS
 from tests.app.jobs import noop
@@ -41,7 +41,7 @@ def test_the_grants_are_what_the_statements_need(connection):
 
 
 class Site:
-    """A database whose owner is no superuser, and a role for each process."""
+    """A database whose owner isn't a superuser, and a role for each process."""
 
     def __init__(self, connection, name):
         self.connection = connection
@@ -53,7 +53,7 @@ class Site:
         return f"{self.name}_{role}"
 
     def url_as(self, role, tenant=None):
-        """Return the address of the database for a process, which may name its tenant."""
+        """Return the database URL for a process, optionally with its tenant."""
         host = urlsplit(self.url).netloc.rpartition("@")[2]
         url = f"postgres://{self.role(role)}:{PASSWORD}@{host}/{self.name}"
         if tenant is not None:
@@ -65,7 +65,7 @@ class Site:
         return psycopg.connect(self.url_as(role), autocommit=True)
 
     def superuser(self):
-        """Return a connection that may do everything."""
+        """Return a connection with all privileges."""
         info = self.connection.info
         return psycopg.connect(url_of(self.connection).replace(f"/{info.dbname}", f"/{self.name}"))
 
@@ -75,7 +75,7 @@ class Site:
             self._execute("CREATE ROLE {} LOGIN PASSWORD {}", self.role(role), PASSWORD)
         self._execute("CREATE DATABASE {} OWNER {}", self.name, self.role("owner"))
         with self.connect("owner") as owner:
-            # As hardened servers have it.
+            # As on a hardened server.
             owner.execute("ALTER DEFAULT PRIVILEGES REVOKE EXECUTE ON FUNCTIONS FROM PUBLIC")
 
     def drop(self):
@@ -112,7 +112,7 @@ def run_command(site, role, *command):
         text=True,
         check=False,
     )
-    # 5: some jobs were dead, as they are meant to be.
+    # Exit code 5: some jobs died, as intended.
     assert done.returncode in {0, 5}, done.stdout + done.stderr
     return done.stdout
 
@@ -124,7 +124,7 @@ def names_of(site, *roles):
 
 @pytest.fixture
 def granted(site, connection):
-    """Return the site with its tables and the rights of all roles."""
+    """Return the deployment with its tables and the privileges of all roles."""
     run_command(site, "owner", "migrate", "--verbosity", "0")
     script = run_command(site, "owner", "pgjobs_roles", *names_of(site, *ROLES))
     with site.superuser() as superuser:
@@ -194,7 +194,7 @@ def test_each_process_does_its_work_under_its_role(granted, tmp_path):
                     connection.execute(statement)
 
 
-#: What only the owner of the tables has rights to, or what gives others the owner's.
+#: Objects that only the table owner can use, or that give others the owner's privileges.
 LOOPHOLES = """
 SELECT relname::text FROM pg_class
 WHERE relnamespace = 'public'::regnamespace
@@ -248,10 +248,10 @@ def test_a_process_that_may_not_see_all_rows_does_not_start(granted):
     for command in (
         ["worker", "pgjobs_worker", "--until-empty"],
         ["worker", "pgjobs_maintain", "--once"],
-        # To it, all would be well.
+        # To this role, everything would look healthy.
         ["admin", "pgjobs_health"],
     ):
-        with pytest.raises(AssertionError, match="Row level security may hide rows of"):
+        with pytest.raises(AssertionError, match=r"Row.level security .*jobs_active"):
             run_command(granted, *command)
 
     limit_to_tenants(granted, "worker")
@@ -260,7 +260,7 @@ def test_a_process_that_may_not_see_all_rows_does_not_start(granted):
 
 @pytest.fixture
 def cursor(db):
-    """Return a cursor of Django's connection: roles and policies end with the test."""
+    """Return a cursor of Django's connection, so that roles and policies are rolled back."""
     with connections["default"].cursor() as cursor:
         yield cursor
         # Before PostgreSQL 18 a deferred trigger runs as the role that is set when it fires.
@@ -268,7 +268,7 @@ def cursor(db):
 
 
 def create_role(cursor, role):
-    """Create a role with its rights and policies; return its name."""
+    """Create a role with its privileges and policies, and return its name."""
     name = f"{cursor.db.settings_dict['NAME']}_{role}"
     cursor.execute(f"CREATE ROLE {name}")
     script = role_script(cursor.db, {role: name}, has_row_security=True)
@@ -281,18 +281,18 @@ def test_every_page_of_the_admin_opens_under_its_role(cursor, admin_client):
     cursor.execute(
         f"GRANT ALL ON auth_user, django_session, django_content_type, django_admin_log TO {name}"
     )
-    addresses = ["/admin/django_pgjobs/", *every_address()]
+    urls = ["/admin/django_pgjobs/", *every_url()]
     cursor.execute(f"SET LOCAL ROLE {name}")
 
-    for address in addresses:
+    for address in urls:
         assert admin_client.get(address).status_code < 500
 
 
-def test_every_act_of_an_operator_is_allowed_to_that_role(cursor):
+def test_the_admin_role_can_perform_every_operator_action(cursor):
     name = create_role(cursor, "admin")
 
     def as_admin(execute, *arguments):
-        # The factories, which write what is acted on, keep all rights.
+        # The factories, which create the test data, keep all privileges.
         modules = (frame.f_globals["__name__"] for frame, _ in traceback.walk_stack(None))
         is_act = any(module.startswith("django_pgjobs.administration") for module in modules)
         cursor.db.connection.execute(f"SET LOCAL ROLE {name if is_act else 'NONE'}")
@@ -311,7 +311,7 @@ def test_no_table_shows_a_role_of_one_tenant_the_rows_of_another(cursor, role):
     Quota.objects.create(tenant_id=8, max_pending_jobs=9)
     bulk.ask(None, "cancel", UnfinishedFilter(tenant=8), total=1)
     cursor.execute(f"SET LOCAL ROLE {name}")
-    # It lists the columns that the role has a right to.
+    # It lists the columns that the role has privileges on.
     cursor.execute(
         "SELECT table_name FROM information_schema.columns "
         "WHERE column_name IN ('tenant_id', 'tenants', 'gate') "
@@ -341,7 +341,7 @@ def test_a_check_warns_a_process_that_is_under_no_policy(cursor):
     assert is_warned()
 
 
-def test_no_script_is_written_that_would_limit_nobody(connection):
+def test_a_script_that_would_not_restrict_the_role_is_rejected(connection):
     for options, problem in (
         ({"producer": connection.info.user}, "owns the tables"),
         ({"maintenance": "shop"}, "a superuser"),

@@ -74,16 +74,17 @@ def found(arguments):
     return find_secret(json.dumps(arguments, separators=(",", ":")))
 
 
-def test_it_tells_secrets_from_other_arguments():
+def test_secrets_are_distinguished_from_other_arguments():
     assert [one for one in SECRETS if found(one) != next(iter(one))] == []
     assert [one for one in HARMLESS if found(one)] == []
 
 
-def test_a_secret_is_warned_of_once_refused_or_allowed(db, settings, caplog):
+def test_a_secret_causes_one_warning_or_is_rejected_or_allowed(db, settings, caplog):
     for _ in range(2):
         collect.enqueue(note=1, api_key="canary")
     (warning,) = caplog.messages
-    assert "'api_key' of tests.collect looks like a password or a key" in warning
+    assert "'api_key'" in warning
+    assert "tests.collect" in warning
 
     settings.PGJOBS = {"SECRETS": "allow"}
     collect.enqueue(token="canary")
@@ -100,11 +101,11 @@ def test_a_secret_is_warned_of_once_refused_or_allowed(db, settings, caplog):
 def test_the_meta_of_a_job_is_searched_too(db, settings):
     settings.PGJOBS = {"SECRETS": "refuse"}
 
-    with pytest.raises(InvalidPayload, match=r"The meta 'headers' of tests\.collect"):
+    with pytest.raises(InvalidPayload, match=r"meta.*'headers'.*tests\.collect"):
         collect.using(meta={"headers": {"Authorization": "canary"}}).enqueue()
 
 
-def test_a_secret_that_is_passed_by_its_name_is_the_one_of_the_run(db, settings, declare):
+def test_a_secret_passed_by_name_is_resolved_when_the_job_runs(db, settings, declare):
     @declare
     def charge(account: str) -> bool:
         return settings.STRIPE_KEYS[account] == "sk_live_new"

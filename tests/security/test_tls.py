@@ -43,7 +43,7 @@ def write_certificate(path):
 
 @pytest.fixture
 def server(tmp_path):
-    """Return a server that takes only TLS, from clients with a certificate."""
+    """Return a server that accepts only TLS connections with a client certificate."""
     with migrated_server() as server:
         with psycopg.connect(server.url()) as connection:
             if connection.execute("SHOW ssl_library").fetchone() == ("",):

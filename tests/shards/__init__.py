@@ -1,1 +1,1 @@
-"""Tests of sites with several databases."""
+"""Tests of deployments with several databases."""

@@ -1,4 +1,4 @@
-"""Fixtures of shards: databases beside the project's own, on its server or on others."""
+"""Shard fixtures: databases in addition to the project's own, on its server or on others."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def alias_for(alias: str, address: str) -> Iterator[None]:
 
 @contextmanager
 def down(alias: str) -> Iterator[None]:
-    """Have connections to a shard refused."""
+    """Make a shard refuse connections."""
     connection = connections[alias]
     connection.close()
     port, connection.settings_dict["PORT"] = connection.settings_dict["PORT"], free_port()
@@ -61,7 +61,7 @@ def down(alias: str) -> Iterator[None]:
 
 
 def make_shard(address: str, alias: str, number: int) -> None:
-    """Make a shard of a database as ``migrate`` does, but faster."""
+    """Turn a database into a shard as ``migrate`` does, but faster."""
     with alias_for(alias, address):
         make_tables(connections[alias])
         for name in list_unapplied(connections[alias]):

@@ -1,4 +1,4 @@
-"""Jobs of the tests of shards."""
+"""Jobs for the shard tests."""
 
 from __future__ import annotations
 

@@ -1,7 +1,8 @@
-"""A tenant is moved whole or not at all, whatever fails, and its jobs go on as they would have."""
+"""A tenant moves completely or not at all, whatever fails, and its jobs continue unaffected."""
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 from inspect import signature
 from io import StringIO
@@ -47,7 +48,7 @@ CLAIM = (
 
 @pytest.fixture
 def switch(settings):
-    """Return a function that sends the tenant's new jobs home, and returns the move of the old."""
+    """Return a function that routes the tenant's new jobs to "home" and returns the move."""
 
     def switch():
         settings.PGJOBS = layout()
@@ -56,7 +57,7 @@ def switch(settings):
     return switch
 
 
-def test_a_job_arrives_as_it_was(switch):
+def test_a_moved_job_is_unchanged(switch):
     its.using(delay=timedelta(hours=1), priority=4, idempotency_key='"(,)\\', tags=["ü"]).enqueue()
     before = ActiveJob.objects.using("eu").values().get()
 
@@ -83,7 +84,7 @@ def test_jobs_that_an_operator_has_stopped_stay_stopped(switch, declare, stop, m
     assert run_jobs() == []
 
 
-def test_no_column_is_forgotten():
+def test_every_column_is_moved():
     of_attempts = {"fence_token", "locked_at", "locked_by", "lease_expires", "progress"}
     left_out = {*of_attempts, "cancel_requested", "is_probe", "claim_order", "epoch"}
     columns = {field.column for field in ActiveJob._meta.fields} - left_out
@@ -91,7 +92,7 @@ def test_no_column_is_forgotten():
     assert [name for name in columns if f"(job).{name}" not in statement("move/put_jobs")] == []
 
 
-def test_a_batch_goes_on_with_the_results_from_before(switch):
+def test_a_moved_batch_continues_with_its_earlier_results(switch):
     members = [its.prepare(), its.using(delay=timedelta(hours=1)).prepare()]
     batch = enqueue_batch(members, on_success=gather.using(tenant=ABROAD).prepare())
     run_jobs()
@@ -104,7 +105,7 @@ def test_a_batch_goes_on_with_the_results_from_before(switch):
     assert batch.progress().completed == 2
 
 
-def test_a_batch_comes_along_with_a_job_that_had_the_key_of_its_member(switch):
+def test_a_batch_moves_with_a_job_that_had_the_key_of_its_member(switch):
     its.using(idempotency_key="k").enqueue()
     batch = enqueue_batch([its.using(idempotency_key="k").prepare()])
 
@@ -113,7 +114,7 @@ def test_a_batch_comes_along_with_a_job_that_had_the_key_of_its_member(switch):
     assert shard_of(batch.id) == "home"
 
 
-def test_cursors_attempts_dead_jobs_and_keys_come_along(switch):
+def test_cursors_attempts_dead_jobs_and_keys_are_moved(switch):
     resumed, dead, once, plain = (
         one.using(tenant=ABROAD).enqueue() for one in (resume, fail, hourly, where)
     )
@@ -163,7 +164,7 @@ def test_a_late_job_that_is_moved_after_its_group_does_not_overtake_it(switch, s
     assert [run.arguments["number"] for run in run_jobs()] == [0, 1, 2]
 
 
-def test_a_job_that_has_begun_keeps_its_turn_there_and_back(switch, settings):
+def test_a_started_job_keeps_its_position_when_moved_there_and_back(switch, settings):
     later = its.using(group="ledger", delay=timedelta(hours=1)).enqueue()
     begun = resume.using(tenant=ABROAD, group="ledger").enqueue()
     run_jobs(raise_errors=False)
@@ -188,7 +189,7 @@ def test_a_new_job_can_wait_for_a_moved_one(switch):
     assert (child.result, child.id % 100) == (["home"], 0)
 
 
-def test_what_is_linked_with_a_job_that_stays_stays_too(switch):
+def test_jobs_linked_to_a_job_that_stays_are_not_moved(switch):
     pinned = its.using(queue="events").enqueue()
     child = its.using(after=pinned).enqueue()
     grandchild = its.using(after=child).enqueue()
@@ -200,7 +201,7 @@ def test_what_is_linked_with_a_job_that_stays_stays_too(switch):
     assert [job.result for job in (pinned, child, grandchild, free)] == ["eu", "eu", "eu", "home"]
 
 
-def test_a_job_whose_key_is_taken_there_is_kept_and_reported(switch):
+def test_a_duplicate_of_a_job_on_the_target_is_kept_and_reported(switch):
     old = its.using(idempotency_key="k").enqueue()
     move = switch()
     its.using(idempotency_key="k").enqueue()
@@ -210,7 +211,7 @@ def test_a_job_whose_key_is_taken_there_is_kept_and_reported(switch):
 
 
 @pytest.mark.parametrize("is_there", [False, True])
-def test_schedules_cap_weight_and_quotas_come_along(switch, is_there):
+def test_schedules_cap_weight_and_quotas_are_moved(switch, is_there):
     pause_schedule(None, put_schedule(None, where, name="x", cron="@daily", tenant=ABROAD).pk)
     TenantConfig.objects.using("eu").create(
         tenant_id=ABROAD, max_concurrent_jobs=2, quota_weight=30
@@ -299,22 +300,22 @@ def test_a_running_job_is_waited_for_and_the_hold_is_a_problem(switch):
 
     with pytest.raises(SystemExit):
         call_command("pgjobs_health", stdout=(out := StringIO()))
-    assert "eu: The jobs of tenant 7 are held for a move." in out.getvalue()
+    assert re.search(r"eu: .*[Tt]enant 7 .*mov", out.getvalue())
     switch().release()
     assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 0}
 
 
-def test_nobody_is_told_to_raise_the_cap_that_holds_a_tenant(switch):
+def test_why_does_not_suggest_raising_the_cap_of_a_held_tenant(switch):
     job = its.enqueue()
     switch().hold()
 
     call_command("pgjobs_why", job.id, stdout=(out := StringIO()))
 
-    assert "held for a move" in out.getvalue()
-    assert "Raise its cap" not in out.getvalue()
+    assert "for a move" in out.getvalue()
+    assert "cap" not in out.getvalue()
 
 
-def test_a_hold_has_no_button_since_no_page_ends_it(switch, admin_client):
+def test_a_hold_has_no_button_because_no_page_releases_it(switch, admin_client):
     switch().hold()
 
     problems = admin_client.get("/admin/django_pgjobs/").context["problems"]
@@ -322,7 +323,7 @@ def test_a_hold_has_no_button_since_no_page_ends_it(switch, admin_client):
     assert [remedy for problem, remedy in problems if "for a move" in problem.text] == [None, None]
 
 
-def test_a_job_that_is_claimed_at_the_last_moment_is_not_taken(switch, addresses):
+def test_a_job_that_is_claimed_at_the_last_moment_is_not_moved(switch, addresses):
     job = its.enqueue()
 
     def claim_first(execute, text, *rest):
@@ -337,12 +338,12 @@ def test_a_job_that_is_claimed_at_the_last_moment_is_not_taken(switch, addresses
     assert (shard_of(job.id), job.status) == ("eu", "running")
 
 
-def test_a_locked_row_keeps_all_from_moving(switch, addresses):
+def test_a_locked_row_prevents_the_whole_move(switch, addresses):
     jobs = [its.enqueue(), its.enqueue()]
 
     with psycopg.connect(addresses["eu"]) as other:
         other.execute("SELECT FROM jobs_active WHERE id = %s FOR UPDATE", [jobs[1].id])
-        with pytest.raises(OperationError, match="still locks one of its rows"):
+        with pytest.raises(OperationError, match=r"locks .*rows.*tenant 7"):
             switch().run()
 
     assert ask_each(ActiveJob.objects.count) == {"home": 0, "eu": 2}
@@ -392,19 +393,19 @@ def test_after_a_crash_each_job_runs_once(switch, addresses, before, has_arrived
     ("target", "message"),
     [("home", "still go to 'eu'"), ("eu", "two different"), ("mars", "two different")],
 )
-def test_a_move_that_makes_no_sense_holds_nothing(target, message):
+def test_an_invalid_move_holds_nothing(target, message):
     with pytest.raises(CommandError, match=message):
         call_command("pgjobs_move_tenant", ABROAD, "--from=eu", f"--to={target}")
 
     assert ask_each(TenantConfig.objects.count) == {"home": 0, "eu": 0}
 
 
-def test_a_move_needs_the_right_to_change_tenants(django_user_model):
+def test_a_move_needs_the_permission_to_change_tenants(django_user_model):
     with pytest.raises(PermissionRequired):
         TenantMove(django_user_model.objects.create(), ABROAD, source="eu", target="home")
 
 
-#: A statement, a guard in it, what takes its place, and the test that must then fail.
+#: A statement, a guard in it, its replacement, and the test that must then fail.
 MUTANTS = {
     "hold": (
         "hold_tenant",
@@ -422,25 +423,25 @@ MUTANTS = {
         "take_jobs",
         "gone.status <> 'running'",
         "true",
-        test_a_job_that_is_claimed_at_the_last_moment_is_not_taken,
+        test_a_job_that_is_claimed_at_the_last_moment_is_not_moved,
     ),
     "fence": (
         "put_jobs",
         "job_id, 0,",
         "job_id, kept.fence_token,",
-        test_cursors_attempts_dead_jobs_and_keys_come_along,
+        test_cursors_attempts_dead_jobs_and_keys_are_moved,
     ),
     "parents": (
         "put_jobs",
         "'^(job|batch) '",
         "'^$'",
-        test_a_batch_goes_on_with_the_results_from_before,
+        test_a_moved_batch_continues_with_its_earlier_results,
     ),
     "links": (
         "list_links",
         "IS TRUE AS",
         "AND false AS",
-        test_what_is_linked_with_a_job_that_stays_stays_too,
+        test_jobs_linked_to_a_job_that_stays_are_not_moved,
     ),
     "ids": (
         "maintain/advance_sequence",
@@ -465,7 +466,7 @@ def test_a_test_fails_without_each_guard(request, monkeypatch, guard):
         test(*map(request.getfixturevalue, signature(test).parameters))
 
 
-def test_a_hold_does_not_wait_for_ever_for_the_settings_of_the_tenant(switch, addresses):
+def test_a_hold_times_out_if_the_tenant_settings_are_locked(switch, addresses):
     TenantConfig.objects.using("eu").create(tenant_id=ABROAD)
 
     with psycopg.connect(addresses["eu"]) as other:

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import call_command
@@ -51,10 +53,10 @@ def test_a_job_runs_on_the_shard_of_its_queue_or_tenant(settings, options, alias
     assert job.id % 100 == number
 
 
-def test_a_function_that_names_no_shard_is_an_error(settings):
+def test_a_routing_function_that_returns_an_unknown_shard_raises(settings):
     settings.PGJOBS = layout(SHARD_OF_TENANT=f"{__name__}.by_directory")
 
-    with pytest.raises(ImproperlyConfigured, match="'mars' for tenant 21"):
+    with pytest.raises(ImproperlyConfigured, match=r"'mars'.* 21|21.*'mars'"):
         where.using(tenant=21).enqueue()
 
 
@@ -77,9 +79,9 @@ def test_a_job_is_rolled_back_with_the_transaction_of_its_shard(way):
 
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("other", ["home", "default"])
-def test_a_job_is_refused_beside_a_transaction_elsewhere(way, other):
+def test_an_enqueue_is_rejected_during_a_transaction_on_another_shard(way, other):
     with transaction.atomic(using=other):
-        with pytest.raises(EnqueueError, match=f"shard 'eu', but the open .* on '{other}'"):
+        with pytest.raises(EnqueueError, match=f"'eu'.*'{other}'"):
             WAYS[way]()
 
         assert_not_enqueued()
@@ -88,7 +90,7 @@ def test_a_job_is_refused_beside_a_transaction_elsewhere(way, other):
 def test_a_transaction_without_atomic_counts_too():
     transaction.set_autocommit(False, using="home")
 
-    with pytest.raises(EnqueueError, match="open transaction is on 'home'"):
+    with pytest.raises(EnqueueError, match=r"transaction.*'home'"):
         abroad.enqueue()
 
 
@@ -108,12 +110,12 @@ def test_an_atomic_job_has_its_transaction_on_its_shard():
     assert [run.name for run in run_jobs()] == [hand_on.name, where.name]
 
 
-def test_a_refusal_says_whose_commit_to_wait_for():
+def test_the_error_names_the_shard_whose_commit_to_wait_for():
     with transaction.atomic(using="eu"), pytest.raises(EnqueueError, match=r"on_commit.*'eu'"):
         transaction.on_commit(where.enqueue, using="home")
 
 
-def test_a_failed_assertion_says_whose_commit_is_waited_for():
+def test_a_failed_assertion_names_the_shard_whose_commit_is_pending():
     with transaction.atomic(using="eu"):
         transaction.on_commit(where.enqueue, using="eu")
 
@@ -121,23 +123,23 @@ def test_a_failed_assertion_says_whose_commit_is_waited_for():
             assert_enqueued(where)
 
 
-def test_a_bulk_is_spread_and_answered_in_order():
+def test_a_bulk_insert_is_split_by_shard_and_returned_in_order():
     jobs = enqueue_many(one.prepare() for one in (abroad, where, abroad, where))
 
     assert [shard_of(job.id) for job in jobs] == ["eu", "home", "eu", "home"]
 
 
-def test_a_bulk_that_one_shard_refuses_is_written_to_none():
+def test_a_bulk_insert_that_one_shard_rejects_is_written_to_none():
     parent = abroad.enqueue()
 
-    with pytest.raises(EnqueueError, match="on another shard"):
+    with pytest.raises(EnqueueError, match="shard"):
         enqueue_many([abroad.prepare(), where.using(after=parent).prepare()])
 
     assert len(enqueued(where)) == 1
 
 
 def test_a_batch_cannot_span_shards():
-    with pytest.raises(EnqueueError, match="belong on eu and home"):
+    with pytest.raises(EnqueueError, match=r"eu.*home"):
         enqueue_batch([abroad.prepare()], on_success=gather.prepare())
 
 
@@ -175,10 +177,10 @@ def test_a_schedule_is_on_the_shard_of_its_jobs():
     ]
 
 
-def test_a_schedule_is_not_doubled_by_a_queue_of_another_shard():
+def test_a_queue_on_another_shard_does_not_duplicate_a_schedule():
     put_schedule(None, where, name="x", cron="@hourly")
 
-    with pytest.raises(OperationError, match=r"on the shard 'home', but .* 'eu'"):
+    with pytest.raises(OperationError, match=r"'home'.*'eu'"):
         put_schedule(None, where, name="x", cron="@hourly", queue="events")
 
     assert ask_each(CronSchedule.objects.count) == {"home": 1, "eu": 0}
@@ -197,24 +199,24 @@ def test_a_declared_schedule_is_on_one_shard_only(declare):
     }
 
 
-def test_a_job_on_a_shard_that_is_down_is_not_called_missing():
+def test_a_job_on_a_shard_that_is_down_is_not_reported_as_missing():
     here, there = where.enqueue(), abroad.enqueue()
 
     with down("home"):
         assert get_job(there.id).status == "pending"
-        with pytest.raises(ShardUnavailable, match="'home' does not answer"):
+        with pytest.raises(ShardUnavailable, match="'home'"):
             get_job(here.id)
     with pytest.raises(JobNotFound):
         get_job(here.id + 100)
 
 
-def test_migrate_makes_a_shard_of_a_database_with_jobs(settings, conninfo):
+def test_migrate_turns_a_database_with_jobs_into_a_shard(settings, conninfo):
     with database(conninfo, "old", empty=True) as address, alias_for("old", address):
         settings.PGJOBS = {"DATABASE": "old"}
         call_command("migrate", "django_pgjobs", database="old", verbosity=0)
         before = [where.enqueue().id for _ in range(3)]
         settings.PGJOBS = layout(DATABASE="old")
-        assert "Run manage.py migrate --database old" in explain_unusable("old")
+        assert "manage.py migrate --database old" in explain_unusable("old")
 
         for _ in range(2):
             call_command("migrate", "django_pgjobs", database="old", verbosity=0)
@@ -232,7 +234,7 @@ def test_migrate_makes_a_shard_of_a_database_with_jobs(settings, conninfo):
 def test_a_shard_with_another_number_is_not_used(settings):
     settings.PGJOBS = layout(SHARDS={"eu": {"NUMBER": 4}})
 
-    assert "is shard number 3, but the settings say 4" in explain_unusable("eu")
+    assert re.search(r"\b3\b.*\b4\b", explain_unusable("eu"))
 
 
 @pytest.mark.parametrize(

@@ -27,7 +27,7 @@ from .conftest import ROUTERS, alias_for, make_shard
 
 pytestmark = [pytest.mark.process, pytest.mark.slow]
 
-#: No lease ends because the machine is busy: each job starts once.
+#: Long enough that no lease expires on a busy machine, so each job starts once.
 PATIENT = {"LEASE_DURATION": 60}
 
 
@@ -41,7 +41,7 @@ class Site:
     settings: Any
 
     def place(self, moved: dict[int, int]) -> None:
-        """Say where tenants live, to this process and to those that start from now on."""
+        """Route tenants to shards, in this process and in those started from now on."""
         homes = {tenant: tenant // 10 for tenant in range(40)} | moved
         shards = {
             alias: {"NUMBER": number, "TENANTS": [one for one in homes if homes[one] == number]}
@@ -51,11 +51,11 @@ class Site:
         self.processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(self.settings.PGJOBS)
 
     def started(self) -> list[int]:
-        """Return the jobs in the order in which their handlers began."""
+        """Return the jobs in the order in which their handlers started."""
         return [event.job_id for event in self.processes.events("start")]
 
     def check_completed(self, ids: list[int]) -> None:
-        """Wait for the end; assert that each job is completed, on exactly one server."""
+        """Wait for all jobs to finish, and assert that each completed on exactly one server."""
         wait_until(lambda: not any(ask_each(ActiveJob.objects.exists).values()), "all have ended")
         rows = ask_each(lambda: list(CompletedJob.objects.values_list("pk", "status")))
         ended = [row for part in rows.values() for row in part]
@@ -141,7 +141,7 @@ def test_a_worker_takes_jobs_of_other_shards_only_if_it_may_steal(site):
 
 
 @pytest.mark.thorough
-def test_the_others_go_on_while_a_server_is_down_and_its_jobs_wait(site, tmp_path):
+def test_other_shards_continue_while_a_server_is_down_and_its_jobs_wait(site, tmp_path):
     gate = tmp_path / "gate"
     caught = enqueue(gated.using(tenant=11), 4, gate=str(gate))
     worker = site.processes.worker("--concurrency=2")
@@ -150,7 +150,7 @@ def test_the_others_go_on_while_a_server_is_down_and_its_jobs_wait(site, tmp_pat
     connections["s1"].close()
     site.servers["s1"].stop("immediate")
     gate.touch()
-    # Which takes longer than a lease.
+    # This takes longer than a lease.
     site.processes.maintenance()
     others = enqueue(quick.using(tenant=1), 20)
 
@@ -162,7 +162,7 @@ def test_the_others_go_on_while_a_server_is_down_and_its_jobs_wait(site, tmp_pat
 
 
 @pytest.mark.thorough
-def test_the_others_go_on_while_a_server_hangs(site, tmp_path):
+def test_other_shards_continue_while_a_server_hangs(site, tmp_path):
     gate = tmp_path / "gate"
     caught = enqueue(gated.using(tenant=11), 4, gate=str(gate))
     site.processes.worker("--concurrency=2", "--maintain")
@@ -178,7 +178,7 @@ def test_the_others_go_on_while_a_server_hangs(site, tmp_path):
 
 @contextmanager
 def suspended(server):
-    """Stop all processes of a server: its connections stay open, and nothing answers."""
+    """Suspend all processes of a server: its connections stay open, but nothing responds."""
     with ExitStack() as stack:
         with psycopg.connect(server.url()) as connection:
             os.kill(server.pid, signal.SIGSTOP)

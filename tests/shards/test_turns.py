@@ -1,4 +1,4 @@
-"""The claimers of a worker's shards take turns at the room in its pools."""
+"""The claimers of a worker's shards take turns filling the free slots in its pools."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ def room():
     return True
 
 
-def test_one_claims_at_a_time_and_then_goes_to_the_end():
+def test_claimers_take_turns_in_round_robin_order():
     turns = Turns(clock=lambda: 0)
     assert [turns.take(shard, room) for shard in "abc"] == [True, False, False]
 
@@ -18,7 +18,7 @@ def test_one_claims_at_a_time_and_then_goes_to_the_end():
     assert [turns.take(shard, room) for shard in "acb"] == [False, False, True]
 
 
-def test_a_shard_to_steal_from_waits_until_the_own_one_is_empty():
+def test_a_shard_to_steal_from_waits_until_the_workers_own_shard_is_empty():
     turns = Turns(last=["other"], clock=lambda: 0)
     assert turns.take("own", room)
     assert not turns.take("other", room)
@@ -31,7 +31,7 @@ def test_a_shard_to_steal_from_waits_until_the_own_one_is_empty():
     assert not turns.take("own", room)
 
 
-def test_one_whose_pool_is_full_holds_up_no_other():
+def test_a_claimer_whose_pool_is_full_does_not_block_others():
     turns = Turns(clock=lambda: 0)
 
     assert not turns.take("a", lambda: False)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import nullcontext
-from typing import Final, TypeVar, overload
+from typing import Final, TypeVar, cast, overload
 
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -87,7 +87,7 @@ def count_matching(actor: Actor = None, wanted: JobFilter | None = None) -> int:
     Without an actor, as in ``count_matching(wanted)``, count the jobs of all tenants.
     """
     if wanted is None:
-        actor, wanted = None, actor
+        actor, wanted = None, cast(JobFilter, actor)
     found = search(connection(), wanted, tenants=tenants_of(actor))
     return sum(len(batch.ids) for batch in found)
 

@@ -1,4 +1,4 @@
-"""Acts on many jobs that maintenance works through: once each, at a pace, whatever dies."""
+"""Bulk actions: each job is processed once, at the requested pace, even after a crash."""
 
 from __future__ import annotations
 
@@ -25,28 +25,28 @@ SECOND = timedelta(seconds=1)
 
 @pytest.fixture
 def small_batches(monkeypatch):
-    """Look at three rows at a time, and act on two."""
+    """Examine three rows per statement, and change two."""
     monkeypatch.setattr(filters, "EXAMINED_AT_MOST", 3)
     monkeypatch.setattr(work, "EXAMINED_AT_MOST", 3)
     monkeypatch.setattr(pace, "BATCH", 2)
 
 
 def redrive(**options):
-    """Ask for all dead jobs to be redriven."""
+    """Request a redrive of all dead jobs."""
     wanted = UnsuccessfulFilter()
     total = bulk.preview(None, wanted).count
     return bulk.ask(None, "redrive", wanted, reason="Mended.", total=total, **options)
 
 
 def work_through(act):
-    """Do all batches that are due; return the row."""
+    """Process all batches that are due, and return the bulk action's row."""
     while bulk.work_on(act.pk):
         pass
     return BulkAct.objects.get(pk=act.pk)
 
 
 @pytest.mark.django_db
-def test_each_job_is_dealt_with_once_and_none_that_came_later(small_batches):
+def test_each_job_is_processed_once_and_later_jobs_are_not(small_batches):
     dead = [factories.dead_job().pk for _ in range(7)]
     act = redrive()
     later = factories.dead_job().pk
@@ -64,7 +64,7 @@ def test_each_job_is_dealt_with_once_and_none_that_came_later(small_batches):
 
 
 @pytest.mark.django_db
-def test_a_job_that_has_died_since_is_left_alone():
+def test_a_job_that_dies_after_the_request_is_not_redriven():
     running = factories.running_job(max_attempts=1)
     dead = factories.dead_job()
     act = redrive()
@@ -77,7 +77,7 @@ def test_a_job_that_has_died_since_is_left_alone():
 
 
 @pytest.mark.django_db
-def test_a_batch_that_breaks_off_is_done_again_from_its_beginning(small_batches, monkeypatch):
+def test_an_interrupted_batch_is_repeated_from_its_start(small_batches, monkeypatch):
     dead = [factories.dead_job().pk for _ in range(4)]
     act = redrive()
     bulk.work_on(act.pk)
@@ -92,7 +92,7 @@ def test_a_batch_that_breaks_off_is_done_again_from_its_beginning(small_batches,
 
 
 class _Broken:
-    """Rows that can be read, and not written: the process dies after the jobs were redriven."""
+    """Readable but unwritable rows, as if the process died after it redrove the jobs."""
 
     def __init__(self, alias):
         self._rows = BulkAct._default_manager.get_queryset().using(alias)
@@ -105,7 +105,7 @@ class _Broken:
 
 
 @pytest.mark.django_db
-def test_the_others_follow_when_the_first_are_completed(connection):
+def test_the_remaining_jobs_follow_when_the_trial_jobs_complete(connection):
     for _ in range(8):
         factories.dead_job()
     act = redrive(pace=Pace(trial=5))
@@ -122,7 +122,7 @@ def test_the_others_follow_when_the_first_are_completed(connection):
 
 
 @pytest.mark.django_db
-def test_it_stops_when_one_of_the_first_dies_again(connection):
+def test_a_bulk_action_stops_when_a_trial_job_dies_again(connection):
     for _ in range(8):
         factories.dead_job(max_attempts=1)
     act = redrive(pace=Pace(trial=5))
@@ -157,12 +157,12 @@ def test_it_stops_when_one_of_the_first_dies_again(connection):
         (Pace(tolerance=0.1), Ends(completed=99, failed=9), 99, 9, Batch(1_000)),
     ],
 )
-def test_the_next_batch_follows_from_the_pace_and_the_ends(wanted, ends, done, elapsed, batch):
+def test_the_next_batch_depends_on_the_pace_and_the_outcomes(wanted, ends, done, elapsed, batch):
     assert next_batch(wanted, ends, done=done, elapsed=elapsed * SECOND) == batch
 
 
 @pytest.mark.django_db
-def test_somebody_may_stop_it(small_batches):
+def test_an_operator_can_stop_a_bulk_action(small_batches):
     factories.pending_jobs(4)
     user = get_user_model().objects.create_user("ada")
     act = bulk.ask(None, "cancel", UnfinishedFilter(), total=4)
@@ -180,7 +180,7 @@ def test_somebody_may_stop_it(small_batches):
 
 
 @pytest.mark.django_db
-def test_chosen_jobs_are_deleted_with_their_attempts_unless_they_run(connection):
+def test_chosen_jobs_are_deleted_with_their_attempts_unless_running(connection):
     pending, running, failed = (
         factories.pending_job(),
         factories.running_job(),
@@ -197,7 +197,7 @@ def test_chosen_jobs_are_deleted_with_their_attempts_unless_they_run(connection)
     assert not ActiveJob.objects.history_of(failed.pk)
 
 
-def test_maintenance_works_it_through(tables, connection):
+def test_maintenance_processes_a_bulk_action(tables, connection):
     jobs = [factories.dead_job().pk for _ in range(3)]
     redrive()
 
@@ -209,7 +209,7 @@ def test_maintenance_works_it_through(tables, connection):
 
 
 @pytest.mark.django_db
-def test_asking_needs_the_permission_of_the_act():
+def test_a_request_needs_the_permission_of_its_action():
     user = get_user_model().objects.create_user("ada")
 
     for kind in bulk.KINDS.values():
@@ -219,7 +219,7 @@ def test_asking_needs_the_permission_of_the_act():
     assert operations.PURGE_JOB in {kind.permission for kind in bulk.KINDS.values()}
 
 
-def test_an_act_that_cannot_be_done_holds_up_no_other(connection):
+def test_a_failing_bulk_action_does_not_block_others(connection):
     factories.dead_job()
     BulkAct.objects.filter(pk=redrive().pk).update(act="of a newer release")
     redrive()
