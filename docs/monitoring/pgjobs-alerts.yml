@@ -1,6 +1,6 @@
-# Alert rules of django-pgjobs, for Prometheus: see docs/how-to/watch-with-prometheus.md.
+# Prometheus alert rules for django-pgjobs. See docs/operate/monitoring.md.
 #
-# "page" is for what harms users now, "ticket" for what will.
+# The severity "page" means that users are affected now, and "ticket" that they will be.
 groups:
   - name: pgjobs
     rules:
@@ -10,7 +10,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Nothing is known of the jobs. The database does not answer, or nobody is scraped.
+          summary: Job metrics are missing. The database is not responding, or the metrics are not being scraped.
 
       - alert: JobsWaitTooLong
         expr: >
@@ -20,7 +20,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: A job of queue {{ $labels.queue }} has been due for {{ $value | humanizeDuration }}.
+          summary: The oldest job in queue {{ $labels.queue }} has been waiting for {{ $value | humanizeDuration }}.
 
       - alert: PausedQueueForgotten
         expr: >
@@ -29,7 +29,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: Queue {{ $labels.queue }} is paused, and a job has been due for {{ $value | humanizeDuration }}.
+          summary: Queue {{ $labels.queue }} is paused, and its oldest job has been waiting for {{ $value | humanizeDuration }}.
 
       - alert: QueueNotServed
         expr: pgjobs_queue_pending_jobs > 0 and pgjobs_queue_workers == 0 and pgjobs_queue_paused == 0
@@ -37,20 +37,20 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: No worker serves queue {{ $labels.queue }}, and {{ $value }} jobs are pending.
+          summary: Queue {{ $labels.queue }} has no workers, and {{ $value }} jobs are pending.
 
       - alert: JobsDie
-        # A series begins with its first death, which is no increase of anything.
+        # A series first appears with its first dead job, which increase() does not count.
         expr: >
           increase(pgjobs_dead_jobs_total[15m]) > 0
           or (pgjobs_dead_jobs_total unless pgjobs_dead_jobs_total offset 15m)
         labels:
           severity: page
         annotations:
-          summary: Jobs of {{ $labels.job_name }} failed for good in the last 15 minutes.
+          summary: One or more {{ $labels.job_name }} jobs failed permanently in the last 15 minutes.
 
       - alert: TargetMissed
-        # For queues whose target is five minutes; another one has to be a bound of the buckets.
+        # Assumes a five-minute target. For another target, set le to one of the bucket bounds.
         expr: >
           1 - sum by (queue) (rate(pgjobs_job_wait_seconds_bucket{le="300.0"}[1h]))
           / sum by (queue) (rate(pgjobs_job_wait_seconds_count[1h])) > 0.01
@@ -58,14 +58,14 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Of the jobs of queue {{ $labels.queue }}, {{ $value | humanizePercentage }} began later than after five minutes.
+          summary: In queue {{ $labels.queue }}, {{ $value | humanizePercentage }} of jobs waited longer than five minutes.
 
       - alert: WorkersDie
         expr: sum by (queue) (increase(pgjobs_lost_attempts_total[10m])) > 10
         labels:
           severity: ticket
         annotations:
-          summary: In queue {{ $labels.queue }}, {{ $value | humanize }} attempts were lost with their workers in ten minutes.
+          summary: Queue {{ $labels.queue }} lost {{ $value | humanize }} attempts in ten minutes to dead workers or expired leases.
 
       - alert: NoMaintenance
         expr: pgjobs_maintenance_alive == 0
@@ -73,7 +73,7 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: No maintenance runs, so that schedules do not fire and jobs of dead workers do not return.
+          summary: The maintenance process is not running. Schedules do not fire, and jobs of dead workers are not recovered.
 
       - alert: ScheduleLate
         expr: pgjobs_late_schedules > 0
@@ -81,17 +81,17 @@ groups:
         labels:
           severity: page
         annotations:
-          summary: "{{ $value }} schedules have not fired in time, or cannot fire."
+          summary: "{{ $value }} schedules are overdue or cannot fire."
 
       - alert: BreakerNotClosed
-        # With the reason as a label.
+        # The join adds the reason as a label.
         expr: >
           (pgjobs_breaker_state{state!="closed"} == 1)
           * on (instance, breaker) group_left (reason) pgjobs_breaker_info
         labels:
           severity: ticket
         annotations:
-          summary: "The breaker {{ $labels.breaker }} is {{ $labels.state }}: {{ $labels.reason }}"
+          summary: "Circuit breaker {{ $labels.breaker }} is {{ $labels.state }}: {{ $labels.reason }}"
 
       - alert: ClaimsSlow
         expr: histogram_quantile(0.99, sum by (le) (rate(pgjobs_claim_seconds_bucket[5m]))) > 0.5
@@ -99,7 +99,7 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: One in a hundred claims takes longer than {{ $value | humanizeDuration }}.
+          summary: The 99th percentile of claim latency is {{ $value | humanizeDuration }}.
 
       - alert: VacuumHeldBack
         expr: pgjobs_vacuum_held_back_transactions > 1e6
@@ -107,4 +107,4 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: Something has kept vacuum from working for {{ $value | humanize }} transactions.
+          summary: Vacuum has been held back for {{ $value | humanize }} transactions.

@@ -1,7 +1,9 @@
-"""The runbook, tried on a site that is broken on purpose: each entry ends the problem it names."""
+"""Follow each troubleshooting entry on a broken deployment, and check that it helps."""
 
 from __future__ import annotations
 
+import ast
+import json
 import re
 import shlex
 from contextlib import closing, suppress
@@ -11,29 +13,31 @@ from pathlib import Path
 import pytest
 from django.core.management import call_command
 
-from django_pgjobs.administration import operations
+import django_pgjobs
+from django_pgjobs import operations
 from django_pgjobs.conf import get_settings
-from django_pgjobs.models import ActiveJob, CronSchedule
+from django_pgjobs.models import ActiveJob, CronSchedule, QueueConfig
 from django_pgjobs.observability import server_checks
 from django_pgjobs.observability.health import read_health
+from django_pgjobs.observability.problems import Subject
 from django_pgjobs.states import JobStatus
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.acceptance.jobs import quick
 
-from .blocks import DOCS
+from .blocks import DOCS, blocks_of
 
-PAGE = (DOCS / "operate" / "troubleshooting.md").read_text(encoding="utf-8")
+PAGE = DOCS / "operate" / "troubleshooting.md"
 
 #: The text of each entry, by its heading.
-ENTRIES = dict(entry.split("\n", 1) for entry in PAGE.split("\n## ")[1:])
+ENTRIES = dict(entry.split("\n", 1) for entry in PAGE.read_text("utf-8").split("\n## ")[1:])
 
 HOUR = timedelta(hours=1)
 
 
 @pytest.fixture
 def follow(processes, capsys):
-    """Return a function that does what an entry says, and returns what is printed."""
+    """Return a function that runs an entry's commands and returns their output."""
 
     def follow(entry, **names):
         capsys.readouterr()
@@ -42,7 +46,7 @@ def follow(processes, capsys):
             if command == "pgjobs_worker":
                 assert processes.start(command, *options).wait() == 0
                 continue
-            # The doctor has findings.
+            # pgjobs_doctor exits with 1 if it has findings.
             with suppress(SystemExit):
                 call_command(command, *map(str, options))
         return capsys.readouterr().out
@@ -51,9 +55,14 @@ def follow(processes, capsys):
 
 
 @pytest.fixture
-def problems(connection):
-    """Return a function that returns what is wrong, as one text."""
-    return lambda: " ".join(map(str, read_health(connection, get_settings()).problems))
+def health(connection):
+    """Return a function that runs the health check."""
+    return lambda: read_health(connection, get_settings())
+
+
+def reported(health, subject):
+    """Return the names in the health check's problems about a subject."""
+    return [problem.name for problem in health.problems if problem.subject is subject]
 
 
 def late_job(**fields):
@@ -61,73 +70,77 @@ def late_job(**fields):
     return factories.pending_job(scheduled_at=factories.server_now() - HOUR, **fields)
 
 
+def test_why_names_the_job_and_its_paused_queue(follow):
+    operations.pause("mail")
+    job = factories.pending_job(queue_name="mail")
+
+    assert "'mail'" in follow("Why is my job not running?", _4712=job.id)
+
+
 @pytest.mark.process
-def test_no_worker(follow, problems):
+def test_no_worker(follow, health):
     quick.enqueue()
-    entry = "Jobs are pending and no worker runs"
-    assert entry in problems()
+    assert [one.subject for one in health().problems if one.is_error] == [Subject.SITE]
 
-    follow(entry)
+    follow("Jobs are stuck in pending")
 
-    assert entry not in problems()
+    assert not any(problem.is_error for problem in health().problems)
+    assert not ActiveJob.objects.exists()
 
 
-def test_no_maintenance(follow, problems):
+def test_no_maintenance(follow, health):
     factories.scheduled_job(due_in=-HOUR)
-    entry = "No maintenance runs"
-    assert entry in problems()
-    assert "has not been staged" in problems()
+    vitals = health().vitals
+    assert (vitals.leader_id, vitals.overdue) == (None, 1)
 
-    follow(entry)
+    follow("The maintenance process is not running")
 
-    assert "has not been staged" not in problems()
+    assert health().vitals.overdue == 0
 
 
-def test_a_forgotten_pause(follow, problems):
-    operations.pause(None, "mail")
+def test_a_forgotten_pause(follow, health):
+    operations.pause("mail")
     late_job(queue_name="mail")
-    entry = "Queue 'mail' is paused"
-    assert entry in problems()
+    assert reported(health(), Subject.PAUSED_QUEUE) == ["mail"]
 
-    follow(entry)
+    follow("A queue is paused")
 
-    assert entry not in problems()
+    assert reported(health(), Subject.PAUSED_QUEUE) == []
 
 
-def test_late_jobs(follow, problems, processes):
+def test_late_jobs(follow, health, processes):
     processes.connection.execute(WORKER)
     job = late_job(queue_name="mail")
-    entry = "Jobs of queue 'mail' have been waiting"
-    assert entry in problems()
+    assert reported(health(), Subject.QUEUE) == ["mail"]
 
-    printed = follow(entry, _4711=job.id)
+    printed = follow("The queue is backed up and latency is high", _4711=job.id)
 
     assert "WANTED SLOTS" in printed
-    assert "newsletters: paused" in printed
-    assert printed.splitlines()[-1]
+    assert QueueConfig.objects.get(pk="newsletters").paused
+    assert f"#{job.id}" in printed.splitlines()[-1]
 
 
-def test_dead_jobs(follow, problems):
+def test_dead_jobs(follow, health):
     job = factories.dead_job(job_name="shop.jobs.bill")
-    assert "job of shop.jobs.bill is dead" in problems()
+    assert len(reported(health(), Subject.DEAD_JOBS)) == 1
 
-    printed = follow("Jobs of shop.jobs.bill are dead", _4711=job.id)
+    printed = follow("Jobs have failed permanently", _4711=job.id)
 
     assert f"id: {job.id}\nstatus: dead\n" in printed
-    assert "shop.jobs.bill is dead" not in problems()
-    assert ActiveJob.objects.get().status == "pending"
+    assert reported(health(), Subject.DEAD_JOBS) == []
+    assert ActiveJob.objects.get().status == JobStatus.PENDING
 
 
 def test_jobs_that_must_not_run(follow):
     factories.pending_jobs(3, job_name="shop.jobs.bill")
     other = factories.pending_job()
 
-    follow("A release enqueues jobs that must not run")
+    follow("A bad deploy enqueued jobs that must not run")
 
     assert ActiveJob.objects.get().pk == other.pk
 
 
-def test_a_late_schedule(follow, problems):
+def test_a_late_schedule(follow, health):
     CronSchedule.objects.create(
         name="nightly",
         job_name="shop.jobs.bill",
@@ -135,10 +148,9 @@ def test_a_late_schedule(follow, problems):
         cron_expression="0 3 * * *",
         next_run_at=factories.server_now() - HOUR,
     )
-    entry = "The schedule 'nightly' has not fired"
-    assert entry in problems()
+    assert reported(health(), Subject.SCHEDULE) == ["nightly"]
 
-    follow(entry)
+    follow("A periodic task or cron schedule did not run")
 
     assert ActiveJob.objects.get().job_name == "shop.jobs.bill"
 
@@ -148,7 +160,7 @@ def test_a_slow_database(follow, connect, monkeypatch):
     with closing(connect(autocommit=False)) as forgotten:
         forgotten.execute("SELECT pg_current_xact_id()")
 
-        printed = follow("The database is slow, or its disk is full")
+        printed = follow("The database is slow, bloated or out of disk space")
 
         assert f"SELECT pg_terminate_backend({forgotten.info.backend_pid});" in printed
 
@@ -156,39 +168,43 @@ def test_a_slow_database(follow, connect, monkeypatch):
 def test_jobs_that_wait_for_newer_code(follow):
     job = factories.waiting_job(JobStatus.RETRYABLE, due_in=HOUR)
 
-    follow("Jobs wait for a worker that can run them", _4711=job.id)
+    follow("Workers do not recognize a job (unregistered task)", _4711=job.id)
 
     assert ActiveJob.objects.get().scheduled_at <= factories.server_now()
 
 
-def test_an_open_breaker(follow, problems, declare):
+def test_an_open_breaker(follow, health, declare):
     @declare(breaker="bank")
     def charge() -> None: ...
 
     charge.enqueue()
     run_jobs()
-    operations.open_breaker(None, "bank", reason="They are down.")
+    operations.open_breaker("bank", reason="They are down.")
     job = charge.enqueue()
     run_jobs()
-    entry = "The breaker 'bank' is open"
-    assert entry in problems()
+    assert reported(health(), Subject.OPEN_BREAKER) == ["bank"]
 
-    assert "They are down." in follow(entry, _4711=job.id)
+    printed = follow("Jobs are blocked by an open circuit breaker", _4711=job.id)
+
+    assert "They are down." in printed
 
 
 def test_locked_tables(follow, connect, capsys):
-    entry = "The tables of jobs cannot be read"
     with closing(connect(autocommit=False)) as migration:
         migration.execute("LOCK jobs_active")
         with pytest.raises(SystemExit):
             call_command("pgjobs_health")
-        assert re.search(f"{entry}.*pgjobs_doctor", capsys.readouterr().out)
+        (problem,) = json.loads(capsys.readouterr().out)["problems"]
+        assert "lock timeout" in problem
+        assert "pgjobs_doctor" in problem
 
-        assert f"SELECT pg_terminate_backend({migration.info.backend_pid});" in follow(entry)
+        printed = follow("Lock timeout or permission denied on the job tables")
+
+        assert f"SELECT pg_terminate_backend({migration.info.backend_pid});" in printed
 
 
 def test_a_restored_backup(follow, connection):
-    entry = "The database was restored from a backup"
+    entry = "Restoring the database from a backup"
     kept, lost = (quick.using(queue="payments").enqueue() for _ in range(2))
     ActiveJob.objects.filter(pk=lost.id).delete()
     with connection.transaction(force_rollback=True):
@@ -208,6 +224,26 @@ def test_each_entry_with_commands_is_tried():
     entries = [entry for entry, text in ENTRIES.items() if "```console" in text]
 
     assert [entry for entry in entries if f'"{entry}"' not in tests] == []
+
+
+def test_each_quoted_message_is_in_the_source():
+    package = Path(django_pgjobs.__file__).parent
+    files = [*package.glob("observability/*.py"), *package.glob("management/**/*.py")]
+    # The fixed parts of each string's first sentence.
+    sentences = [
+        re.split(r"%\(\w+\)[sd]", node.value.split(". ")[0])
+        for file in files
+        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
+        if isinstance(node, ast.Constant) and isinstance(node.value, str)
+    ]
+    # A sentence that is nearly all placeholders would match any quote.
+    patterns = [".+".join(map(re.escape, one)) for one in sentences if len("".join(one)) > 15]
+    message = re.compile("|".join(patterns))
+    blocks = [block.code for block in blocks_of(PAGE) if block.language == "text"]
+    quotes = "".join(blocks).splitlines()
+
+    assert quotes
+    assert [quote for quote in quotes if not message.match(quote)] == []
 
 
 WORKER = """

@@ -60,14 +60,14 @@ tests:
         exp_alerts:
           - exp_labels: {severity: page, queue: default, job_name: shop.pay}
             exp_annotations:
-              summary: Jobs of shop.pay failed for good in the last 15 minutes.
+              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
       - {eval_time: 10m, alertname: PausedQueueForgotten, exp_alerts: []}
       - eval_time: 15m
         alertname: PausedQueueForgotten
         exp_alerts:
           - exp_labels: {severity: page, queue: email}
             exp_annotations:
-              summary: Queue email is paused, and a job has been due for 15m 0s.
+              summary: Queue email is paused, and its oldest job has been waiting for 15m 0s.
 """
 
 
@@ -378,7 +378,7 @@ def test_the_import_error_names_the_missing_extra():
     )
 
     assert ended.returncode == 1
-    assert 'python -m pip install "django-pgjobs[prometheus]"' in ended.stderr.splitlines()[-1]
+    assert "pip install prometheus-client" in ended.stderr.splitlines()[-1]
 
 
 def test_a_tenant_has_its_depth_rate_and_times(connection):
