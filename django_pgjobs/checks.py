@@ -45,7 +45,7 @@ def check_settings(
         problems.append(
             Error(
                 "PGJOBS['TRACING'] requires OpenTelemetry, which is not installed.",
-                hint='Install "django-pgjobs[opentelemetry]".',
+                hint='This needs the "opentelemetry" extra: pip install opentelemetry-api',
                 id="pgjobs.E007",
             )
         )

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from .observability.diagnosis import Diagnosis, diagnose
 from .observability.errors import error_groups
+from .observability.health_report import report_health
 from .observability.scaling import read_wanted_slots
-from .store.observe import ErrorGroup
+from .store.monitoring.errors import ErrorGroup
 
 if TYPE_CHECKING:
     from opentelemetry.metrics import MeterProvider
@@ -18,10 +19,20 @@ __all__ = [
     "ErrorGroup",
     "diagnose",
     "error_groups",
+    "health",
     "read_wanted_slots",
     "register_opentelemetry",
     "register_prometheus",
 ]
+
+
+def health() -> dict[str, Any]:
+    """Return what ``pgjobs_health`` prints: ``is_healthy``, ``problems`` and more details.
+
+    It opens its own connection, so it only sees committed jobs. A database that can't be reached
+    is reported as a problem.
+    """
+    return report_health()
 
 
 def register_prometheus(registry: CollectorRegistry | None = None) -> None:

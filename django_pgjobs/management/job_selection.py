@@ -12,10 +12,10 @@ from ..administration.bulk import Pace, ask
 from ..administration.filters import JobFilter
 from ..administration.operations import count_matching
 from ..conf import get_settings
+from ..observability.schema import require_schema
 from .arguments import add_job_filter_options, add_reason_option
 from .job_facts import stored_status
 from .output import add_json_option, write_result
-from .preflight import require_schema
 from .shard_command import ShardCommand
 from .shell_user import shell_user
 

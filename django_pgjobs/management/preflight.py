@@ -18,7 +18,11 @@ from ..administration.declared_schedules import compare
 from ..conf import PgJobsSettings
 from ..definitions.registry import Registry
 from ..observability.connections import explain_shortage
-from ..observability.schema import explain_missing, explain_unusable, missing_migrations
+from ..observability.schema import (
+    command_error_for,
+    explain_unusable,
+    first_line,
+)
 from ..shards import on_shard
 from ..store.connections.sessions import SessionOptions, connect
 from ..store.monitoring.server import read_backend, read_connection_limits
@@ -34,32 +38,6 @@ _RESPONSE_TIMEOUT: Final = 60.0
 
 #: Seconds between checks for a signal.
 _POLL_EVERY: Final = 0.2
-
-
-def require_schema(alias: str) -> None:
-    """Check that the tables exist and are up to date.
-
-    Raises:
-        CommandError: they don't, or the server is unreachable.
-    """
-    try:
-        missing = missing_migrations(alias)
-    except OperationalError as error:
-        raise CommandError(
-            f"The database {alias!r} cannot be reached: {first_line(error)}"
-        ) from None
-    except ProgrammingError as error:
-        raise command_error_for(error) from error
-    if missing:
-        raise CommandError(explain_missing(alias, missing))
-
-
-def require_usable_schema(alias: str) -> None:
-    """Like ``require_schema``, but also check that this process sees all rows."""
-    require_schema(alias)
-    problem = explain_unusable(alias)
-    if problem is not None:
-        raise CommandError(problem)
 
 
 def wait_for_schema(alias: str, *, is_stopped: Callable[[], bool]) -> None:
@@ -188,20 +166,3 @@ def _pause(seconds: float, is_stopped: Callable[[], bool]) -> None:
     deadline = monotonic() + seconds
     while monotonic() < deadline and not is_stopped():
         Event().wait(_POLL_EVERY)
-
-
-def command_error_for(error: Exception) -> CommandError:
-    """Convert a database error to a CommandError that says what to do."""
-    match error.__cause__ or error:
-        case psycopg.errors.InsufficientPrivilege():
-            advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
-        case psycopg.errors.ReadOnlySqlTransaction():
-            advice = "Connect to the primary."
-        case _:
-            advice = "Run manage.py pgjobs_doctor to check the database."
-    return CommandError(f"Database error: {first_line(error)}. {advice}")
-
-
-def first_line(error: Exception) -> str:
-    """Return the first line of an error's message, without the details that follow."""
-    return str(error).strip().partition("\n")[0]

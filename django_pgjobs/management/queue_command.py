@@ -9,11 +9,11 @@ from django.db import connections
 
 from ..conf import get_settings
 from ..definitions.registry import registry
+from ..observability.schema import require_schema
 from ..store.monitoring.queues import read_queues
 from ..suggestions import suggest
 from .arguments import add_reason_option
 from .output import add_json_option, write_result
-from .preflight import require_schema
 from .shard_command import ShardCommand
 
 

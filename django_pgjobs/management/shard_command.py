@@ -17,10 +17,10 @@ from django.db import DatabaseError, OperationalError
 
 from ..conf import get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
+from ..observability.schema import command_error_for, first_line
 from ..shards import noting_outage, on_shard, shard_of, shards_in_reach, split_by_shard
 from ..suggestions import suggest
 from .output import as_json
-from .preflight import command_error_for, first_line
 
 #: The exit code that shells report for SIGPIPE.
 _BROKEN_PIPE: Final = 141

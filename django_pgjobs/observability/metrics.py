@@ -21,7 +21,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
         "django_pgjobs.observability.metrics needs prometheus-client, which is not installed. "
-        'Install the extra: python -m pip install "django-pgjobs[prometheus]"',
+        'It is the "prometheus" extra: pip install prometheus-client',
         name=error.name,
     ) from error
 

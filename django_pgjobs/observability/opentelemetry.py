@@ -16,7 +16,7 @@ try:
 except ModuleNotFoundError as error:
     raise ModuleNotFoundError(
         "django_pgjobs.observability.opentelemetry needs opentelemetry-api, which is not "
-        'installed. Install the extra: python -m pip install "django-pgjobs[opentelemetry]"',
+        'installed. It is the "opentelemetry" extra: pip install opentelemetry-api',
         name=error.name,
     ) from error
 

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from django.db import connections
+import psycopg
+from django.core.management.base import CommandError
+from django.db import OperationalError, ProgrammingError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.migrations.executor import MigrationExecutor
 
@@ -89,3 +91,46 @@ def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
     ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
     plan = executor.migration_plan(ours)
     return [migration.name for migration, _ in plan if migration.app_label == _APP]
+
+
+def require_schema(alias: str) -> None:
+    """Check that the tables exist and are up to date.
+
+    Raises:
+        CommandError: they don't, or the server is unreachable.
+    """
+    try:
+        missing = missing_migrations(alias)
+    except OperationalError as error:
+        raise CommandError(
+            f"The database {alias!r} cannot be reached: {first_line(error)}"
+        ) from None
+    except ProgrammingError as error:
+        raise command_error_for(error) from error
+    if missing:
+        raise CommandError(explain_missing(alias, missing))
+
+
+def require_usable_schema(alias: str) -> None:
+    """Like ``require_schema``, but also check that this process sees all rows."""
+    require_schema(alias)
+    problem = explain_unusable(alias)
+    if problem is not None:
+        raise CommandError(problem)
+
+
+def command_error_for(error: Exception) -> CommandError:
+    """Convert a database error to a CommandError that says what to do."""
+    match error.__cause__ or error:
+        case psycopg.errors.InsufficientPrivilege():
+            advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
+        case psycopg.errors.ReadOnlySqlTransaction():
+            advice = "Connect to the primary."
+        case _:
+            advice = "Run manage.py pgjobs_doctor to check the database."
+    return CommandError(f"Database error: {first_line(error)}. {advice}")
+
+
+def first_line(error: Exception) -> str:
+    """Return the first line of an error's message, without the details that follow."""
+    return str(error).strip().partition("\n")[0]

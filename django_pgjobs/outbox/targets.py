@@ -22,6 +22,14 @@ T = TypeVar("T")
 #: The default ``max_attempts``. While a target is down, the circuit breaker stops the attempts.
 _ATTEMPTS: Final = 100
 
+#: The package to install for each module that a built-in target imports.
+_LIBRARIES: Final = {
+    "kombu": "kombu",
+    "aiokafka": "aiokafka",
+    "nats": "nats-py",
+    "urllib3": "urllib3",
+}
+
 
 class _Target(ABC):
     """The base class of sync and async targets.
@@ -139,7 +147,9 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
         backend = import_string(options.pop("backend"))
         target = backend(name, **options)
     except ImportError as error:
-        raise ImproperlyConfigured(f"{where}: {error}.") from error
+        library = _LIBRARIES.get(error.name or "")
+        hint = f" Install it: pip install {library}" if library else ""
+        raise ImproperlyConfigured(f"{where}: {error}.{hint}") from error
     except (TypeError, ValueError) as error:
         raise ImproperlyConfigured(f"{where}: {error}") from error
     if not isinstance(target, (Target, AsyncTarget)):

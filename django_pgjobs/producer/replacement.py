@@ -125,7 +125,7 @@ def change_jobs(connection: BaseDatabaseWrapper, changes: Mapping[JobId, NewJob]
 
 
 def _find_settled(search: _DuplicateSearch, jobs: Sequence[NewJob]) -> Duplicates:
-    """Return the duplicates of the jobs that replace, once it is known whether they have started."""
+    """Return the replacing jobs' duplicates, once it is known whether they have started."""
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     while replacing:
         duplicates = search.find(replacing)

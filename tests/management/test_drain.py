@@ -10,7 +10,8 @@ import pytest
 from django.core.management import CommandError, call_command
 from django.db import connections
 
-from django_pgjobs.models import JobWorker
+from django_pgjobs.management.shell_user import shell_user
+from django_pgjobs.models import AuditEntry, JobWorker
 from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")
@@ -61,3 +62,12 @@ def test_wait_returns_when_the_worker_has_noticed_and_is_idle(capsys):
         beats.result()
 
     assert capsys.readouterr().out.endswith("drained: no jobs are in flight\n")
+
+
+def test_the_audit_log_names_the_shell_user():
+    factories.JobWorkerFactory(worker_id="media-1:7:a", hostname="media-1")
+
+    call_command("pgjobs_drain", "media-1")
+    call_command("pgjobs_drain", "media-1", "--undo")
+
+    assert [entry.actor for entry in AuditEntry.objects.all()] == [shell_user().name] * 2

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import sys
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
@@ -124,3 +125,13 @@ def test_an_invalid_target_fails_the_system_checks(settings, options, problem):
     assert found.msg.startswith("PGJOBS['OUTBOX']['shelf']")
     assert problem in found.msg
     assert "hunter2" not in found.msg
+
+
+def test_a_missing_library_is_named_with_its_package(configure, settings, monkeypatch):
+    configure()
+    settings.PGJOBS["OUTBOX"]["bus"] = {"BACKEND": "django_pgjobs.outbox.nats.JetStream"}
+    monkeypatch.delitem(sys.modules, "django_pgjobs.outbox.nats", raising=False)
+    monkeypatch.setitem(sys.modules, "nats", None)
+
+    with pytest.raises(ImproperlyConfigured, match="pip install nats-py"):
+        publish("orders.placed", 1, to="bus")

@@ -159,7 +159,7 @@ def key_problem(keys: Iterable[str]) -> str | None:
     try:
         _fernets(tuple(keys))
     except ImportError:
-        return "encryption requires the cryptography package. Install django-pgjobs[crypto]."
+        return 'encryption needs the "crypto" extra: pip install cryptography'
     except ValueError:
         return (
             "each key must be 32 random bytes in base64. Generate one with "

@@ -15,6 +15,7 @@ from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import count_days_ahead
 from ...observability.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.findings import Check, Finding
+from ...observability.schema import first_line, require_usable_schema
 from ...store.connections.sessions import SessionOptions, connect
 from ...store.maintenance.database_state import (
     DatabaseState,
@@ -23,7 +24,6 @@ from ...store.maintenance.database_state import (
     inspect_tables,
 )
 from ..output import add_json_option
-from ..preflight import first_line, require_usable_schema
 from ..shard_command import ShardCommand
 
 #: Exit codes.

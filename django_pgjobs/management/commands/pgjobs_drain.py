@@ -13,11 +13,12 @@ from ...administration.workers import drain_worker, resume_worker
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker
+from ...observability.schema import require_schema
 from ...store.monitoring.lists import WorkerRow, list_workers
 from ..arguments import add_reason_option
 from ..output import add_json_option, as_json
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
+from ..shell_user import shell_user
 
 _MAX_WORKERS: Final = 10_000
 
@@ -83,9 +84,9 @@ def _apply(worker_id: str, options: dict[str, Any]) -> bool:
     """Drain or resume a worker. Return False if it has exited since it was found."""
     try:
         if options["undo"]:
-            resume_worker(None, worker_id)
+            resume_worker(shell_user(), worker_id)
         else:
-            drain_worker(None, worker_id, reason=options["reason"])
+            drain_worker(shell_user(), worker_id, reason=options["reason"])
     except OperationError:
         return False
     return True

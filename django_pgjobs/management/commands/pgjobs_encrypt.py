@@ -10,8 +10,8 @@ from django.core.management.base import CommandError
 from ...administration.reencryption import reencrypt
 from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
+from ...observability.schema import require_schema
 from ..output import add_json_option, write_result
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 

@@ -11,8 +11,8 @@ from django.core.management.base import CommandError
 
 from ...administration.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
+from ...observability.schema import require_schema
 from ..output import add_json_option, write_result
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 

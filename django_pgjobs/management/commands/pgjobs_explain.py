@@ -11,9 +11,9 @@ from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
+from ...observability.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
 from ..output import add_json_option, as_json
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 

@@ -10,11 +10,11 @@ from typing import Any, Final
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob
 from ...observability.durations import local_time
+from ...observability.schema import require_schema
 from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, since, stored_status
 from ..output import add_json_option, as_json, write_table
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 _FILTERS: Final = {

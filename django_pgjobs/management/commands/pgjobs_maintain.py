@@ -12,15 +12,11 @@ from django.core.management.base import BaseCommand, CommandError
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
+from ...observability.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
-from ..preflight import (
-    first_line,
-    require_usable_schema,
-    wait_for_schemas,
-    warn_of_other_schedules,
-)
+from ..preflight import wait_for_schemas, warn_of_other_schedules
 from ..shard_command import add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
 

@@ -12,9 +12,9 @@ from django.db import Error
 
 from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
+from ...observability.schema import first_line, require_usable_schema
 from ..arguments import positive
 from ..output import add_json_option, write_result
-from ..preflight import first_line, require_usable_schema
 from ..shard_command import PrintingCommand
 from ..shell_user import shell_user
 

@@ -7,9 +7,9 @@ from typing import Any
 
 from ...administration.rescheduling import reschedule
 from ...conf import get_settings
+from ...observability.schema import require_schema
 from ..arguments import instant
 from ..output import add_json_option, write_result
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 

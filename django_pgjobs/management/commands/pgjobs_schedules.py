@@ -19,8 +19,8 @@ from ...definitions.registry import registry
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
 from ...models import CronSchedule
+from ...observability.schema import require_schema
 from ..output import add_json_option, write_result
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
 

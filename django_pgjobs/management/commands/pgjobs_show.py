@@ -9,10 +9,10 @@ from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...observability.schema import require_schema
 from ..arguments import identifier
 from ..job_facts import facts_of, shown_status
 from ..output import add_json_option, as_json, printable, write_table
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 

@@ -11,10 +11,10 @@ from ...conf import get_settings
 from ...observability.durations import duration
 from ...observability.health import read_queue_states
 from ...observability.scaling import wanted_slots
+from ...observability.schema import require_schema
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.statistics import read_statistics
 from ..output import add_json_option, as_json, write_table
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 

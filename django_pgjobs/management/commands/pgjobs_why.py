@@ -7,9 +7,9 @@ from typing import Any
 
 from ...conf import get_settings
 from ...observability.diagnosis import diagnose
+from ...observability.schema import require_schema
 from ..arguments import identifier
 from ..output import add_json_option, write_result
-from ..preflight import require_schema
 from ..shard_command import ShardCommand
 
 
