@@ -78,7 +78,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     ``flush`` also sends this signal, without a plan.
     """
     # These need the app registry.
-    from .administration.declared_schedules import synchronise  # noqa: PLC0415
+    from .administration.declared_schedules import synchronize  # noqa: PLC0415
     from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
@@ -108,6 +108,6 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     )
     declare_hooks(connection, hooks)
     with on_shard(using):
-        changes = synchronise(registry)
+        changes = synchronize(registry)
     if verbosity and changes:
         print(f"  Schedules declared in code: {changes}")

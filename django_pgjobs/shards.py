@@ -13,7 +13,7 @@ from typing import Final, TypeVar
 from django.core.exceptions import ImproperlyConfigured
 from django.db import InterfaceError, OperationalError, connections
 
-from .conf import MOST_SHARDS, chosen_shard, find_function, get_settings, get_shards
+from .conf import MAX_SHARDS, chosen_shard, find_function, get_settings, get_shards
 from .exceptions import ShardUnavailable
 from .store.shards.ids import FIRST_ID, find_known_ids
 from .suggestions import suggest
@@ -170,6 +170,6 @@ def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
 
 def _likeliest_first(job_id: int) -> list[str]:
     """Return all aliases, first the one that generated the id. A job stays there unless moved."""
-    number = int(job_id) % MOST_SHARDS if int(job_id) >= FIRST_ID else 0
+    number = int(job_id) % MAX_SHARDS if int(job_id) >= FIRST_ID else 0
     shards = get_shards()
     return sorted(shards, key=lambda alias: shards[alias].number != number)

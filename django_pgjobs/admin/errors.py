@@ -27,7 +27,7 @@ from ..store.monitoring.errors import ErrorGroup
 from ..store.monitoring.mutes import list_muted_errors
 from .common.base import LinkedAdmin, is_storable, may_see_payloads
 from .common.charts import Sparkline, sparkline
-from .common.links import address_of
+from .common.links import admin_url
 from .common.markup import error_location, short_class
 from .common.timeouts import cached
 
@@ -93,7 +93,7 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         rows=read_errors(request, within=period, job=job, limit=_GROUPS_AT_MOST),
         periods=[
             (
-                address_of(request, "jobattempt", "errors", period=name, job=job),
+                admin_url(request, "jobattempt", "errors", period=name, job=job),
                 title,
                 name == chosen,
             )
@@ -138,10 +138,10 @@ def _rows_of(
             new_in=release if is_first and group.first_release == release else "",
             is_muted=is_muted(group.fingerprint, group.dead, muted),
             chart=sparkline((), group.trend),
-            jobs=address_of(
+            jobs=admin_url(
                 request, "activejob", status="dead", q=f"fingerprint:{group.fingerprint}"
             ),
-            redrive=address_of(
+            redrive=admin_url(
                 request, "completedjob", "redrive", status="dead", fingerprint=group.fingerprint
             ),
         )

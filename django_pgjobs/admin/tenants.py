@@ -20,7 +20,7 @@ from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenan
 from ..store.monitoring.lists import TenantRow
 from ..store.shards.ids import list_held_tenants
 from .common.base import BIGINT, ConfigAdmin
-from .common.links import address_of
+from .common.links import admin_url
 from .common.lists import ListPage
 from .common.tenant_names import names_of
 from .common.timeouts import cached
@@ -171,5 +171,5 @@ def _reason_of(row: TenantRow) -> str:
 
 def _settings_of(request: HttpRequest, tenant_id: int, has_settings: bool) -> str:
     if has_settings:
-        return address_of(request, "tenantconfig", "change", tenant_id)
-    return address_of(request, "tenantconfig", "add", tenant_id=str(tenant_id))
+        return admin_url(request, "tenantconfig", "change", tenant_id)
+    return admin_url(request, "tenantconfig", "add", tenant_id=str(tenant_id))

@@ -21,7 +21,7 @@ from ..store.monitoring.workers import read_vitals
 from .common.base import ReadOnlyAdmin
 from .common.columns import moment
 from .common.lists import ListPage
-from .common.timeouts import in_time
+from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
 from .overview.hosts import claiming_workers
 
@@ -121,13 +121,13 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the workers with their jobs, and the maintenance leader."""
-        found = in_time(_read_workers)
+        found = with_timeout(_read_workers)
         return {
             "heading": _("Workers") if found is None else _heading(found),
             "release": get_settings().current_release,
             "workers": found,
-            "unresponsive": [one for one in found or () if one.is_silent and one.running],
-            "leader": in_time(_read_leader),
+            "unresponsive": [one for one in found or () if one.is_unresponsive and one.running],
+            "leader": with_timeout(_read_leader),
             "may_manage": self.has_manage_permission(request),
         }
 
@@ -162,7 +162,7 @@ def _read_workers() -> list[WorkerRow]:
     settings = get_settings()
     return list_workers(
         connections[settings.database],
-        silent_after=settings.silent_after,
+        unresponsive_after=settings.unresponsive_after,
         limit=_WORKERS_AT_MOST,
     )
 
@@ -175,7 +175,7 @@ def _read_leader() -> str | None:
 
 
 def _heading(found: list[WorkerRow]) -> str:
-    unresponsive = sum(worker.is_silent for worker in found)
+    unresponsive = sum(worker.is_unresponsive for worker in found)
     alive = len(found) - unresponsive
     text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
     if not unresponsive:

@@ -50,10 +50,12 @@ def may(actor: Actor, permission: str) -> bool:
     A user who is limited to some tenants can't view or change what all tenants share, such as a
     queue, even with the permission.
     """
-    return actor is None or (bool(actor.has_perm(permission)) and is_in_reach(actor, permission))
+    return actor is None or (
+        bool(actor.has_perm(permission)) and is_in_tenant_scope(actor, permission)
+    )
 
 
-def is_in_reach(actor: Actor, permission: str) -> bool:
+def is_in_tenant_scope(actor: Actor, permission: str) -> bool:
     """Return whether the permission applies per tenant, or the actor can access all tenants."""
     return permission.rpartition("_")[2] in _PER_TENANT or tenants_of(actor) is None
 

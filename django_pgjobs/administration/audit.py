@@ -20,7 +20,7 @@ _origin: Final[ContextVar[str]] = ContextVar("pgjobs_origin", default="")
 
 
 @contextmanager
-def acting_from(origin: str) -> Iterator[None]:
+def audit_origin(origin: str) -> Iterator[None]:
     """Record actions in this block as coming from ``origin`` instead of from this host."""
     token = _origin.set(origin)
     try:

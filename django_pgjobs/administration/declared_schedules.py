@@ -61,7 +61,7 @@ class Changes:
 
 
 @on_all_shards
-def synchronise(registry: Registry) -> Changes:
+def synchronize(registry: Registry) -> Changes:
     """Update this codebase's schedule rows to match the registry, in one transaction.
 
     Pauses and the record of past ticks are kept. A schedule that is declared again, or whose cron
@@ -79,7 +79,7 @@ def synchronise(registry: Registry) -> Changes:
 
 @on_all_shards
 def compare(registry: Registry) -> Changes:
-    """Return the changes that ``synchronise`` would make, without making them."""
+    """Return the changes that ``synchronize`` would make, without making them."""
     alias = get_settings().database
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
         changes = _Synchronization(registry.schedules, alias).run()

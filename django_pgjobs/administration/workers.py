@@ -66,7 +66,7 @@ def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId
         ids = expire_leases(
             connections[settings.database],
             worker_id=worker_id,
-            silent_after=settings.silent_after,
+            unresponsive_after=settings.unresponsive_after,
             interval=settings.heartbeat_interval,
             lease=settings.lease_duration,
         )

@@ -22,7 +22,7 @@ __all__ = [
     "LOGS_KEPT",
     "LONGEST_DURATION",
     "MAX_ATTEMPTS",
-    "MOST_SHARDS",
+    "MAX_SHARDS",
     "QUEUE_NAME",
     "QUEUE_NAME_RULE",
     "PgJobsSettings",
@@ -35,7 +35,7 @@ __all__ = [
 
 
 #: Shard numbers must be below this, because they are the last two digits of an id.
-MOST_SHARDS: Final = 100
+MAX_SHARDS: Final = 100
 
 #: The database alias selected by ``shards.on_shard``.
 chosen_shard: Final[ContextVar[str | None]] = ContextVar("pgjobs_shard", default=None)
@@ -106,9 +106,9 @@ def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -
         hint = suggest(str(key).upper(), _SHARD_KEYS)
         raise ImproperlyConfigured(f"{name} has the unknown key {key!r}. {hint}")
     is_first, number = alias == project.database, given.get("NUMBER", 0)
-    if type(number) is not int or not 0 <= number < MOST_SHARDS or (number == 0) != is_first:
+    if type(number) is not int or not 0 <= number < MAX_SHARDS or (number == 0) != is_first:
         raise ImproperlyConfigured(
-            f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MOST_SHARDS - 1} "
+            f"{name}['NUMBER'] must be 0 for PGJOBS['DATABASE'], and from 1 to {MAX_SHARDS - 1} "
             f"for other shards, not {given.get('NUMBER')!r}."
         )
     lists = []

@@ -42,7 +42,7 @@ class PgJobsSettings:
 
     #: Alias of the database that holds the job tables.
     database: str = "default"
-    #: Additional databases, by alias.
+    #: Additional databases with the job tables, by alias, and which jobs each one gets.
     shards: Mapping[str, Mapping[str, Any]] | None = None
     #: Dotted path of a function that returns the alias of a tenant's shard.
     shard_of_tenant: str | None = None
@@ -52,7 +52,7 @@ class PgJobsSettings:
     default_max_attempts: int = 3
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
     default_quota_weight: int = 10
-    #: Maximum delay before the first retry.
+    #: Maximum delay before the first retry. It doubles with each further failure.
     backoff_base: timedelta = timedelta(seconds=2)
     #: Maximum delay before any retry.
     backoff_cap: timedelta = timedelta(minutes=10)
@@ -60,15 +60,16 @@ class PgJobsSettings:
     quotas: bool = False
     #: Maximum size of a job's encoded arguments, and of its result.
     max_payload_bytes: int = 64 * 1024
-    #: Alias in STORAGES for arguments above that size. None rejects them.
+    #: Alias in ``STORAGES`` for arguments above ``MAX_PAYLOAD_BYTES``. None rejects them.
     payload_storage: str | None = None
-    #: Maximum size of a job's encoded arguments when ``payload_storage`` is set.
+    #: Maximum size of a job's encoded arguments when ``PAYLOAD_STORAGE`` is set.
     max_stored_payload_bytes: int = 16 * 1024 * 1024
     #: Keys for encrypted arguments. The first one encrypts; all of them can decrypt.
     encryption_keys: tuple[str, ...] = dataclasses.field(default=(), repr=False)
     #: Whether to encrypt the arguments of jobs that do not declare ``encrypt``.
     encrypt: bool = False
-    #: What to do when an argument looks like a password or API key: warn, refuse or allow.
+    #: What to do when an argument looks like a password or API key: ``"warn"`` once in the log,
+    #: ``"refuse"`` or ``"allow"``.
     secrets: str = "warn"
     #: Number of jobs that a worker runs at once in threads.
     concurrency: int = 10
@@ -88,55 +89,61 @@ class PgJobsSettings:
     meta_processors: tuple[str, ...] = ()
     #: Whether a job runs in the language that was active when it was enqueued.
     keep_language: bool = False
-    #: Which attempts store their handler's log output: ``failed``, ``all`` or ``none``.
+    #: Which attempts store their handler's log output: ``"failed"``, ``"all"`` or ``"none"``.
     keep_logs: str = "failed"
-    #: How an attempt's OpenTelemetry span refers to the enqueue span: as its ``parent`` or with
-    #: a ``link``. None disables tracing.
+    #: How an attempt's OpenTelemetry span refers to the enqueue span: as its ``"parent"`` or with
+    #: a ``"link"``. None disables tracing.
     tracing: str | None = None
     #: Maximum number of jobs per claim.
     claim_batch_size: int = 200
-    #: How long an attempt counts as alive without a lease renewal. With the defaults, a dead
-    #: worker's job restarts within a minute. If unset, it grows to cover three heartbeats.
+    #: How long an attempt counts as alive without a lease renewal, and so how long a dead worker's
+    #: jobs wait before they run again. If unset, it grows to cover three heartbeats.
     lease_duration: timedelta = _LEASE
     #: Time between lease renewals: at most a third of the lease. If unset, it shrinks to fit.
     heartbeat_interval: timedelta = _HEARTBEAT
-    #: Maximum time between two polls of an idle worker.
+    #: Maximum time between two polls of an idle worker. New jobs wake it much sooner.
     poll_interval: timedelta = timedelta(seconds=1)
-    #: Whether producers wake idle workers with NOTIFY. Set to False behind a pooler in
-    #: transaction mode: workers then only poll, and leave no session state on the server.
+    #: Whether producers wake idle workers with NOTIFY. Set to False behind a pooler in transaction
+    #: mode: workers then only poll, and they and maintenance leave no session state.
     listen: bool = True
-    #: Alias for LISTEN: a direct connection to ``database`` that bypasses its pooler.
+    #: Alias for LISTEN: a direct connection to ``DATABASE`` that bypasses its pooler.
     listen_database: str | None = None
-    #: Whether to prefix a handler's queries with a comment that contains the job id.
+    #: Whether a handler's queries start with ``/* pgjobs job=42 */``, for ``pg_stat_activity`` and
+    #: the server log. Skipped on databases with ``prepare_threshold`` in ``OPTIONS``, where each
+    #: job would prepare its own statements.
     comment_queries: bool = True
-    #: Timeout for the SQL statements of workers and the maintenance process.
+    #: Timeout for the SQL statements of workers and the maintenance process, but not of handlers.
+    #: A connection is dropped if the server does not respond for 1.5 times as long.
     statement_timeout: timedelta = timedelta(seconds=30)
     #: How long a graceful shutdown waits for running jobs.
     shutdown_timeout: timedelta = timedelta(seconds=30)
-    #: How long a handler may overrun its timeout before its thread is abandoned or its process
-    #: is killed.
+    #: How long a handler may overrun its timeout before its thread is abandoned or its process is
+    #: killed. In a process, it also applies after a cancellation.
     timeout_grace: timedelta = timedelta(seconds=10)
-    #: Time between runs of the reaper.
+    #: Time between runs of the reaper, which ends attempts whose lease has expired.
     reaper_interval: timedelta = timedelta(seconds=5)
-    #: How long finished jobs and attempts are kept. None keeps them forever.
+    #: How long finished jobs and unsuccessful attempts are kept. None keeps them forever.
     history_retention: timedelta | None = timedelta(days=90)
-    #: Shorter retention periods, by queue name.
+    #: Shorter retention periods, as a dict by queue name. Each is at least an hour.
     queue_retention: Mapping[str, timedelta] | None = None
-    #: Shorter retention periods, by job name.
+    #: Shorter retention periods, as a dict by job name. Each is at least an hour.
     job_retention: Mapping[str, timedelta] | None = None
-    #: Name of this codebase. When several share the tables, each removes only its own schedules.
+    #: Name of this codebase. If several share the tables, ``migrate`` removes only its schedules.
     schedule_owner: str = "project"
     #: Outbox targets, by name.
     outbox: Mapping[str, Mapping[str, Any]] | None = dataclasses.field(default=None, repr=False)
-    #: Dotted path of a Celery app.
+    #: Dotted path of the Celery app whose broker gets the jobs of ``CELERY_QUEUES``.
     celery_app: str | None = None
-    #: Queues whose jobs are forwarded to that app's broker.
+    #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()
-    #: Code version, such as a commit, shown for workers and errors. Empty reads the environment.
+    #: Code version, such as a commit. The admin shows which errors are new in it and which workers
+    #: run an old one. Use the same value in all processes: an error is muted for one release.
+    #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,
+    #: ``GIT_COMMIT``, ``SOURCE_VERSION``, ``HEROKU_BUILD_COMMIT`` and ``RENDER_GIT_COMMIT``.
     release: str = ""
-    #: Dotted path of a function that returns the tenants a user may see in the admin.
+    #: Dotted path of a function that returns the tenant ids a user may see, or None for all.
     operator_tenants: str | None = None
-    #: Dotted path of a function that maps tenant ids to the names shown in the admin.
+    #: Dotted path of a function that takes a list of tenant ids and returns their names by id.
     tenant_names: str | None = None
     #: Dotted path of a function that returns the tenant for an enqueue that specifies none.
     current_tenant: str | None = None
@@ -152,7 +159,7 @@ class PgJobsSettings:
         return self.listen and self.listen_database is None
 
     @property
-    def silent_after(self) -> timedelta:
+    def unresponsive_after(self) -> timedelta:
         """Time without a heartbeat after which a worker counts as unresponsive.
 
         A lease lasts at least one heartbeat longer, so operators see it before the reaper acts.

@@ -32,7 +32,7 @@ from .validation import (
     hook_argument_problems,
     is_text,
     option_problems,
-    overriding_problems,
+    override_problems,
     priority_problems,
     queue_problems,
 )
@@ -44,7 +44,7 @@ __all__ = [
     "Upcaster",
     "expiry_problems",
     "is_text",
-    "overriding_problems",
+    "override_problems",
     "priority_problems",
     "queue_problems",
 ]
@@ -206,7 +206,7 @@ class JobDefinition:
         # The schema may have fields that the handler does not take.
         return valid if valid.keys() == arguments.keys() else self._rebound(valid)
 
-    def refusal_of(self, arguments: dict[str, Any]) -> InvalidPayload | None:
+    def find_argument_error(self, arguments: dict[str, Any]) -> InvalidPayload | None:
         """Return the error for keyword arguments that the handler does not accept, or None."""
         try:
             self.signature.bind(**arguments)

@@ -34,7 +34,7 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems = []
     if not is_text(definition.name, MAX_NAME_BYTES):
         problems.append(f"name must be a string of 1 to {MAX_NAME_BYTES} bytes without NUL.")
-    problems += overriding_problems(definition.queue, None, definition.max_attempts)
+    problems += override_problems(definition.queue, None, definition.max_attempts)
     problems += priority_problems(definition.priority)
     problems += _timeout_problems(definition)
     problems += retry_problems(definition.retry_on, definition.discard_on, definition.backoff)
@@ -180,7 +180,7 @@ def expiry_problems(expires: object) -> list[str]:
     return [f"expires must be a positive timedelta of at most 36525 days, not {expires!r}."]
 
 
-def overriding_problems(
+def override_problems(
     queue: object | None, priority: object | None, max_attempts: object | None
 ) -> list[str]:
     """Validate the options that override a default. None means no override."""

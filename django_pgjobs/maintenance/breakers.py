@@ -13,14 +13,14 @@ from psycopg import errors
 from ..definitions.gates.breaker_states import due_change
 from ..store.breakers import (
     BreakerChange,
-    begin_probes,
     change_breaker,
-    forget_breakers,
-    forget_outcomes,
     list_holders,
+    prune_breakers,
+    prune_outcomes,
     read_breakers,
     release_held_jobs,
     release_probes,
+    start_probes,
 )
 from ..store.enqueue import wake_workers
 from .service import Report
@@ -50,8 +50,8 @@ class BreakerKeeper:
             if change is not None and _apply(connection, change):
                 states[breaker.name] = changed[breaker.name] = change.state
         released = self._release(connection, states, batch_size)
-        forget_outcomes(connection, kept=_KEPT, limit=batch_size)
-        forget_breakers(connection, kept=_KEPT, limit=batch_size)
+        prune_outcomes(connection, kept=_KEPT, limit=batch_size)
+        prune_breakers(connection, kept=_KEPT, limit=batch_size)
         notes = dict(changed) | ({"released": sum(released)} if sum(released) else {})
         return Report(notes=notes or None, is_full=any(count >= batch_size for count in released))
 
@@ -66,7 +66,7 @@ class BreakerKeeper:
                 case "closed":
                     queues = release_held_jobs(connection, breaker=name, limit=batch_size)
                 case "half_open":
-                    probes = begin_probes(connection, name=name)
+                    probes = start_probes(connection, name=name)
                     queues = (
                         release_probes(connection, breaker=name, limit=probes) if probes else []
                     )

@@ -7,7 +7,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.maintenance.epochs import Epochs, forget_floors, use_floors, write_floors
+from ..store.maintenance.epochs import Epochs, prune_floors, use_floors, write_floors
 
 
 @dataclass(slots=True, kw_only=True)
@@ -40,7 +40,7 @@ class FloorWriter:
         """Write the floors when they are due, and delete old ones."""
         if epochs.kept and self._is_due(epochs):
             self.write(connection, epochs, epoch=epochs.epoch_low)
-            forget_floors(connection, from_generation=self._forget_from)
+            prune_floors(connection, from_generation=self._forget_from)
             self._forget_from = self._generation or 0
         self._seen = epochs.claims
 

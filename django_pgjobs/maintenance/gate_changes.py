@@ -10,7 +10,7 @@ import psycopg
 
 from ..producer.dependents import watch
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
-from ..store.gates.admission import list_lines
+from ..store.gates.admission import list_blocked_gates
 from ..store.gates.changes import list_limit_values, list_vacated_limits, take_changes
 from ..store.gates.dependencies import find_unsettled
 from ..store.gates.names import BATCH, JOB, LIMIT
@@ -65,7 +65,7 @@ class GateWatcher:
         gates = [f"{LIMIT}{name}" for name in names]
         if self._cursors:
             prefix, after = self._cursors.popitem()
-            lines = list_lines(connection, after=after, limit=GATES_AT_MOST)
+            lines = list_blocked_gates(connection, after=after, limit=GATES_AT_MOST)
             keyed = [gate for gate in lines if gate.startswith(prefix)]
             if len(keyed) >= GATES_AT_MOST:
                 self._cursors[prefix] = keyed[-1]

@@ -15,12 +15,12 @@ from ..store.enqueue import wake_workers
 from ..store.execute import JobId
 from ..store.gates.admission import (
     find_unclaimed,
-    list_lines,
+    list_blocked_gates,
     prune_permits,
     prune_positions,
     prune_reservations,
     prune_uses,
-    recall_lines,
+    unblock_stalled,
 )
 from ..store.gates.names import LIMIT
 from ..store.keys import prune_keys
@@ -60,10 +60,10 @@ class GateKeeper:
 
     def _next_lines(self, connection: psycopg.Connection[Any]) -> list[str]:
         # The names of limits sort after those of all other gates.
-        lines = list_lines(connection, after=self._after, limit=GATES_AT_MOST)
+        lines = list_blocked_gates(connection, after=self._after, limit=GATES_AT_MOST)
         others = [gate for gate in lines if gate < LIMIT]
         self._after = others[-1] if len(others) >= GATES_AT_MOST else ""
-        limits = list_lines(connection, after=self._after_limit, limit=GATES_AT_MOST)
+        limits = list_blocked_gates(connection, after=self._after_limit, limit=GATES_AT_MOST)
         self._after_limit = limits[-1] if len(limits) >= GATES_AT_MOST else LIMIT
         return others + limits
 
@@ -77,7 +77,7 @@ class GateKeeper:
             find_unclaimed(connection, self._last_unblocked) if self._last_unblocked else []
         )
         stalled = {self._last_unblocked[job.id]: job.tenant_id for job in unclaimed}
-        return recall_lines(connection, stalled, limit=batch_size) if stalled else []
+        return unblock_stalled(connection, stalled, limit=batch_size) if stalled else []
 
 
 def report_unblocked(

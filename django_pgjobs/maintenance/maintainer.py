@@ -167,7 +167,7 @@ class Maintainer:
             GatePruner(),
             MinutePruner(),
             StatisticsKeeper(),
-            PendingSampler(silent_after=settings.silent_after),
+            PendingSampler(unresponsive_after=settings.unresponsive_after),
             Inspector(),
             EpochKeeper(),
             PresenceKeeper(lease=settings.lease_duration),

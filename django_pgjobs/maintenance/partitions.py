@@ -12,12 +12,12 @@ import psycopg
 from psycopg import errors
 
 from ..store.administer import purge_jobs
-from ..store.cursors import forget_cursors
+from ..store.cursors import delete_cursors
 from ..store.gates.dependencies import (
-    forget_batches,
-    forget_dependencies,
+    delete_dependencies,
     keep_members,
     keep_parents,
+    prune_batches,
 )
 from ..store.maintenance.partitions import (
     PARTITIONED,
@@ -64,7 +64,7 @@ class Partitioner:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Create and drop the partitions that are due. Locked ones are left for the next run."""
         if self.retention is not None:
-            forget_batches(connection, retention=self.retention, limit=batch_size)
+            prune_batches(connection, retention=self.retention, limit=batch_size)
         if self._may_run_ddl(connection):
             return self._change_partitions(connection)
         return self._delete_old_rows(connection, batch_size)
@@ -216,10 +216,10 @@ def _create_past(connection: psycopg.Connection[Any], table: str, today: date) -
 def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition) -> None:
     """Delete the records of a partition's jobs, and save the outcomes that other jobs need."""
     bounds = {"starts_at": partition.starts_at, "ends_at": partition.ends_at}
-    forget_dependencies(connection, **bounds)
+    delete_dependencies(connection, **bounds)
     keep_parents(connection, **bounds)
     keep_members(connection, **bounds)
-    forget_cursors(connection, **bounds)
+    delete_cursors(connection, **bounds)
 
 
 def _drop(connection: psycopg.Connection[Any], partition: Partition) -> list[str]:

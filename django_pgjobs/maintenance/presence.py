@@ -8,7 +8,7 @@ from typing import Any
 
 import psycopg
 
-from ..store.maintenance.upkeep import forget_lost_workers
+from ..store.maintenance.upkeep import delete_lost_workers
 from .service import Report
 
 
@@ -25,4 +25,4 @@ class PresenceKeeper:
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Delete the rows of all lost workers."""
-        return Report(touched=forget_lost_workers(connection, lost_after=2 * self.lease))
+        return Report(touched=delete_lost_workers(connection, lost_after=2 * self.lease))

@@ -8,7 +8,7 @@ from typing import Any, Final
 
 import psycopg
 
-from ..store.monitoring.minutes import note_pending, prune_minutes
+from ..store.monitoring.minutes import prune_minutes, record_pending
 from ..store.monitoring.queues import read_queues
 from ..store.monitoring.statistics import merge_statistics
 from .service import Report
@@ -28,21 +28,23 @@ class PendingSampler:
     """Records the number of pending jobs in each queue, so that charts can show the inflow.
 
     It runs twice a minute so that no minute is missed. A worker counts as unresponsive after
-    ``silent_after`` without a heartbeat.
+    ``unresponsive_after`` without a heartbeat.
     """
 
-    silent_after: timedelta
+    unresponsive_after: timedelta
     interval: timedelta = timedelta(seconds=25)
     name: str = "pending"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Sample every queue."""
-        queues = read_queues(connection, limit=_MAX_PENDING, silent_after=self.silent_after)
+        queues = read_queues(
+            connection, limit=_MAX_PENDING, unresponsive_after=self.unresponsive_after
+        )
         pending = {
             queue.queue_name: queue.pending if queue.pending < _MAX_PENDING else None
             for queue in queues
         }
-        note_pending(connection, pending)
+        record_pending(connection, pending)
         return Report()
 
 

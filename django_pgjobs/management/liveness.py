@@ -57,7 +57,7 @@ def start_liveness(file: Path | None = None) -> None:
             file.touch()
         except OSError as error:
             raise CommandError(f"Cannot write to --alive-file: {error}") from None
-    signs = SignsOfLife(file=file, address=_watchdog_address())
+    signs = LivenessReporter(file=file, address=_watchdog_address())
     if signs.file is not None or signs.address is not None:
         Thread(target=signs.run, name="pgjobs-liveness", daemon=True).start()
 
@@ -70,7 +70,7 @@ def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
 
 
 @dataclass(slots=True, kw_only=True)
-class SignsOfLife:
+class LivenessReporter:
     """Reports liveness to the process manager that would restart this process.
 
     Attributes:

@@ -46,7 +46,7 @@ class QueueCommand(ShardCommand):
         """Warn about likely typos. They're allowed: a queue can be paused before its first job."""
         settings = get_settings()
         in_use = read_queues(
-            connections[settings.database], limit=1, silent_after=settings.silent_after
+            connections[settings.database], limit=1, unresponsive_after=settings.unresponsive_after
         )
         known = {queue.queue_name for queue in in_use} | {settings.default_queue}
         known |= {job.queue for job in registry if job.queue}

@@ -32,7 +32,12 @@ from ..store.monitoring.workers import (
 )
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
-from .job_problems import dead_jobs_problem, late_tenant_jobs, problems_of_queues, refusals_of
+from .job_problems import (
+    dead_jobs_problem,
+    late_tenant_jobs,
+    problems_of_queues,
+    unrunnable_jobs_problem,
+)
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem
 from .site_problems import (
@@ -97,7 +102,7 @@ class Symptoms:
         problems = [
             *problems_of_queues(self.queues, self.vitals),
             *map(dead_jobs_problem, self.dead),
-            *map(refusals_of, self.refused),
+            *map(unrunnable_jobs_problem, self.refused),
             *problems_of_maintenance(self.vitals),
             *map(unresponsive_worker_problem, self.silent),
             *map(late_schedule_problem, self.late),
@@ -160,7 +165,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
     with read_only(connection):
         defaults = measure_defaults(connection)
         return Symptoms(
-            queues=read_queue_states(connection, silent_after=settings.silent_after),
+            queues=read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
             strays={
                 table: defaults[table]
@@ -184,7 +189,9 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 limit=GROUPS_AT_MOST,
             ),
             silent=list_unresponsive_workers(
-                connection, silent_after=settings.silent_after, limit=UNRESPONSIVE_AT_MOST
+                connection,
+                unresponsive_after=settings.unresponsive_after,
+                limit=UNRESPONSIVE_AT_MOST,
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
@@ -196,7 +203,7 @@ def read_problems_of_tenants(
 ) -> list[Problem]:
     """Return the problems that a user limited to some tenants sees: late and dead jobs."""
     with read_only(connection):
-        queues = read_queues(connection, limit=1, silent_after=settings.silent_after)
+        queues = read_queues(connection, limit=1, unresponsive_after=settings.unresponsive_after)
         waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
         dead = _read_dead_jobs(connection, settings, tenants)
     by_queue = {wait.queue_name: wait for wait in waits}
@@ -209,15 +216,15 @@ def read_problems_of_tenants(
 
 
 def read_queue_states(
-    connection: Executor, *, silent_after: timedelta, queue: str | None = None
+    connection: Executor, *, unresponsive_after: timedelta, queue: str | None = None
 ) -> list[QueueState]:
     """Return the state of each queue, or only of ``queue``, including its wait time.
 
-    Workers that were last seen more than ``silent_after`` ago are not counted.
+    Workers that were last seen more than ``unresponsive_after`` ago are not counted.
     """
     with read_only(connection):
         states = read_queues(
-            connection, limit=COUNT_AT_MOST, silent_after=silent_after, queue=queue
+            connection, limit=COUNT_AT_MOST, unresponsive_after=unresponsive_after, queue=queue
         )
         waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
     by_queue = {wait.queue_name: wait for wait in waits}

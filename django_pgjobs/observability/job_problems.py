@@ -162,7 +162,7 @@ def dead_jobs_problem(jobs: DeadJobs) -> Problem:
     )
 
 
-def refusals_of(jobs: RefusedJobs) -> Problem:
+def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job is waiting for a worker that can run it.",
         "%(jobs)s %(name)s jobs are waiting for a worker that can run them.",

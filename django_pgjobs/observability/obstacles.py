@@ -80,7 +80,9 @@ def take_snapshot(
             now=now,
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
             # The same cutoff as in sql/observe/list_workers.sql and the admin's host list.
-            workers=list(JobWorker.objects.filter(heartbeat_at__gte=now - settings.silent_after)),
+            workers=list(
+                JobWorker.objects.filter(heartbeat_at__gte=now - settings.unresponsive_after)
+            ),
             pause=QueueConfig.objects.filter(pk=job.queue_name, paused=True).first(),
             breakers=list(declared.exclude(state=Breaker.State.CLOSED)),
             cap=next(iter(list_caps(connection, [job.tenant_id])), None),

@@ -49,7 +49,7 @@ def read_wanted_slots(*queues: str) -> int:
     settings = get_settings()
     connection = connections[settings.database]
     wanted = wanted_slots(
-        read_queue_states(connection, silent_after=settings.silent_after),
+        read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
         read_history(connection),
         read_statistics(connection),
     )

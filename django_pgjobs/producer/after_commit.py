@@ -11,7 +11,7 @@ from django.db import connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_settings
-from ..store.gates.changes import note_changes
+from ..store.gates.changes import record_changes
 from .dependents import watch
 from .privileges import may_unblock_jobs
 from .unblocking import unblock_waiting
@@ -32,7 +32,7 @@ def unblock_after_commit(gates: Iterable[str]) -> None:
     if not wanted:
         return
     alias = get_settings().database
-    note_changes(connections[alias], wanted)
+    record_changes(connections[alias], wanted)
     _noted.setdefault(connections[alias], set()).update(wanted)
     # No partial(): Django logs the error of a robust hook by its name, and fails without one.
     transaction.on_commit(lambda: _unblock(alias), using=alias, robust=True)

@@ -13,7 +13,7 @@ from ..exceptions import DependencyNotMet
 from ..store.administer import cancel_jobs
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.dependencies import (
-    RESOLVE_AT_MOST,
+    MAX_RESOLVED,
     Descendant,
     ResolvedJob,
     begin_cancellations,
@@ -50,7 +50,7 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
         if any(job.reason is not None for job in sent):
             sent, cancelled = _resolve_and_cancel(connection, left, sent)
         queues += [job.queue_name for job in sent if job.queue_name is not None]
-        if len(sent) < RESOLVE_AT_MOST:
+        if len(sent) < MAX_RESOLVED:
             left = set()
         awaited = {job.gate for job in sent if job.gate is not None}
         watch(connection, awaited)

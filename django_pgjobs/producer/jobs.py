@@ -19,13 +19,13 @@ from asgiref.sync import markcoroutinefunction, sync_to_async
 from django.db import connections, transaction
 
 from ..conf import get_settings
-from ..definitions.arguments.payloads import other_than_names
+from ..definitions.arguments.payloads import describe_invalid_arguments
 from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload
 from ..store.enqueue import NewJob
-from ..store.gates.dependencies import Dependency, keep_outsiders, make_batch
+from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
 from .options import EnqueueOptions, EnqueueValues
@@ -191,7 +191,7 @@ def enqueue_batch(
 def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, str]]) -> Batch:
     alias = get_settings().database
     with transaction.atomic(using=alias):
-        batch = Batch(make_batch(connections[alias], name=name))
+        batch = Batch(insert_batch(connections[alias], name=name))
         members = enqueue_or_find([replace(row, batch_id=batch.id) for row in rows])
         # An existing job that holds a member's key is in another batch or in none.
         others = {member.id for member in members if not member.created}
@@ -210,7 +210,7 @@ def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
         return dict(arguments)
     raise InvalidPayload(
         f"The arguments of {name} must be a dict with the names of parameters as keys, "
-        f"not {other_than_names(arguments)}."
+        f"not {describe_invalid_arguments(arguments)}."
     )
 
 

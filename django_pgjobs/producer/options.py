@@ -12,7 +12,7 @@ from django.conf import settings
 from django.utils import timezone
 
 from ..conf import LONGEST_DURATION, find_function
-from ..definitions.definition import expiry_problems, is_text, overriding_problems
+from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..definitions.gates.keys import plain
 from ..exceptions import InvalidOption
 from ..store.gates.dependencies import Dependency
@@ -206,7 +206,7 @@ def _dependency(name: str, parent: Any) -> Dependency:
 
 
 def _problems(options: EnqueueOptions) -> list[str]:
-    problems = overriding_problems(options.queue, options.priority, options.max_attempts)
+    problems = override_problems(options.queue, options.priority, options.max_attempts)
     problems += _time_problems(options) + _key_problems(options)
     return problems + _parent_problems(options) + _replace_problems(options)
 

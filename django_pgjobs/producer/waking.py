@@ -22,7 +22,7 @@ from ..store.enqueue import NewJob, wake_workers
 
 #: Lifetime of a cache entry, in seconds. A worker polls for longer than this after it was marked
 #: idle (worker/claim/idleness.py), so that it finds what was enqueued meanwhile.
-BELIEVED_FOR: Final = 0.25
+AWAKE_CACHE_TTL: Final = 0.25
 
 #: The most cache entries. There are few queues, unless their names are generated.
 _QUEUES_AT_MOST: Final = 10_000
@@ -44,7 +44,7 @@ class AwakeWorkers:
         with self._lock:
             if len(self._until) > _QUEUES_AT_MOST:
                 self._until.clear()
-            self._until[alias, queue] = since + BELIEVED_FOR
+            self._until[alias, queue] = since + AWAKE_CACHE_TTL
 
     def forget(self) -> None:
         """Empty the cache."""

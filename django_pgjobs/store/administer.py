@@ -166,14 +166,14 @@ def expire_leases(
     connection: Executor,
     *,
     worker_id: str,
-    silent_after: timedelta,
+    unresponsive_after: timedelta,
     interval: timedelta,
     lease: timedelta,
 ) -> list[JobId]:
     """Expire an unresponsive worker's leases now. See sql/administer/expire_leases.sql."""
     params = {
         "worker_id": worker_id,
-        "silent_after": silent_after,
+        "unresponsive_after": unresponsive_after,
         "interval": interval,
         "lease": lease,
     }
@@ -185,10 +185,10 @@ def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[PurgedJob]:
     return fetch_rows(connection, "administer/purge_jobs", {"ids": list(ids)}, PurgedJob)
 
 
-def count_ends(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
-    """Count the outcomes of redriven jobs. See sql/administer/count_ends.sql."""
+def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
+    """Count the outcomes of redriven jobs. See sql/administer/count_redrive_outcomes.sql."""
     params = {"ids": list(ids), "since": since}
-    (ends,) = fetch_rows(connection, "administer/count_ends", params, Ends)
+    (ends,) = fetch_rows(connection, "administer/count_redrive_outcomes", params, Ends)
     return ends
 
 

@@ -146,9 +146,9 @@ def list_holders(connection: Executor) -> list[str]:
     return fetch_values(connection, "breakers/list_holders", {})
 
 
-def begin_probes(connection: Executor, *, name: str) -> int:
-    """Return the number of probes that are due now. See sql/breakers/begin_probes.sql."""
-    return sum(fetch_values(connection, "breakers/begin_probes", {"name": name}))
+def start_probes(connection: Executor, *, name: str) -> int:
+    """Return the number of probes that are due now. See sql/breakers/start_probes.sql."""
+    return sum(fetch_values(connection, "breakers/start_probes", {"name": name}))
 
 
 def release_probes(connection: Executor, *, breaker: str, limit: int) -> list[str]:
@@ -163,10 +163,10 @@ def release_held_jobs(connection: Executor, *, breaker: str, limit: int) -> list
     return fetch_values(connection, "breakers/release_held_jobs", params)
 
 
-def forget_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete old counts; return their number. See sql/breakers/forget_outcomes.sql."""
+def prune_outcomes(connection: Executor, *, kept: timedelta, limit: int) -> int:
+    """Delete old counts; return their number. See sql/breakers/prune_outcomes.sql."""
     params = {"kept": kept, "limit": limit}
-    return len(fetch_values(connection, "breakers/forget_outcomes", params))
+    return len(fetch_values(connection, "breakers/prune_outcomes", params))
 
 
 def check_breakers(
@@ -191,10 +191,10 @@ def watch_breakers(connection: Executor, declared: Mapping[str, str], *, most: i
     return fetch_values(connection, "finish/watch_breakers", params)
 
 
-def forget_breakers(connection: Executor, *, kept: timedelta, limit: int) -> int:
-    """Delete breaker keys that are no longer needed. See sql/breakers/forget_breakers.sql."""
+def prune_breakers(connection: Executor, *, kept: timedelta, limit: int) -> int:
+    """Delete breaker keys that are no longer needed. See sql/breakers/prune_breakers.sql."""
     params = {"kept": kept, "limit": limit}
-    return len(fetch_values(connection, "breakers/forget_breakers", params))
+    return len(fetch_values(connection, "breakers/prune_breakers", params))
 
 
 def count_outcomes(

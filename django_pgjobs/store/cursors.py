@@ -24,9 +24,9 @@ def prune_cursors(connection: Executor, *, limit: int) -> int:
     return len(fetch_values(connection, "maintain/prune_cursors", {"limit": limit}))
 
 
-def forget_cursors(
+def delete_cursors(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Delete cursors of dropped history. See sql/maintain/forget_cursors.sql."""
+    """Delete cursors of dropped history. See sql/maintain/delete_cursors.sql."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
-    return len(fetch_values(connection, "maintain/forget_cursors", params))
+    return len(fetch_values(connection, "maintain/delete_cursors", params))

@@ -30,7 +30,7 @@ class Attempt:
         has_begun: The handler may have been called.
         has_ended: An outcome has been submitted. Only the first one counts.
         seconds: The handler's run time, or None until it returns.
-        lacks_memory: The handler raised MemoryError.
+        is_out_of_memory: The handler raised MemoryError.
         has_successor: Another job has taken its slot under a tenant cap. See finish/handover.py.
     """
 
@@ -42,7 +42,7 @@ class Attempt:
     has_begun: bool = False
     has_ended: bool = False
     seconds: float | None = None
-    lacks_memory: bool = False
+    is_out_of_memory: bool = False
     has_successor: bool = False
 
     def begin(self) -> bool:

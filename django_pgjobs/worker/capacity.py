@@ -25,7 +25,7 @@ MAX_IN_FLIGHT: Final = 2_000
 
 #: Seconds before an unresponsive claimer loses its turn, because its server may be down. Longer
 #: than the interval at which a waiting claimer asks for its turn.
-TURN_AT_MOST: Final = 0.75
+TURN_TIMEOUT: Final = 0.75
 
 
 class RunTime:
@@ -177,7 +177,7 @@ class Turns:
             now = self._clock()
             self._line[shard] = (has_room, now)
             alive = {
-                one: room for one, (room, at) in self._line.items() if now - at < TURN_AT_MOST
+                one: room for one, (room, at) in self._line.items() if now - at < TURN_TIMEOUT
             }
             if self._claiming in alive:
                 return self._claiming == shard

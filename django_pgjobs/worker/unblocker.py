@@ -13,7 +13,13 @@ from ..definitions.registry import Registry
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
-from ..store.gates.admission import Head, UnblockedLimit, list_lines, read_heads, recall_lines
+from ..store.gates.admission import (
+    Head,
+    UnblockedLimit,
+    list_blocked_gates,
+    read_heads,
+    unblock_stalled,
+)
 from ..store.gates.names import LIMIT
 
 #: Seconds between scans for jobs blocked by a limit they no longer have, and after finding some.
@@ -73,7 +79,7 @@ class Unblocker:
     def unblock_all(self, connection: psycopg.Connection[Any]) -> int:
         """Unblock jobs at every gate, like the maintenance process, and return how many."""
         unblocked, after = 0, ""
-        while lines := list_lines(connection, after=after, limit=GATES_AT_MOST):
+        while lines := list_blocked_gates(connection, after=after, limit=GATES_AT_MOST):
             unblocked += self.unblock(connection, dict.fromkeys(lines, 0))
             after = lines[-1]
         return unblocked
@@ -104,10 +110,10 @@ class StrayFinder:
         if monotonic() < self._due_at:
             return
         # The names of limits sort after those of all other gates.
-        lines = list_lines(connection, after=self._after, limit=_STRAY_LINES)
+        lines = list_blocked_gates(connection, after=self._after, limit=_STRAY_LINES)
         heads = read_heads(connection, lines) if lines else []
         strays = {head.gate: head.tenant_id for head in heads if self._is_stray(head)}
-        if strays and recall_lines(connection, strays, limit=_STRAY_JOBS):
+        if strays and unblock_stalled(connection, strays, limit=_STRAY_JOBS):
             self._due_at = monotonic() + _MORE_STRAYS_AFTER
         else:
             self._after = lines[-1] if len(lines) >= _STRAY_LINES else LIMIT

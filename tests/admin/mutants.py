@@ -54,7 +54,7 @@ MUTANTS = {
         "admin/confirmations/bulk.py",
         "(allows_more and alias in confirmed)",
         "allows_more",
-        "shards/test_operating.py::test_a_shard_that_was_left_out_of_the_question_is_not_acted_on",
+        "shards/test_operating.py::test_a_shard_missing_from_the_confirmation_is_not_changed",
     ),
     "jobs that arrive after the confirmation": Mutant(
         "admin/confirmations/bulk.py",

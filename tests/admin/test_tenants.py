@@ -16,7 +16,7 @@ from django.utils import translation
 
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.administration import bulk, operations, schedules
-from django_pgjobs.administration.audit import acting_from, record
+from django_pgjobs.administration.audit import audit_origin, record
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.administration.rescheduling import reschedule
 from django_pgjobs.administration.system_actors import SystemActor
@@ -212,7 +212,7 @@ def test_the_audit_log_export_has_no_actions_of_other_tenants(client):
 
 def test_the_audit_log_hides_ip_addresses(client):
     log = "/admin/django_pgjobs/auditentry/"
-    with acting_from("10.0.3.7"):
+    with audit_origin("10.0.3.7"):
         entry = record(None, "change tenant", tenants=[OWN])
 
     for page in (log, f"{log}?csv=1", f"{log}{entry.pk}/change/"):

@@ -123,7 +123,7 @@ ACTS = {
 READS = {
     "count_matching",
     "find_batches",
-    "is_in_reach",
+    "is_in_tenant_scope",
     "is_own",
     "is_visible",
     "may",

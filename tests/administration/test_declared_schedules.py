@@ -8,7 +8,7 @@ import pytest
 from django.core.management import call_command
 from django.db.migrations.recorder import MigrationRecorder
 
-from django_pgjobs.administration.declared_schedules import compare, synchronise
+from django_pgjobs.administration.declared_schedules import compare, synchronize
 from django_pgjobs.apps import _after_migrate
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.definition import JobDefinition
@@ -57,7 +57,7 @@ def test_a_new_schedule_is_written_with_everything_maintenance_needs(settings):
     settings.TIME_ZONE = "Europe/Vienna"
     before = factories.server_now()
 
-    changes = synchronise(
+    changes = synchronize(
         code(
             daily={
                 "arguments": {"kind": "short"},
@@ -82,22 +82,22 @@ def test_a_new_schedule_is_written_with_everything_maintenance_needs(settings):
 
 
 def test_a_second_sync_changes_nothing():
-    synchronise(code(daily={}))
+    synchronize(code(daily={}))
     schedule = row()
     CronSchedule.objects.update(next_run_at=schedule.active_since)
 
-    changes = synchronise(code(daily={}))
+    changes = synchronize(code(daily={}))
 
     assert not changes
     assert row().next_run_at == schedule.active_since
 
 
 def test_a_changed_time_fires_no_earlier_tick():
-    synchronise(code(daily={}))
+    synchronize(code(daily={}))
     past = factories.server_now() - 9 * HOUR
     CronSchedule.objects.update(active_since=past, next_run_at=past, problem="bad")
 
-    changes = synchronise(code(daily={"cron": "0 7 * * *"}))
+    changes = synchronize(code(daily={"cron": "0 7 * * *"}))
 
     assert str(changes) == "changed: daily"
     schedule = row()
@@ -107,30 +107,30 @@ def test_a_changed_time_fires_no_earlier_tick():
 
 
 def test_other_changes_do_not_affect_ticks():
-    synchronise(code(daily={}))
+    synchronize(code(daily={}))
     past = factories.server_now() - 9 * HOUR
     CronSchedule.objects.update(active_since=past)
 
-    synchronise(code(daily={"arguments": {"kind": "short"}}))
+    synchronize(code(daily={"arguments": {"kind": "short"}}))
 
     assert (row().payload, row().active_since) == ({"kind": "short"}, past)
 
 
 def test_an_operators_pause_is_kept():
-    synchronise(code(daily={}))
+    synchronize(code(daily={}))
     CronSchedule.objects.update(enabled=False)
 
-    synchronise(code(daily={"cron": "0 7 * * *"}))
-    synchronise(code())
-    synchronise(code(daily={}))
+    synchronize(code(daily={"cron": "0 7 * * *"}))
+    synchronize(code())
+    synchronize(code(daily={}))
 
     assert not row().enabled
 
 
 @pytest.mark.django_db(transaction=True)
 def test_a_schedule_removed_from_code_produces_no_more_jobs(connection):
-    synchronise(code(daily={}, weekly={"cron": "0 6 * * 1"}))
-    changes = synchronise(code(weekly={"cron": "0 6 * * 1"}))
+    synchronize(code(daily={}, weekly={"cron": "0 6 * * 1"}))
+    changes = synchronize(code(weekly={"cron": "0 6 * * 1"}))
     scheduler = Scheduler(registry=Registry(), defaults=DEFAULTS)
 
     fired = scheduler.run_once(
@@ -140,16 +140,16 @@ def test_a_schedule_removed_from_code_produces_no_more_jobs(connection):
     assert str(changes) == "removed: daily"
     assert row().removed_at is not None
     assert len(fired.touched) == 1
-    assert not synchronise(code(weekly={"cron": "0 6 * * 1"}))
+    assert not synchronize(code(weekly={"cron": "0 6 * * 1"}))
 
 
 def test_a_restored_schedule_does_not_fire_missed_ticks():
-    synchronise(code(daily={}))
-    synchronise(code())
+    synchronize(code(daily={}))
+    synchronize(code())
     past = factories.server_now() - 9 * HOUR
     CronSchedule.objects.update(active_since=past, last_slot_at=past)
 
-    changes = synchronise(code(daily={}))
+    changes = synchronize(code(daily={}))
 
     assert str(changes) == "restored: daily"
     assert row().removed_at is None
@@ -161,7 +161,7 @@ def test_schedules_created_by_users_are_untouched():
     factories.CronScheduleFactory(name="daily", cron_expression="0 1 * * *")
     factories.CronScheduleFactory(name="other")
 
-    changes = synchronise(code(daily={}))
+    changes = synchronize(code(daily={}))
 
     assert changes.taken == ["daily"]
     assert row().cron_expression == "0 1 * * *"
@@ -169,10 +169,10 @@ def test_schedules_created_by_users_are_untouched():
 
 
 def test_schedules_of_another_codebase_are_untouched(settings):
-    synchronise(code(daily={}))
+    synchronize(code(daily={}))
     settings.PGJOBS = {"SCHEDULE_OWNER": "billing"}
 
-    changes = synchronise(code(monthly={"cron": "0 6 1 * *"}))
+    changes = synchronize(code(monthly={"cron": "0 6 1 * *"}))
 
     assert str(changes) == "created: monthly"
     assert row().removed_at is None
@@ -184,7 +184,7 @@ def test_tenants_can_have_schedules_with_the_same_name():
     other = code(daily={"tenant": 2, "timezone": "Asia/Tokyo"})
     declaring.add_schedule(other.schedules[0])
 
-    synchronise(declaring)
+    synchronize(declaring)
 
     assert row(tenant_id=1).timezone == "UTC"
     assert row(tenant_id=2).timezone == "Asia/Tokyo"
@@ -194,7 +194,7 @@ def test_oversized_arguments_are_rejected(settings):
     settings.PGJOBS = {"MAX_PAYLOAD_BYTES": 30}
 
     with pytest.raises(InvalidSchedule, match=r"33 bytes.*MAX_PAYLOAD_BYTES.*30"):
-        synchronise(code(daily={"arguments": {"kind": "x" * 22}}))
+        synchronize(code(daily={"arguments": {"kind": "x" * 22}}))
 
     assert not CronSchedule.objects.exists()
 

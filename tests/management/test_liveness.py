@@ -12,7 +12,7 @@ from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.maintenance.maintainer import Maintainer
 from django_pgjobs.maintenance.service import Report
 from django_pgjobs.management import liveness
-from django_pgjobs.management.liveness import SignsOfLife, run_maintenance
+from django_pgjobs.management.liveness import LivenessReporter, run_maintenance
 from django_pgjobs.store.connections.sessions import Session
 
 #: Enough checks without progress for a loop to count as stalled.
@@ -51,7 +51,7 @@ def service(tables, monkeypatch):
 
 
 def test_liveness_reports_stop_while_maintenance_hangs(service, tmp_path, caplog):
-    signs = SignsOfLife(file=tmp_path / "alive")
+    signs = LivenessReporter(file=tmp_path / "alive")
 
     def lives():
         signs.file.unlink(missing_ok=True)

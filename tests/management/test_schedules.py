@@ -8,7 +8,7 @@ import re
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.administration.declared_schedules import synchronise
+from django_pgjobs.administration.declared_schedules import synchronize
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
 from tests import factories
@@ -121,7 +121,7 @@ def test_declared_schedules_are_compared_and_synchronized(tell, monkeypatch):
 def test_maintenance_warns_about_unsynchronized_schedules(tell, monkeypatch, caplog):
     from tests.administration.test_declared_schedules import code
 
-    synchronise(code(weekly={}, old={}))
+    synchronize(code(weekly={}, old={}))
     declared = code(daily={}, weekly={"cron": "0 6 * * 1"})
     monkeypatch.setattr(registry, "_schedules", declared._schedules)
 
@@ -132,6 +132,6 @@ def test_maintenance_warns_about_unsynchronized_schedules(tell, monkeypatch, cap
     assert "old" not in caplog.text
     assert CronSchedule.objects.count() == 2
     caplog.clear()
-    synchronise(declared)
+    synchronize(declared)
     call_command("pgjobs_maintain", "--once")
     assert "otherwise" not in caplog.text

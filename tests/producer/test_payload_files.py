@@ -31,7 +31,7 @@ from django_pgjobs.exceptions import (
 )
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.observability.health import read_health
-from django_pgjobs.observability.job_problems import refusals_of
+from django_pgjobs.observability.job_problems import unrunnable_jobs_problem
 from django_pgjobs.outbox import publish
 from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import advance, assert_enqueued, enqueued, run_jobs
@@ -146,8 +146,8 @@ def test_a_large_event_is_sent_whole(settings, backend):
     ("arguments", "message"),
     [
         ({"text": LARGE * 4}, "MAX_STORED_PAYLOAD_BYTES"),
-        ({"host": LARGE, "text": LARGE}, "cannot go to the storage"),
-        ({f"a{number}": 1 for number in range(200)}, "cannot go to the storage"),
+        ({"host": LARGE, "text": LARGE}, r"tests\.take .*\b1000\b.*'MAX_PAYLOAD_BYTES'"),
+        ({f"a{number}": 1 for number in range(200)}, r"\b1000\b.*'MAX_PAYLOAD_BYTES'"),
     ],
 )
 def test_what_is_still_too_large_leaves_no_file(take, settings, files, arguments, message):
@@ -192,7 +192,12 @@ def test_a_volume_that_is_not_mounted_costs_no_attempt_and_is_reported(tmp_path)
 
     assert ActiveJob.objects.get().attempt == 0
     (refused,) = read_health(connections["default"], get_settings()).refused
-    assert "Mend the storage" in str(refusals_of(refused))
+    problem = refusals_of(refused)
+    assert problem.name == "tests.echo"
+    assert "'jobs'" in problem.detail
+    assert "FileNotFoundError" in problem.detail
+    # The advice follows the quoted error, and must be about the storage too.
+    assert "storage" in problem.detail.rpartition(".json")[2]
 
 
 def test_the_small_jobs_of_a_chunk_run_and_the_others_ask_once(declare, storage):
@@ -339,7 +344,7 @@ def test_the_sweep_asks_every_database_or_deletes_nothing(jobs_alias, settings, 
     connections[jobs_alias].close()
     connections[jobs_alias].settings_dict["PORT"] = free_port()
 
-    with pytest.raises(CommandError, match="No file was deleted: the database 'jobs'"):
+    with pytest.raises(CommandError, match=r"'jobs'.*connection"):
         sweep()
     assert len(files()) == 1
 

@@ -12,7 +12,7 @@ from django.test.utils import CaptureQueriesContext
 
 from django_pgjobs import enqueue_many, job
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.producer.waking import BELIEVED_FOR, awake
+from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake
 
 
 @job(name="tests.waking.noop")
@@ -290,7 +290,7 @@ def test_a_bulk_wakes_its_workers_after_a_single_job(listen, settings):
 
 def test_that_nobody_was_idle_is_believed_from_when_it_was_asked():
     awake.note("default", "default", since=monotonic())
-    awake.note("default", "waited", since=monotonic() - BELIEVED_FOR)
+    awake.note("default", "waited", since=monotonic() - AWAKE_CACHE_TTL)
 
     assert awake.are_awake("default", "default")
     assert not awake.are_awake("default", "waited")

@@ -122,7 +122,7 @@ def using_floors(connection, env):
 
 
 def forgetting_floors(connection, env):
-    return epochs.forget_floors(connection)
+    return epochs.prune_floors(connection)
 
 
 def keeping_running_epochs(connection, env):

@@ -11,8 +11,8 @@ from django_pgjobs.store.administer import cancel_jobs, redrive_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.finish import Ending, Success, complete_jobs, end_attempts, renew_leases
 from django_pgjobs.store.maintenance.epochs import (
-    forget_floors,
     move_epoch,
+    prune_floors,
     raise_epoch_low,
     restamp_pending,
     restamp_running,
@@ -86,7 +86,7 @@ def keep_backlog(connection) -> None:
     epoch = move_epoch(connection)
     use_floors(connection, generation=write_floors(connection, epoch=epoch).generation)
     raise_epoch_low(connection, epoch=epoch)
-    forget_floors(connection)
+    prune_floors(connection)
 
 
 def test_cancel_redrive_complete_fail_reap_and_expire_never_deadlock(connect):

@@ -30,8 +30,8 @@ from django_pgjobs.store.connections.sessions import Session
 from django_pgjobs.store.finish import Ending, Success
 from django_pgjobs.store.maintenance.epochs import move_epoch, restamp_pending, restamp_running
 from django_pgjobs.store.maintenance.upkeep import (
+    delete_lost_workers,
     expire_jobs,
-    forget_lost_workers,
     grant_grace,
     reap_leases,
     record_worker,
@@ -336,7 +336,7 @@ class TestPresence:
         lock("SELECT worker_id FROM job_workers WHERE worker_id = 'locked'")
 
     def test_the_other_lost_workers_are_deleted(self, session):
-        assert forget_lost_workers(session.connection, lost_after=-MINUTE) == ["free"]
+        assert delete_lost_workers(session.connection, lost_after=-MINUTE) == ["free"]
 
     def test_a_worker_that_cannot_be_marked_idle_keeps_running(self, session):
         queues = frozenset({"default"})

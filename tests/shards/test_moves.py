@@ -13,7 +13,7 @@ from django.core.management import CommandError, call_command
 from django.db import Error, IntegrityError, connections
 
 from django_pgjobs import enqueue_batch, get_job, schedule
-from django_pgjobs.administration.declared_schedules import synchronise
+from django_pgjobs.administration.declared_schedules import synchronize
 from django_pgjobs.administration.operations import open_breaker, pause, redrive
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.administration.tenant_moves import TenantMove
@@ -258,14 +258,14 @@ def test_a_deploy_during_a_move_resumes_no_schedule(switch, settings, declare, w
     schedule(pay, name="old", cron="@hourly", tenant=ABROAD)
     if was_there:
         switch()
-        synchronise(registry)
+        synchronize(registry)
         settings.PGJOBS = layout(ABROAD)
-    synchronise(registry)
+    synchronize(registry)
     pause_schedule(None, CronSchedule.objects.using("eu").get(name="old").pk)
     switch().hold()
 
     schedule(pay, name="new", cron="@hourly", tenant=ABROAD)
-    synchronise(registry)
+    synchronize(registry)
     assert ask_each(states) == {"home": {"new": True}, "eu": {"old": False}}
 
     switch().run()

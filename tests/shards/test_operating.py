@@ -291,7 +291,7 @@ def test_a_download_comes_from_the_shard_of_its_page(admin_client, ids, page, wo
 
 
 @pytest.mark.parametrize("given", [{}, {"however_many": "on"}])
-def test_a_shard_that_was_left_out_of_the_question_is_not_acted_on(admin_client, ids, given):
+def test_a_shard_missing_from_the_confirmation_is_not_changed(admin_client, ids, given):
     with down("eu"):
         asked = admin_client.get(f"{ADMIN}activejob/purge/?shard=home")
 

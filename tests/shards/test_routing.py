@@ -10,7 +10,7 @@ from django.core.management import call_command
 from django.db import transaction
 
 from django_pgjobs import enqueue_batch, enqueue_many, get_job
-from django_pgjobs.administration.declared_schedules import synchronise
+from django_pgjobs.administration.declared_schedules import synchronize
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.registry import registry
@@ -191,7 +191,7 @@ def test_a_declared_schedule_is_on_one_shard_only(declare):
     def flush():
         pass
 
-    synchronise(registry)
+    synchronize(registry)
 
     assert ask_each(lambda: CronSchedule.objects.filter(name="tests.flush").count()) == {
         "home": 0,

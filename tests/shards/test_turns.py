@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from django_pgjobs.worker.capacity import TURN_AT_MOST, Turns
+from django_pgjobs.worker.capacity import TURN_TIMEOUT, Turns
 
 
 def room():
@@ -39,6 +39,6 @@ def test_a_claimer_whose_pool_is_full_does_not_block_others():
 
 
 def test_a_claim_that_hangs_loses_its_turn():
-    turns = Turns(clock=iter([0, TURN_AT_MOST / 2, TURN_AT_MOST]).__next__)
+    turns = Turns(clock=iter([0, TURN_TIMEOUT / 2, TURN_TIMEOUT]).__next__)
 
     assert [turns.take(shard, room) for shard in "abb"] == [True, False, True]

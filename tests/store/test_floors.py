@@ -11,8 +11,8 @@ from django_pgjobs.models import ActiveJob
 from django_pgjobs.store.claim import list_queues
 from django_pgjobs.store.enqueue import enqueue_job
 from django_pgjobs.store.maintenance.epochs import (
-    forget_floors,
     move_epoch,
+    prune_floors,
     raise_epoch_low,
     read_epochs,
     restamp_pending,
@@ -47,7 +47,7 @@ def write_again(to=connection):
     """Rewrite the floors, as maintenance does."""
     written = write_floors(to, epoch=read_epochs(to).epoch_low)
     use_floors(to, generation=written.generation)
-    forget_floors(to)
+    prune_floors(to)
     return written.floors
 
 
@@ -162,7 +162,7 @@ class TestForgetFloors:
         written = write_floors(connection, epoch=read_epochs(connection).epoch_low)
         use_floors(connection, generation=written.generation)
 
-        assert forget_floors(connection) == [1]
+        assert prune_floors(connection) == [1]
 
         assert factories.query_value("SELECT count(*) FROM claim_floors") == 0
         assert read_epochs(connection).kept == 0
@@ -171,7 +171,7 @@ class TestForgetFloors:
         factories.pending_job()
         keep()
 
-        assert forget_floors(connection) == []
+        assert prune_floors(connection) == []
 
         assert len(floors()) == 1
         assert read_epochs(connection).kept == 1
@@ -372,7 +372,7 @@ class TestObservation:
         claim_jobs(connection, queue="mail", limit=1)
         factories.pending_job(queue_name="mail")
 
-        (queue,) = read_queues(connection, limit=100, silent_after=timedelta(minutes=1))
+        (queue,) = read_queues(connection, limit=100, unresponsive_after=timedelta(minutes=1))
 
         assert (queue.queue_name, queue.pending, queue.running) == ("mail", 3, 1)
         (wait,) = read_waits(connection, walked=100)

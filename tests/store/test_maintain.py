@@ -13,9 +13,9 @@ from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.maintenance.upkeep import (
+    delete_lost_workers,
+    delete_worker,
     expire_jobs,
-    forget_lost_workers,
-    forget_worker,
     grant_grace,
     read_clock,
     record_worker,
@@ -343,16 +343,16 @@ class TestPresence:
     def test_a_worker_that_stops_is_removed(self):
         record_worker(connection, **ALIVE, running=0)
 
-        forget_worker(connection, worker_id="worker-b")
+        delete_worker(connection, worker_id="worker-b")
         assert JobWorker.objects.exists()
-        forget_worker(connection, worker_id=WORKER)
+        delete_worker(connection, worker_id=WORKER)
         assert not JobWorker.objects.exists()
 
     def test_only_an_unresponsive_worker_is_removed(self):
         record_worker(connection, **ALIVE, running=0)
 
-        assert forget_lost_workers(connection, lost_after=MINUTE) == []
-        assert forget_lost_workers(connection, lost_after=-MINUTE) == [WORKER]
+        assert delete_lost_workers(connection, lost_after=MINUTE) == []
+        assert delete_lost_workers(connection, lost_after=-MINUTE) == [WORKER]
 
 
 class TestLeadership:

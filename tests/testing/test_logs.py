@@ -9,7 +9,7 @@ import pytest
 from django.test import override_settings
 
 from django_pgjobs import ChunkedJob
-from django_pgjobs.definitions.attempts.logs import MOST_CHARACTERS, MOST_ENTRIES
+from django_pgjobs.definitions.attempts.logs import MAX_CHARACTERS, MAX_ENTRIES
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 
@@ -87,21 +87,21 @@ def test_nothing_is_written_where_logs_are_not_kept(declare):
 
 
 def test_a_long_log_keeps_its_end(declare):
-    failing(declare).enqueue(lines=10 * MOST_ENTRIES)
+    failing(declare).enqueue(lines=10 * MAX_ENTRIES)
 
     run_jobs(raise_errors=False)
 
     note, *lines = JobAttempt.objects.get().log.splitlines()
-    assert note == f"… {9 * MOST_ENTRIES} earlier …"
-    assert len(lines) == MOST_ENTRIES
-    assert lines[-1].endswith(f"line {10 * MOST_ENTRIES - 1}")
+    assert note == f"… {9 * MAX_ENTRIES} earlier …"
+    assert len(lines) == MAX_ENTRIES
+    assert lines[-1].endswith(f"line {10 * MAX_ENTRIES - 1}")
 
 
 def test_a_log_of_long_entries_has_a_bound_too(declare):
     @declare
     def count() -> None:
         for _ in range(5):
-            logger.warning("x" * MOST_CHARACTERS * 2)
+            logger.warning("x" * MAX_CHARACTERS * 2)
         logger.warning("%s \x00 %s", "no", "NUL")
         raise ConnectionError
 
@@ -110,7 +110,7 @@ def test_a_log_of_long_entries_has_a_bound_too(declare):
     run_jobs(raise_errors=False)
 
     log = JobAttempt.objects.get().log
-    assert len(log) < MOST_CHARACTERS + 100
+    assert len(log) < MAX_CHARACTERS + 100
     assert log.endswith("no \\x00 NUL")
 
 

@@ -8,7 +8,7 @@ import pytest
 from django.utils import timezone
 
 from django_pgjobs import JobContext
-from django_pgjobs.administration.declared_schedules import synchronise
+from django_pgjobs.administration.declared_schedules import synchronize
 from django_pgjobs.administration.schedules import pause_schedule, put_schedule
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import CronSchedule
@@ -25,7 +25,7 @@ def report(declare, monkeypatch, db):
     def report(context: JobContext) -> str:
         return context.slot.at.isoformat()
 
-    synchronise(registry)
+    synchronize(registry)
     put_schedule(None, noop, name="often", cron="* * * * *")
     return report
 

@@ -136,7 +136,7 @@ def test_polling_outlasts_the_producers_cache(clock):
     while idle.next_wait(ONE) == POLL_EVERY:
         clock[0] += POLL_EVERY
 
-    assert clock[0] - began >= POLL_ON_FOR - POLL_EVERY > waking.BELIEVED_FOR
+    assert clock[0] - began >= POLL_ON_FOR - POLL_EVERY > waking.AWAKE_CACHE_TTL
 
 
 def test_then_it_sleeps_up_to_the_poll_interval(clock):

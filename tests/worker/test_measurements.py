@@ -23,7 +23,7 @@ from tests import factories
 from tests.factories import WORKER
 from tests.store.calls import claim_jobs
 
-SAMPLER = PendingSampler(silent_after=timedelta(minutes=1))
+SAMPLER = PendingSampler(unresponsive_after=timedelta(minutes=1))
 
 
 @pytest.fixture

@@ -24,10 +24,10 @@ from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...store.administer import Ends, count_ends
+from ...store.administer import Ends, count_redrive_outcomes
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
-from ..common.links import address_of, id_in
+from ..common.links import admin_url, id_in
 from .labels import label_of, sentence_of
 
 #: Entries per page.
@@ -211,7 +211,7 @@ class AuditEntryAdmin(ReadOnlyAdmin):
             raise PermissionDenied(str(error)) from None
         if not is_stopped:
             self.message_user(request, _("This action had already finished."), messages.WARNING)
-        return HttpResponseRedirect(address_of(request, "auditentry", "change", entry.pk))
+        return HttpResponseRedirect(admin_url(request, "auditentry", "change", entry.pk))
 
 
 def _may_see_origins(request: HttpRequest) -> bool:
@@ -239,7 +239,9 @@ def _older(request: HttpRequest, found: list[AuditEntry]) -> str:
 def _progress_of(action: BulkAct) -> Progress:
     connection = connections[get_settings().database]
     watched = action.watched
-    outcomes = count_ends(connection, watched, since=action.asked_at) if watched else Ends()
+    outcomes = (
+        count_redrive_outcomes(connection, watched, since=action.asked_at) if watched else Ends()
+    )
     left = action.total - action.done - action.skipped
     rate = action.rate if action.ended_at is None and left > 0 else None
     return Progress(action, outcomes, timedelta(seconds=left / rate) if rate else None)

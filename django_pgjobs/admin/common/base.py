@@ -20,14 +20,14 @@ from django.urls import URLPattern, path
 from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 
-from ...administration.actors import is_in_reach, may
-from ...administration.audit import acting_from, record
+from ...administration.actors import is_in_tenant_scope, may
+from ...administration.audit import audit_origin, record
 from ...administration.tenants import is_own, tenants_of, within
 from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
-from .links import address_of
+from .links import admin_url
 from .shards import View, on_its_shard
 
 if TYPE_CHECKING:
@@ -92,19 +92,19 @@ class GuardedAdmin(Admin):
 
     def has_view_permission(self, request: HttpRequest, obj: Any = None) -> bool:
         """Also hide data that all tenants share from users who are limited to some tenants."""
-        return super().has_view_permission(request, obj) and self._is_in_reach(request)
+        return super().has_view_permission(request, obj) and self._is_in_tenant_scope(request)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
-        return super().has_add_permission(request) and self._is_in_reach(request)
+        return super().has_add_permission(request) and self._is_in_tenant_scope(request)
 
     def has_change_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_change_permission(request, obj) and self._is_in_reach(request)
+        return super().has_change_permission(request, obj) and self._is_in_tenant_scope(request)
 
     def has_delete_permission(self, request: HttpRequest, obj: Any = None) -> bool:
-        return super().has_delete_permission(request, obj) and self._is_in_reach(request)
+        return super().has_delete_permission(request, obj) and self._is_in_tenant_scope(request)
 
-    def _is_in_reach(self, request: HttpRequest) -> bool:
-        return is_in_reach(request.user, f"view_{self.opts.model_name}")
+    def _is_in_tenant_scope(self, request: HttpRequest) -> bool:
+        return is_in_tenant_scope(request.user, f"view_{self.opts.model_name}")
 
     def lookup_allowed(self, lookup: str, value: Any, request: HttpRequest | None = None) -> bool:
         """Allow the page's own filters and nothing else."""
@@ -150,7 +150,7 @@ class GuardedAdmin(Admin):
     def crumb(self, request: HttpRequest) -> tuple[str, str]:
         """Return the list's title and URL, for the breadcrumbs of the pages below it."""
         title = str(capfirst(self.opts.verbose_name_plural))
-        return title, address_of(request, self.opts.model_name)
+        return title, admin_url(request, self.opts.model_name)
 
     def get_object(
         self, request: HttpRequest, object_id: str, from_field: str | None = None
@@ -313,7 +313,7 @@ def _with_origin(view: View) -> View:
     def traced(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
         # Any client can forge X-Forwarded-For, and only the project knows which proxies to trust.
         address = request.META.get("REMOTE_ADDR")
-        with acting_from(f"admin, {address}" if address else "admin"):
+        with audit_origin(f"admin, {address}" if address else "admin"):
             return view(request, *args, **kwargs)
 
     return traced

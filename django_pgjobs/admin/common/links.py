@@ -10,7 +10,7 @@ from django.urls import reverse
 from django.utils.http import urlencode
 
 
-def address_of(
+def admin_url(
     request: HttpRequest, model: str | None, page: str = "changelist", *args: Any, **query: Any
 ) -> str:
     """Return the URL of an admin page.
@@ -31,7 +31,7 @@ def address_of(
     return f"{url}?{urlencode(given)}" if given else url
 
 
-def overview_address(request: HttpRequest) -> str:
+def url_of_overview(request: HttpRequest) -> str:
     """Return the URL of the overview."""
     return _reverse(request, "app_list", "django_pgjobs")
 

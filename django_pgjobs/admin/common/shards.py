@@ -20,7 +20,7 @@ from django.utils.translation import gettext as _
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...shards import ask_each, shard_of
-from .links import id_in, overview_address
+from .links import id_in, url_of_overview
 
 PARAMETER: Final = "shard"
 
@@ -43,10 +43,10 @@ def shard_of_page(request: HttpRequest) -> str:
     # The parameter is removed from request.GET, where lists would mistake it for a filter.
     alias = QueryDict(request.META.get("QUERY_STRING")).get(PARAMETER)
     # The overview is Django's own view, so we can't redirect it to a URL that names the shard.
-    if alias is None and request.path != overview_address(request):
+    if alias is None and request.path != url_of_overview(request):
         origin, _mark, query = request.headers.get("Referer", "").partition("?")
         alias = QueryDict(query).get(PARAMETER)
-        is_known = alias is not None or origin.endswith(overview_address(request))
+        is_known = alias is not None or origin.endswith(url_of_overview(request))
         if request.method == "POST" and not is_known:
             raise BadRequest(
                 "Cannot tell which shard this form is for. "
@@ -95,16 +95,16 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             return ask_each(lambda: _rendered(view(request, *args, **kwargs)), [alias])[alias]
         except ShardUnavailable as error:
             for alias in error.errors:
-                messages.error(request, silence_of(alias))
+                messages.error(request, shard_down_message(alias))
             if error.answers:
                 text = _("This was only done on %(shards)s. Repeat it when all shards are up.")
                 messages.warning(request, text % {"shards": ", ".join(error.answers)})
-            return HttpResponseRedirect(overview_address(request))
+            return HttpResponseRedirect(url_of_overview(request))
 
     return sharded
 
 
-def ask_those_up(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
+def ask_available_shards(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
     """Call ``ask`` on every shard. Return the results by alias, and the shards that are down."""
     try:
         return ask_each(ask, get_shards()), []
@@ -112,7 +112,7 @@ def ask_those_up(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:
         return error.answers, list(error.errors)
 
 
-def silence_of(alias: str) -> str:
+def shard_down_message(alias: str) -> str:
     """Return the error message for a shard that is down."""
     return _("Shard %(shard)s is not responding.") % {"shard": alias}
 

@@ -11,7 +11,7 @@ from django.urls import NoReverseMatch
 from django.utils.translation import gettext_lazy as _
 
 from ...administration.actors import may
-from .links import address_of, overview_address
+from .links import admin_url, url_of_overview
 from .shards import shard_of_page, with_shard
 
 
@@ -49,7 +49,7 @@ TABS: Final = (
 
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
     """Yield the tabs that the user may see."""
-    overview = overview_address(request)
+    overview = url_of_overview(request)
     yield ShownTab(
         _("Overview"),
         with_shard(overview, shard_of_page(request)),
@@ -64,7 +64,7 @@ def _url_of(tab: Tab, request: HttpRequest) -> str | None:
     for model in tab.models:
         if _may_see(request, model):
             try:
-                return address_of(request, model, tab.page)
+                return admin_url(request, model, tab.page)
             except NoReverseMatch:
                 # A project may unregister pages.
                 continue

@@ -13,7 +13,7 @@ from ...observability.holds import reason_of
 from ..audit.labels import reason_to_stop, sentence_of
 from ..overview.page import overview
 from . import markup
-from .links import overview_address
+from .links import url_of_overview
 from .shards import shard_links
 from .tabs import tabs_of
 
@@ -46,7 +46,7 @@ def pgjobs_tabs(context: dict[str, Any]) -> dict[str, Any]:
 def pgjobs_breadcrumbs(context: dict[str, Any]) -> dict[str, Any]:
     """Show the overview, the context's ``parents``, and then its ``crumb`` or ``title``."""
     request = context["request"]
-    overview = overview_address(request)
+    overview = url_of_overview(request)
     return {
         "request": request,
         "overview": overview,

@@ -25,13 +25,13 @@ LONGEST: Final = "1s"
 _CACHE: Final = LocMemCache(__name__, {"TIMEOUT": 3})
 
 
-def in_time(read: Callable[[], T]) -> T | None:
+def with_timeout(read: Callable[[], T]) -> T | None:
     """Call ``read`` in a transaction with a statement timeout. Return None if it times out."""
     return read_in_time(connections[get_settings().database], read, timeout=LONGEST)
 
 
 def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | None:
-    """Like ``in_time``, but live refreshes reuse each other's results for a few seconds.
+    """Like ``with_timeout``, but live refreshes reuse each other's results for a few seconds.
 
     A normal page load always reads fresh data, because it must show what the user just did.
     ``key`` must name the result and everything it depends on, including the user's tenants.
@@ -39,6 +39,6 @@ def cached(request: HttpRequest, read: Callable[[], T], *key: object) -> T | Non
     name = sha256(repr((get_settings().database, key)).encode()).hexdigest()
     if "X-Pgjobs-Live" not in request.headers:
         _CACHE.delete(name)
-        return in_time(read)
-    found: T | None = _CACHE.get_or_set(name, lambda: in_time(read))
+        return with_timeout(read)
+    found: T | None = _CACHE.get_or_set(name, lambda: with_timeout(read))
     return found

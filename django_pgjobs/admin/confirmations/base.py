@@ -20,7 +20,7 @@ from django.utils.translation import gettext_lazy
 from ...administration.actors import User, may
 from ...exceptions import OperationError, PermissionRequired
 from ..common.base import LinkedAdmin
-from ..common.links import address_of
+from ..common.links import admin_url
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
@@ -139,7 +139,7 @@ class RowConfirmation(Confirmation[T]):
         return self.confirm(page, request, row)
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, row: T) -> dict[str, Any]:
-        return self.prompt(row)._asdict() | {"back": address_of(request, page.opts.model_name)}
+        return self.prompt(row)._asdict() | {"back": admin_url(request, page.opts.model_name)}
 
     def perform(
         self, page: LinkedAdmin, request: HttpRequest, row: T, form: forms.Form
@@ -152,4 +152,4 @@ class RowConfirmation(Confirmation[T]):
             page.message_user(request, str(error), messages.WARNING)
         else:
             page.message_user(request, message, messages.SUCCESS)
-        return HttpResponseRedirect(address_of(request, page.opts.model_name))
+        return HttpResponseRedirect(admin_url(request, page.opts.model_name))

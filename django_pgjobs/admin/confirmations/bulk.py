@@ -2,8 +2,8 @@
 
 Other pages link here with a filter, or with the ``id`` of each selected job::
 
-    address_of(request, "completedjob", "redrive", status="dead", fingerprint="4be1…")
-    address_of(request, "activejob", "cancel", job="shop.jobs.mail", queue="email", tenant=7)
+    admin_url(request, "completedjob", "redrive", status="dead", fingerprint="4be1…")
+    admin_url(request, "activejob", "cancel", job="shop.jobs.mail", queue="email", tenant=7)
 
 The parameters are the fields of ``UnfinishedFilter`` and ``UnsuccessfulFilter``. The maintenance
 process does the work: see ``administration.bulk``.
@@ -35,8 +35,8 @@ from ...models import AuditEntry
 from ...observability.durations import local_time
 from ...shards import ask_each, on_shard
 from ..common.base import BIGINT, LinkedAdmin, may_see_payloads
-from ..common.links import address_of, id_in
-from ..common.shards import ask_those_up, silence_of, with_shard
+from ..common.links import admin_url, id_in
+from ..common.shards import ask_available_shards, shard_down_message, with_shard
 from ..jobs.columns import preview
 from ..jobs.tables import is_narrowed, ungrouped, visible_ids
 from . import bulk_texts as texts
@@ -111,7 +111,7 @@ class BulkConfirmation(Confirmation[Selection]):
         try:
             # A GET needs no cutoff yet, and without one the count can be an index-only scan.
             wanted = parse_filter(query if request.method == "POST" else request.GET, self.filter)
-            previews, unreachable = ask_those_up(
+            previews, unreachable = ask_available_shards(
                 lambda: bulk.preview(request.user, _restrict(page, request, wanted))
             )
         except OperationError as error:
@@ -135,7 +135,7 @@ class BulkConfirmation(Confirmation[Selection]):
         return {
             "title": title,
             "button": button,
-            "back": address_of(request, page.opts.model_name, status=query.get("status")),
+            "back": admin_url(request, page.opts.model_name, status=query.get("status")),
             "address": f"{request.path}?{selection.query.urlencode()}",
             "seen": seen,
             "explanation": self.explain(seen),
@@ -170,7 +170,7 @@ class BulkConfirmation(Confirmation[Selection]):
         button = texts.button_text(self.name, sum(counts.values()))
         text = _("Started: %(action)s.") % {"action": button}
         page.message_user(request, text, messages.SUCCESS)
-        return HttpResponseRedirect(address_of(request, page.opts.model_name))
+        return HttpResponseRedirect(admin_url(request, page.opts.model_name))
 
     def _run_directly(
         self, page: LinkedAdmin, request: HttpRequest, run: Callable[[User, Any], Iterator[object]]
@@ -211,7 +211,9 @@ def _report_shards(request: HttpRequest, counts: dict[str, int], unreachable: li
         parts = "; ".join(f"{alias}: {texts.format_count(jobs)}" for alias, jobs in counts.items())
         messages.info(request, _("Matching jobs by shard: %(parts)s.") % {"parts": parts})
     for alias in unreachable:
-        messages.warning(request, silence_of(alias) + " " + _("Its jobs are not included."))
+        messages.warning(
+            request, shard_down_message(alias) + " " + _("Its jobs are not included.")
+        )
 
 
 def _redirect_to_progress(
@@ -219,7 +221,7 @@ def _redirect_to_progress(
 ) -> HttpResponse:
     """Redirect to the progress page of the shard with the most jobs, and link to the others."""
     urls = {
-        alias: with_shard(address_of(request, "auditentry", "change", entry_id), alias)
+        alias: with_shard(admin_url(request, "auditentry", "change", entry_id), alias)
         for alias, entry_id in started.items()
     }
     largest = urls.pop(max(counts, key=counts.__getitem__))

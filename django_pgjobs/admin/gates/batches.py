@@ -19,7 +19,7 @@ from ...store.monitoring.lists import find_open_batches, list_batches, list_step
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.links import id_in
 from ..common.lists import ListPage
-from ..common.timeouts import in_time
+from ..common.timeouts import with_timeout
 from .batch_progress import BatchLine, StepLine, draw_steps
 
 #: Batches per page. Each one costs a count of its jobs.
@@ -43,7 +43,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
         """Return the unfinished batches, or a page of finished ones."""
         are_finished = "finished" in request.GET
         last = id_in(request.GET.get("before", "")) or BIGINT.stop - 1
-        found = in_time(lambda: _read_finished(last) if are_finished else _read_open())
+        found = with_timeout(lambda: _read_finished(last) if are_finished else _read_open())
         shown = _FINISHED_SHOWN if are_finished else _UNFINISHED_SHOWN
         return {
             "batches": found and found[:shown],
@@ -65,7 +65,7 @@ class JobBatchAdmin(ReadOnlyAdmin, ListPage):
         batch = self.get_object(request, object_id)
         if batch is None:
             raise Http404
-        line, steps = in_time(lambda: _read_one(batch)) or (None, None)
+        line, steps = with_timeout(lambda: _read_one(batch)) or (None, None)
         return self.render(
             request,
             "pgjobs/batch.html",

@@ -24,7 +24,7 @@ from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_o
 from ..common.base import ConfigAdmin
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
-from ..common.timeouts import in_time
+from ..common.timeouts import with_timeout
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
@@ -69,11 +69,11 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         and other.has_view_permission(request)
         for model in (Breaker, Limit, Quota)
     }
-    limits = in_time(_read_limits) if may_see[Limit] else None
+    limits = with_timeout(_read_limits) if may_see[Limit] else None
     return {
         "title": _("Limits"),
         "heading": _("Circuit breakers and limits"),
-        "breakers": in_time(_read_breakers) if may_see[Breaker] else None,
+        "breakers": with_timeout(_read_breakers) if may_see[Breaker] else None,
         "limits": None if limits is None else limits[:_SHOWN],
         "has_more": limits is not None and len(limits) > _SHOWN,
         "may_see_breakers": may_see[Breaker],

@@ -23,7 +23,7 @@ from ...models.jobs import BaseJob
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
-from ..common.links import address_of
+from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from .clone_form import CloneForm
 from .tables import find_visible_job, visible_jobs
@@ -99,7 +99,7 @@ class JobAction(Confirmation[BaseJob]):
         return self.form(data, initial={"priority": job.priority})
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
-        back = address_of(request, job._meta.model_name, "change", job.pk)
+        back = admin_url(request, job._meta.model_name, "change", job.pk)
         return {
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
             "paragraphs": self.paragraphs,
@@ -125,14 +125,14 @@ class JobAction(Confirmation[BaseJob]):
             status = current.get_status_display() if current else _("deleted")
             text = _("Nothing was changed because the job is now %(status)s.") % {"status": status}
             page.message_user(request, text, messages.WARNING)
-        return HttpResponseRedirect(address_of(request, job._meta.model_name, "change", job_id))
+        return HttpResponseRedirect(admin_url(request, job._meta.model_name, "change", job_id))
 
 
-def acts_on(job: BaseJob, request: HttpRequest) -> Iterator[tuple[JobAction, str]]:
+def actions_for_job(job: BaseJob, request: HttpRequest) -> Iterator[tuple[JobAction, str]]:
     """Yield the actions that the user may take on a job now, with their URLs."""
     for action in ACTIONS:
         if job.status in action.statuses and action.is_allowed(request):
-            yield action, address_of(request, job._meta.model_name, f"act-{action.name}", job.pk)
+            yield action, admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
 
 
 def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:

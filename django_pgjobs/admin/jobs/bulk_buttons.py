@@ -10,7 +10,7 @@ from django.http import HttpRequest
 from django.utils.translation import gettext_lazy as _
 
 from ...states import FINAL, JobStatus
-from ..common.links import address_of
+from ..common.links import admin_url
 from ..confirmations.bulk import (
     CANCEL,
     PURGE_FINISHED,
@@ -43,7 +43,7 @@ class BulkButtons:
     address_of_all: str | None
 
 
-def bulk_of(
+def bulk_buttons_for(
     request: HttpRequest, status: JobStatus, wanted: JobFilter, count: str | None
 ) -> Iterator[BulkButtons]:
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
@@ -57,11 +57,11 @@ def bulk_of(
             label, label_of_all = _LABELS[action.name]
             yield BulkButtons(
                 str(label),
-                address_of(request, model, action.name),
+                admin_url(request, model, action.name),
                 label_of_all % {"count": count or ""},
                 None
                 if values is None
-                else address_of(request, model, action.name, status=status.value, **values),
+                else admin_url(request, model, action.name, status=status.value, **values),
             )
 
 

@@ -32,15 +32,15 @@ from ...store.gates.dependencies import Relative, list_relatives
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
-from ..common.links import address_of, id_in
+from ..common.links import admin_url, id_in
 from ..common.markup import short_class
 from ..common.tenant_names import names_of
-from ..common.timeouts import in_time
+from ..common.timeouts import with_timeout
 from ..common.usual_times import find_usual_times
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
-from ..overview.hosts import workers_with_silence
-from .actions import acts_on
+from ..overview.hosts import workers_with_liveness
+from .actions import actions_for_job
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar, state_badge
 from .counts import Count, count_jobs
@@ -132,7 +132,10 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     is_waiting = status not in FINAL and not is_running
     diagnosis = diagnose_row(job, shows_errors=shows, tenants=tenants) if is_waiting else None
     reasons = diagnosis.reasons if diagnosis else []
-    if is_running and workers_with_silence().filter(pk=job.locked_by, is_silent=True).exists():
+    if (
+        is_running
+        and workers_with_liveness().filter(pk=job.locked_by, is_unresponsive=True).exists()
+    ):
         reasons = [
             _(
                 "Its worker is unresponsive. Unless the worker recovers, the job will run again "
@@ -150,7 +153,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         job=job,
         tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
         headline=headline_of(job, attempts, usual, reasons, shows_payloads=shows),
-        acts=list(acts_on(job, request)),
+        acts=list(actions_for_job(job, request)),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=diagnosis.conditions if diagnosis else [],
@@ -170,12 +173,12 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
 def _read_usual(job: ActiveJob | CompletedJob) -> UsualTime | None:
     if job.status not in {JobStatus.RUNNING, JobStatus.COMPLETED}:
         return None
-    usual = in_time(lambda: find_usual_times({job.job_name}, most=_USUAL_OF))
+    usual = with_timeout(lambda: find_usual_times({job.job_name}, most=_USUAL_OF))
     return (usual or {}).get(job.job_name)
 
 
 def _list_of(request: HttpRequest, job: ActiveJob | CompletedJob, **query: Any) -> str:
-    return address_of(request, job._meta.model_name, **query)
+    return admin_url(request, job._meta.model_name, **query)
 
 
 def _newest_attempts(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> QuerySet[Any]:
@@ -267,7 +270,7 @@ def _count_others(
     dead = visible_jobs(page.admin_site, request)[CompletedJob].filter(
         status=JobStatus.DEAD, fingerprint=job.fingerprint
     )
-    count = in_time(lambda: count_jobs(dead.order_by(), roughly=True))
+    count = with_timeout(lambda: count_jobs(dead.order_by(), roughly=True))
     if count is None or count.jobs <= 1:
         return None
     values = {"status": "dead", "fingerprint": job.fingerprint}
@@ -276,7 +279,7 @@ def _count_others(
         "count": others.jobs,
         "text": str(others),
         "url": _list_of(request, job, status="dead", q=f"fingerprint:{job.fingerprint}"),
-        "redrive": address_of(request, "completedjob", REDRIVE.name, **values)
+        "redrive": admin_url(request, "completedjob", REDRIVE.name, **values)
         if may(request.user, REDRIVE.permission)
         else None,
     }
@@ -308,9 +311,9 @@ def _read_relatives(
             link,
             found[link.id].job_name if link.id in found else "",
             state_badge(found[link.id].status) if link.id in found else "",
-            address_of(request, "jobbatch", "change", link.id)
+            admin_url(request, "jobbatch", "change", link.id)
             if link.is_batch
-            else address_of(request, job._meta.model_name, "change", link.id),
+            else admin_url(request, job._meta.model_name, "change", link.id),
         )
         for link in links
     ]

@@ -19,7 +19,7 @@ from ...observability.obstacles import attempts_of
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime, list_caps
 from ..common.usual_times import find_usual_times
-from ..overview.hosts import workers_with_silence
+from ..overview.hosts import workers_with_liveness
 
 #: The states that a job's last attempt explains.
 _AFTER_FAILURE: Final = frozenset(
@@ -62,7 +62,7 @@ def read_facts(
     failed = [job for job in jobs if job.status in _AFTER_FAILURE]
     pending = [job for job in jobs if job.status == JobStatus.PENDING]
     running = {job.job_name for job in jobs if job.status == JobStatus.RUNNING}
-    workers = list(workers_with_silence().only("queues", "is_draining"))
+    workers = list(workers_with_liveness().only("queues", "is_draining"))
     queues = list(QueueConfig.objects.only("paused"))
     attempts = _last_attempts(failed, shows_payloads=shows_payloads)
     return Facts(
@@ -71,8 +71,10 @@ def read_facts(
         is_limited=is_limited,
         attempts={attempt.job_id: attempt for attempt in attempts},
         usual={} if is_limited else find_usual_times(running),
-        obstacles=_find_obstacles(pending, [one for one in workers if not one.is_silent], queues),
-        unresponsive=frozenset(one.pk for one in workers if one.is_silent),
+        obstacles=_find_obstacles(
+            pending, [one for one in workers if not one.is_unresponsive], queues
+        ),
+        unresponsive=frozenset(one.pk for one in workers if one.is_unresponsive),
         queues=[queue.pk for queue in queues],
     )
 

@@ -21,10 +21,10 @@ from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
-from ..common.links import address_of
+from ..common.links import admin_url
 from ..common.tenant_names import names_of
-from ..common.timeouts import cached, in_time
-from .bulk_buttons import bulk_of
+from ..common.timeouts import cached, with_timeout
+from .bulk_buttons import bulk_buttons_for
 from .columns import COLUMNS, preview
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
@@ -99,7 +99,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         return export_jobs(pages, shows_payloads=shows, shows_workers=not is_limited)
     found, position = None, request.GET.get("after")
     if wanted:
-        found = in_time(lambda: read_page(jobs, status, wanted, position=position, size=PAGE))
+        found = with_timeout(lambda: read_page(jobs, status, wanted, position=position, size=PAGE))
         if found is None:
             problem = _("The search timed out. Narrow it down by queue, job or time.")
     is_all = status is None and found is not None and found.next is None and not position
@@ -107,7 +107,9 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     tabs = list(_tabs(request, jobs, counts, status))
     count = next((tab.count for tab in tabs if tab.is_current), None)
     shown = found or Page([], None, is_cut=False)
-    facts = in_time(lambda: read_facts(shown.jobs, shows_payloads=shows, is_limited=is_limited))
+    facts = with_timeout(
+        lambda: read_facts(shown.jobs, shows_payloads=shows, is_limited=is_limited)
+    )
     form.offer_queues(facts.queues if facts else ())
     return page.render(
         request,
@@ -119,7 +121,7 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         tabs=tabs,
         state=status and status.label,
         order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
-        acts=list(bulk_of(request, status, wanted, count))
+        acts=list(bulk_buttons_for(request, status, wanted, count))
         if status and wanted and count != "0"
         else [],
         **_context_of(request, shown, status, facts),
@@ -319,7 +321,7 @@ def _context_of(
             (
                 job,
                 names.get(job.tenant_id, ""),
-                address_of(request, job._meta.model_name, "change", job.pk),
+                admin_url(request, job._meta.model_name, "change", job.pk),
                 preview(job.small_payload) if shows else "",
                 [(column.css, column.cell(job, facts)) for column in columns] if facts else [],
             )

@@ -18,7 +18,7 @@ from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.health import DEAD_WITHIN
 from ...observability.problems import Problem, Subject
 from ...states import JobStatus
-from ..common.links import address_of
+from ..common.links import admin_url
 
 #: The permission needed to see problems about each subject. Other subjects need none.
 _PERMISSIONS: Final[Mapping[Subject, str]] = {
@@ -102,16 +102,16 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
     match subject:
         case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
             label = _("Resume %(queue)s…") % {"queue": name}
-            return Fix(label, address_of(request, "queueconfig", "resume", queue=name))
+            return Fix(label, admin_url(request, "queueconfig", "resume", queue=name))
         case Subject.DEAD_JOBS if name and may(user, REDRIVE_JOB):
             # Only the jobs that the problem counted, not those that died of this error weeks ago.
             since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
             query = {"status": "dead", "fingerprint": name, "since": since}
-            return Fix(_("Redrive…"), address_of(request, "completedjob", "redrive", **query))
+            return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
         case Subject.WORKER if may(user, MANAGE_WORKER):
-            return Fix(_("Recover jobs now…"), address_of(request, "jobworker", "run", id=name))
+            return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER):
-            return Fix(_("Probe now"), address_of(request, "breaker"), "probe_breakers", name)
+            return Fix(_("Probe now"), admin_url(request, "breaker"), "probe_breakers", name)
     return None
 
 
@@ -127,4 +127,4 @@ def _link(problem: Problem, request: HttpRequest) -> Fix | None:
         Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
         Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
     }.get(problem.subject, {})
-    return Fix(str(label), address_of(request, model, page, *args, **query))
+    return Fix(str(label), admin_url(request, model, page, *args, **query))

@@ -49,21 +49,21 @@ class Hosts:
     unresponsive: int
 
 
-def workers_with_silence() -> QuerySet[Any]:
-    """Return all workers, with ``is_silent`` true if unresponsive by the database's clock."""
-    since = Now() - get_settings().silent_after
-    workers: QuerySet[Any] = JobWorker.objects.annotate(is_silent=Q(heartbeat_at__lt=since))
+def workers_with_liveness() -> QuerySet[Any]:
+    """Return workers, with ``is_unresponsive`` true if unresponsive by the database's clock."""
+    since = Now() - get_settings().unresponsive_after
+    workers: QuerySet[Any] = JobWorker.objects.annotate(is_unresponsive=Q(heartbeat_at__lt=since))
     return workers
 
 
 def claiming_workers() -> QuerySet[Any]:
     """Return the workers that are neither unresponsive nor draining."""
-    return workers_with_silence().filter(is_silent=False, is_draining=False)
+    return workers_with_liveness().filter(is_unresponsive=False, is_draining=False)
 
 
 def read_hosts() -> Hosts:
     """Return the workers by host."""
-    workers = workers_with_silence().order_by("hostname")[:_WORKERS_AT_MOST]
+    workers = workers_with_liveness().order_by("hostname")[:_WORKERS_AT_MOST]
     hosts = [
         _host_of(name, list(group)) for name, group in groupby(workers, key=attrgetter("hostname"))
     ]
@@ -72,11 +72,11 @@ def read_hosts() -> Hosts:
 
 
 def _host_of(name: str, workers: list[Any]) -> Host:
-    alive = [worker for worker in workers if not worker.is_silent]
+    alive = [worker for worker in workers if not worker.is_unresponsive]
     return Host(
         name,
         len(workers),
-        sum(worker.is_silent for worker in workers),
+        sum(worker.is_unresponsive for worker in workers),
         sum(worker.is_draining for worker in alive),
         sum(worker.running for worker in workers),
         sum(worker.concurrency for worker in alive if not worker.is_draining),

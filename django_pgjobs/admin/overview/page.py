@@ -20,8 +20,8 @@ from ...observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tena
 from ...observability.problems import Problem
 from ...observability.site_problems import problems_of_locks
 from ...store.maintenance.database_state import ServerState, inspect_server
-from ..common.shards import ask_those_up, shard_of_page, silence_of, with_shard
-from ..common.timeouts import cached, in_time
+from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
+from ..common.timeouts import cached, with_timeout
 from ..errors import read_errors
 from ..queues.rows import QueueFigures, read_figures, rows_of
 from .fixes import Fix, fix_for, is_visible
@@ -46,12 +46,12 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         return _overview(request)
     # The sections show one shard, but the problems come from all of them.
     shown = shard_of_page(request)
-    pages, down = ask_those_up(
+    pages, down = ask_available_shards(
         lambda: _overview(request) if get_settings().database == shown else _only_problems(request)
     )
     detail = _("Its jobs are not running, and no new jobs can be enqueued on it.")
     problems: list[Shown] = [
-        (Problem(silence_of(one), detail, is_error=True), None) for one in down
+        (Problem(shard_down_message(one), detail, is_error=True), None) for one in down
     ]
     problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
     problems.sort(key=lambda one: not one[0].is_error)
@@ -82,7 +82,7 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
     shown = [(problem, fix_for(problem, request)) for problem in found or ()]
     if found is None and tenants is None:
         # No button: the health page shows a lock only after the maintenance process has seen it.
-        shown = [(problem, None) for problem in in_time(_read_locks) or ()]
+        shown = [(problem, None) for problem in with_timeout(_read_locks) or ()]
     return {
         "health": health,
         "problems": [one for one in shown if is_visible(one[0], request)],
@@ -102,7 +102,7 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     }
     found = _only_problems(request)
     health = found["health"]
-    figures = (in_time(read_figures) if sees["queues"] else None) or QueueFigures()
+    figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
     return found | {
         "request": request,
         "title": _title_of(
@@ -122,8 +122,10 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         )
         if sees["errors"]
         else None,
-        "hosts": in_time(read_hosts) if sees["workers"] else None,
-        "schedules": in_time(lambda: read_next_schedules(user)) if sees["schedules"] else None,
+        "hosts": with_timeout(read_hosts) if sees["workers"] else None,
+        "schedules": with_timeout(lambda: read_next_schedules(user))
+        if sees["schedules"]
+        else None,
     }
 
 

@@ -26,10 +26,10 @@ from ...store.monitoring.minutes import QueueHistory
 from ...store.monitoring.pending import PendingJobs, read_pending
 from ...store.monitoring.queues import QueueState
 from ..common.charts import Sparkline, sparkline
-from ..common.links import address_of
-from ..common.timeouts import in_time
+from ..common.links import admin_url
+from ..common.timeouts import with_timeout
 from ..common.usual_times import find_usual_times
-from ..overview.hosts import workers_with_silence
+from ..overview.hosts import workers_with_liveness
 from .rows import QueueRow, failures_of, read_figures, row_of
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ def show_queue(page: QueueConfigAdmin, request: HttpRequest, name: str) -> HttpR
 
 
 def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
-    row = in_time(lambda: _read_row(name, request))
+    row = with_timeout(lambda: _read_row(name, request))
     sections: dict[str, tuple[str, Callable[[], Any]]] = {
         "pending": ("activejob", lambda: _read_pending(name, request)),
         "workers": ("jobworker", lambda: _read_workers(name)),
@@ -123,14 +123,16 @@ def _figures_of(name: str, request: HttpRequest) -> dict[str, Any]:
         "busiest": max(row.hour.completed) if row and row.hour else 0,
         "empty_in": _time_to_empty(row) if row else None,
         "sees": seen.keys(),
-        **{section: in_time(read) for section, read in seen.items()},
+        **{section: with_timeout(read) for section, read in seen.items()},
     }
 
 
 def _read_row(name: str, request: HttpRequest) -> QueueRow:
     settings = get_settings()
     connection = connections[settings.database]
-    states = read_queue_states(connection, silent_after=settings.silent_after, queue=name)
+    states = read_queue_states(
+        connection, unresponsive_after=settings.unresponsive_after, queue=name
+    )
     return row_of(next(iter(states), QueueState(name)), read_figures(), request)
 
 
@@ -157,7 +159,7 @@ def _read_pending(name: str, request: HttpRequest) -> list[PendingRow]:
             jobs,
             usual[jobs.job_name].median if jobs.job_name in usual else None,
             list(zip(jobs.tenants, jobs.tenant_jobs, strict=True)),
-            address_of(request, "activejob", status="pending", queue=name, job=jobs.job_name),
+            admin_url(request, "activejob", status="pending", queue=name, job=jobs.job_name),
         )
         for jobs in found
     ]
@@ -176,6 +178,6 @@ def _read_workers(name: str) -> list[QueueWorker]:
     jobs = Counter(running.values_list("locked_by", flat=True))
     return [
         QueueWorker(worker, jobs[worker.pk], ", ".join(sorted(set(worker.queues) - {name})))
-        for worker in workers_with_silence().order_by("hostname", "pid")[:_WORKERS_AT_MOST]
+        for worker in workers_with_liveness().order_by("hostname", "pid")[:_WORKERS_AT_MOST]
         if name in worker.queues
     ]

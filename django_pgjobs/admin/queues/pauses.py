@@ -26,8 +26,8 @@ from ...shards import on_shard
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState, read_queues
 from ..common.base import LinkedAdmin
-from ..common.links import overview_address
-from ..common.shards import ask_those_up, silence_of
+from ..common.links import url_of_overview
+from ..common.shards import ask_available_shards, shard_down_message
 from ..confirmations.base import Confirmation, ReasonForm, reason_field
 from ..jobs.filters import known_queues
 
@@ -60,12 +60,12 @@ class QueueConfirmation(Confirmation[str]):
         return self.confirm(page, request, name)
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
-        shards, unreachable = ask_those_up(lambda: _read_queue(name))
+        shards, unreachable = ask_available_shards(lambda: _read_queue(name))
         for alias in unreachable:
-            messages.warning(request, silence_of(alias))
+            messages.warning(request, shard_down_message(alias))
         return {
             "parents": (),
-            "back": overview_address(request),
+            "back": url_of_overview(request),
             "name": name,
             "pending": sum(state.pending for state, _rate in shards.values()),
             "running": sum(state.running for state, _rate in shards.values()),
@@ -87,7 +87,7 @@ class QueueConfirmation(Confirmation[str]):
             has_changed, text = self.run(request.user, data)
         level = messages.SUCCESS if has_changed else messages.WARNING
         page.message_user(request, text % {"queue": data["queue"]}, level)
-        return HttpResponseRedirect(overview_address(request))
+        return HttpResponseRedirect(url_of_overview(request))
 
     def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:
         """Run the operation. Return whether it changed the queue, and a message template."""
@@ -167,7 +167,9 @@ def _read_queue(name: str) -> tuple[QueueState, float]:
     """Return a queue's state, and the jobs enqueued per minute (0 if unknown)."""
     settings = get_settings()
     connection = connections[settings.database]
-    queues = read_queues(connection, limit=COUNT_AT_MOST, silent_after=settings.silent_after)
+    queues = read_queues(
+        connection, limit=COUNT_AT_MOST, unresponsive_after=settings.unresponsive_after
+    )
     state = next((queue for queue in queues if queue.queue_name == name), QueueState(name))
     hours = [hour for hour in read_history(connection) if hour.queue_name == name]
     return state, sum(hour.arrived_per_minute or 0 for hour in hours)

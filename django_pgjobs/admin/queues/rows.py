@@ -16,7 +16,7 @@ from ...conf import get_settings
 from ...store.monitoring.minutes import QueueHistory, read_history
 from ...store.monitoring.queues import QueueState, count_unfinished
 from ..common.charts import Sparkline, sparkline
-from ..common.links import address_of
+from ..common.links import admin_url
 from ..jobs.counts import Count
 
 #: No index covers the queue of a blocked job, so counting one means reading its row.
@@ -55,7 +55,7 @@ class QueueRow:
         summary: the chart as text.
         address: the URL of its page.
         pending: the URL of its pending jobs. Likewise ``running``, ``retried`` (retrying jobs)
-            and ``corpses`` (dead jobs).
+            and ``dead_url`` (dead jobs).
         switch: the URL of the page that pauses or resumes it.
         blocked: the number of jobs blocked by a gate, which do not count as pending.
     """
@@ -68,7 +68,7 @@ class QueueRow:
     pending: str
     running: str
     retried: str
-    corpses: str
+    dead_url: str
     switch: str
     blocked: Count
 
@@ -119,12 +119,12 @@ def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> Qu
         blocked=Count(figures.blocked.get(name, 0), is_cut=figures.is_cut),
         chart=sparkline(hour.completed, failures_of(hour)) if hour else None,
         summary=_summary_of(name, hour) if hour else "",
-        address=address_of(request, "queueconfig", "change", name),
-        pending=address_of(request, "activejob", status="pending", queue=name),
-        running=address_of(request, "activejob", status="running", queue=name),
-        retried=address_of(request, "activejob", status="failed", queue=name),
-        corpses=address_of(request, "activejob", status="dead", queue=name),
-        switch=address_of(
+        address=admin_url(request, "queueconfig", "change", name),
+        pending=admin_url(request, "activejob", status="pending", queue=name),
+        running=admin_url(request, "activejob", status="running", queue=name),
+        retried=admin_url(request, "activejob", status="failed", queue=name),
+        dead_url=admin_url(request, "activejob", status="dead", queue=name),
+        switch=admin_url(
             request, "queueconfig", "resume" if state.is_paused else "pause", queue=name
         ),
     )

@@ -27,7 +27,7 @@ from ...store.schedules import SlotRecord, list_slots
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
 from ..common.lists import ListPage
-from ..common.timeouts import in_time
+from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from .forms import ScheduleForm
 from .list_page import SHOWN, read_schedules
@@ -87,7 +87,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         rows = self.get_queryset(request)
         if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
             rows = rows.filter(enabled=enabled == "1")
-        found = in_time(lambda: read_schedules(rows, text))
+        found = with_timeout(lambda: read_schedules(rows, text))
         return {
             "schedules": found and found[:SHOWN],
             "has_more": found is not None and len(found) > SHOWN,

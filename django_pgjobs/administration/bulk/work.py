@@ -9,7 +9,7 @@ from django.db import transaction
 from django.db.models.functions import Now
 
 from ...models import BulkAct
-from ...store.administer import Ends, FoundJobs, count_ends
+from ...store.administer import Ends, FoundJobs, count_redrive_outcomes
 from ..filters import EXAMINED_AT_MOST, UnsuccessfulFilter
 from ..operations.selection import BATCH, connection
 from ..system_actors import SystemActor
@@ -32,7 +32,11 @@ def work_on(act_id: int) -> int:
         act = unfinished.select_for_update(skip_locked=True).first()
         if act is None:
             return 0
-        ends = count_ends(connection(), act.watched, since=act.asked_at) if act.watched else Ends()
+        ends = (
+            count_redrive_outcomes(connection(), act.watched, since=act.asked_at)
+            if act.watched
+            else Ends()
+        )
         pace = Pace(rate=act.rate, trial=act.trial, tolerance=act.tolerance)
         batch = next_batch(pace, ends, done=act.done, elapsed=act.now - act.stepped_at)
         if batch.stopped:

@@ -15,7 +15,7 @@ from ...producer.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
 from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
 from ...store.execute import JobId
-from ...store.gates.admission import assign_positions, forget_positions
+from ...store.gates.admission import assign_positions, delete_positions
 from ...store.gates.dependencies import find_dependents, hold_cancellations, hold_jobs
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
@@ -108,7 +108,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         redriven = [job for job in found if job.is_redriven]
         dependents = _redrive_dependents(redriven)
         returned = [job.id for job in redriven + dependents]
-        forget_positions(connection(), returned)
+        delete_positions(connection(), returned)
         assign_positions(connection(), sorted(returned))
         unblock_after_commit(hold_jobs(connection(), returned))
         wake_queues(connection(), Counter(job.queue_name for job in redriven))

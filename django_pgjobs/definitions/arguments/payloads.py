@@ -101,7 +101,7 @@ def _reject_huge(start: str, values: list[Any], max_bytes: int, setting: str) ->
             )
 
 
-def other_than_names(arguments: object) -> str:
+def describe_invalid_arguments(arguments: object) -> str:
     """Describe an invalid ``arguments`` value for an error message, without revealing it."""
     return "other keys" if isinstance(arguments, Mapping) else f"a {type(arguments).__name__}"
 

@@ -8,8 +8,8 @@ from typing import Final
 from .errors import storable
 
 #: Maximum number of entries, and their maximum combined length.
-MOST_ENTRIES: Final = 200
-MOST_CHARACTERS: Final = 16_000
+MAX_ENTRIES: Final = 200
+MAX_CHARACTERS: Final = 16_000
 
 
 class AttemptLog:
@@ -26,10 +26,10 @@ class AttemptLog:
 
     def add(self, entry: str) -> None:
         """Add an entry, dropping the oldest ones if the buffer is full."""
-        entry = storable(entry, MOST_CHARACTERS)
+        entry = storable(entry, MAX_CHARACTERS)
         self._entries.append(entry)
         self._characters += len(entry)
-        while self._characters > MOST_CHARACTERS or len(self._entries) > MOST_ENTRIES:
+        while self._characters > MAX_CHARACTERS or len(self._entries) > MAX_ENTRIES:
             self._characters -= len(self._entries.popleft())
             self._dropped += 1
 

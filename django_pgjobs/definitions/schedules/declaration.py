@@ -10,8 +10,8 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...schedule_policies import CatchUp, Overlap
-from ..arguments.payloads import encode_payload, other_than_names
-from ..definition import JobDefinition, expiry_problems, is_text, overriding_problems
+from ..arguments.payloads import describe_invalid_arguments, encode_payload
+from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from .timetables import read_timetable
 
 MAX_NAME_BYTES: Final = 255
@@ -120,7 +120,7 @@ def declared(
     if not isinstance(arguments, Mapping) or not all(isinstance(key, str) for key in arguments):
         raise InvalidSchedule(
             f"Invalid schedule {name!r}: arguments must be a dict with parameter names as keys, "
-            f"not {other_than_names(arguments)}."
+            f"not {describe_invalid_arguments(arguments)}."
         )
     try:
         payload = encode_payload(definition.bind((), dict(arguments)), max_bytes=max_payload_bytes)
@@ -158,7 +158,7 @@ def policy_problems(catch_up: object, overlap: object) -> list[str]:
 
 def _problems(options: ScheduleOptions) -> list[str]:
     problems = policy_problems(options.catch_up, options.overlap)
-    problems += overriding_problems(options.queue, options.priority, options.max_attempts)
+    problems += override_problems(options.queue, options.priority, options.max_attempts)
     if type(options.tenant) is not int or options.tenant not in _BIGINT:
         problems.append(f"tenant must be an integer of at most 63 bits, not {options.tenant!r}.")
     limit = options.catch_up_limit

@@ -106,7 +106,9 @@ def _wait_for(ids: list[str]) -> None:
 def _workers() -> list[WorkerRow]:
     settings = get_settings()
     connection = connections[settings.database]
-    return list_workers(connection, silent_after=settings.silent_after, limit=_MAX_WORKERS)
+    return list_workers(
+        connection, unresponsive_after=settings.unresponsive_after, limit=_MAX_WORKERS
+    )
 
 
 def _known() -> str:

@@ -12,7 +12,7 @@ from django.conf import settings
 from django.core.management.base import CommandError
 
 from ...administration.actors import Actor
-from ...administration.declared_schedules import compare, synchronise
+from ...administration.declared_schedules import compare, synchronize
 from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
 from ...conf import get_settings
 from ...definitions.registry import registry
@@ -66,7 +66,7 @@ class Command(ShardCommand):
             return
         require_schema(get_settings().database)
         if options["sync"] or options["diff"]:
-            changes = synchronise(registry) if options["sync"] else compare(registry)
+            changes = synchronize(registry) if options["sync"] else compare(registry)
             write_result(self.stdout, changes, [str(changes)], options)
             return
         actions: dict[str, Callable[[Actor, int], object]] = {

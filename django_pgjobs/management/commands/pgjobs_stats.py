@@ -29,7 +29,7 @@ class Command(ShardCommand):
         require_schema(settings.database)
         connection = connections[settings.database]
         histories = {history.queue_name: history for history in read_history(connection)}
-        queues = read_queue_states(connection, silent_after=settings.silent_after)
+        queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
         wanted = wanted_slots(queues, histories.values(), read_statistics(connection))
         rows = []
         for queue in queues:

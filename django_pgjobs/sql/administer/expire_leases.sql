@@ -1,7 +1,7 @@
 -- expire_leases: expire the leases of an unresponsive worker now, so that the reaper requeues its jobs.
 --
 -- worker_id     text
--- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
+-- unresponsive_after  interval  the time without a heartbeat after which a worker is unresponsive
 -- interval      interval  the time between heartbeats
 -- lease         interval  the lease duration
 --
@@ -28,7 +28,7 @@ WHERE jobs_active.id = ANY (
                 AND NOT EXISTS (
                     SELECT FROM job_workers
                     WHERE job_workers.worker_id = %(worker_id)s::text
-                        AND job_workers.heartbeat_at > statement_timestamp() - %(silent_after)s::interval
+                        AND job_workers.heartbeat_at > statement_timestamp() - %(unresponsive_after)s::interval
                 )
             FOR NO KEY UPDATE SKIP LOCKED
         )

@@ -3,7 +3,7 @@
 -- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
--- Only for batches that have dependents, finished or not. Like keep_parents, it runs after forget_dependencies.
+-- Only for batches that have dependents, finished or not. Like keep_parents, it runs after delete_dependencies.
 --
 -- Returns nothing.
 -- Locks   only the new rows.

@@ -4,7 +4,7 @@
 -- ends_at    timestamptz
 --
 -- Outcomes are also saved for finished dependents, because those may be redriven. Runs after
--- forget_dependencies, so that nothing is saved for dependents that are being dropped too.
+-- delete_dependencies, so that nothing is saved for dependents that are being dropped too.
 --
 -- For a batch, only a failure is saved: a single one determines the batch's outcome.
 --

@@ -1,6 +1,6 @@
 -- list_unresponsive_workers: list the workers that have jobs in flight and have missed several heartbeats.
 --
--- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
+-- unresponsive_after  interval  the time without a heartbeat after which a worker is unresponsive
 -- limit         int       at least 1
 --
 -- Returns one row per worker; see UnresponsiveWorker for the columns.
@@ -23,7 +23,7 @@ CROSS JOIN LATERAL (
         AND jobs_active.status = 'running'
         AND jobs_active.locked_by = job_workers.worker_id
 ) AS held
-WHERE job_workers.heartbeat_at < statement_timestamp() - %(silent_after)s::interval
+WHERE job_workers.heartbeat_at < statement_timestamp() - %(unresponsive_after)s::interval
     AND held.running > 0
 ORDER BY job_workers.heartbeat_at
 LIMIT %(limit)s::integer

@@ -1,6 +1,6 @@
 -- list_workers: list the workers and their running jobs, unresponsive workers first.
 --
--- silent_after  interval  the time without a heartbeat after which a worker is unresponsive
+-- unresponsive_after  interval  the time without a heartbeat after which a worker is unresponsive
 -- limit         int       at least 1
 --
 -- Returns one row per worker; see WorkerRow for the columns. Those about its longest job and its leases are null
@@ -30,7 +30,7 @@ SELECT worker.worker_id,
     worker.is_draining,
     worker.started_at,
     worker.heartbeat_at,
-    worker.heartbeat_at < statement_timestamp() - %(silent_after)s::interval AS is_silent,
+    worker.heartbeat_at < statement_timestamp() - %(unresponsive_after)s::interval AS is_unresponsive,
     coalesce(sum(held.jobs), 0)::integer AS running,
     coalesce(array_agg(held.job_name ORDER BY held.jobs DESC) FILTER (WHERE held.jobs > 0), '{}') AS job_names,
     coalesce(array_agg(held.jobs ORDER BY held.jobs DESC) FILTER (WHERE held.jobs > 0), '{}') AS job_counts,
@@ -41,7 +41,7 @@ SELECT worker.worker_id,
 FROM job_workers AS worker
 LEFT JOIN held ON held.locked_by = worker.worker_id
 GROUP BY worker.worker_id
-ORDER BY is_silent DESC,
+ORDER BY is_unresponsive DESC,
     worker.hostname,
     worker.pid
 LIMIT %(limit)s::integer

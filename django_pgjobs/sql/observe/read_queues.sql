@@ -1,7 +1,7 @@
 -- read_queues: read the state of each queue: pending and running jobs, workers, target, pause.
 --
 -- limit         int       count each queue's pending jobs up to this number
--- silent_after  interval  ignore workers that have sent no heartbeat for this long
+-- unresponsive_after  interval  ignore workers that have sent no heartbeat for this long
 -- target        interval  the target of a queue that sets none
 -- only          text      only this queue; null for all
 --
@@ -108,7 +108,7 @@ served AS (
         sum(coalesce((job_workers.slots -> queue.queue_name -> 'all')::integer, job_workers.concurrency)) AS slots
     FROM job_workers
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queue (queue_name)
-    WHERE job_workers.heartbeat_at > clock_timestamp() - %(silent_after)s::interval
+    WHERE job_workers.heartbeat_at > clock_timestamp() - %(unresponsive_after)s::interval
     GROUP BY queue.queue_name
 ),
 names AS (

@@ -17,7 +17,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.postgresql.base import ServerBindingCursor
 
 
-class Discreet:
+class HideErrorDetails:
     """Cursor mixin that reduces server errors to their primary message."""
 
     def execute(self, *args: Any, **options: Any) -> Self:
@@ -29,7 +29,7 @@ class Discreet:
             raise
 
 
-class DiscreetServerCursor(Discreet, ServerBindingCursor):
+class DiscreetServerCursor(HideErrorDetails, ServerBindingCursor):
     """Django's cursor that binds on the server, for the ORM."""
 
 

@@ -13,12 +13,12 @@ from typing import Any, Final, Self
 
 import psycopg
 
-from .hidden_values import Discreet
+from .hidden_values import HideErrorDetails
 
 PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
 
 
-class NumberedCursor(Discreet, psycopg.RawCursor[Any]):
+class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
     """Executes statements with named parameters. It caches every text, so there must be few."""
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:

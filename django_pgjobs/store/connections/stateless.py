@@ -25,7 +25,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from .bounded import BoundedConnection
-from .hidden_values import Discreet
+from .hidden_values import HideErrorDetails
 from .pipelines import Statement, execute_pipelined
 
 Params = Mapping[str, Any] | Sequence[Any] | None
@@ -36,7 +36,7 @@ _BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 _FIRST: Final = 2
 
 
-class StatelessCursor(Discreet, psycopg.ClientCursor[Any]):
+class StatelessCursor(HideErrorDetails, psycopg.ClientCursor[Any]):
     """Sends a statement outside a transaction as a transaction of its own, in one message."""
 
     def execute(self, query: Any, params: Params = None, **options: Any) -> Self:

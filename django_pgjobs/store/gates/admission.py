@@ -208,10 +208,10 @@ def unblock_groups(connection: Executor, gates: Iterable[str]) -> list[str]:
     return fetch_values(connection, "gates/unblock_groups", {"gates": list(gates)})
 
 
-def recall_lines(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
-    """Unblock jobs regardless of capacity; return queues. See sql/gates/recall_lines.sql."""
+def unblock_stalled(connection: Executor, gates: Mapping[str, int], *, limit: int) -> list[str]:
+    """Unblock jobs regardless of capacity; return queues. See sql/gates/unblock_stalled.sql."""
     params = {"gates": list(gates), "tenant_ids": bigints(gates.values()), "limit": limit}
-    return fetch_values(connection, "gates/recall_lines", params)
+    return fetch_values(connection, "gates/unblock_stalled", params)
 
 
 def find_unclaimed(connection: Executor, ids: Iterable[JobId]) -> list[UnclaimedJob]:
@@ -230,9 +230,9 @@ def may_unblock(connection: Executor) -> bool:
     return bool(answer)
 
 
-def forget_positions(connection: Executor, ids: Sequence[JobId]) -> None:
-    """Delete the old group positions of redriven jobs. See sql/gates/forget_positions.sql."""
-    execute(connection, "gates/forget_positions", {"ids": bigints(ids)})
+def delete_positions(connection: Executor, ids: Sequence[JobId]) -> None:
+    """Delete the old group positions of redriven jobs. See sql/gates/delete_positions.sql."""
+    execute(connection, "gates/delete_positions", {"ids": bigints(ids)})
 
 
 def assign_positions(connection: Executor, ids: Sequence[JobId]) -> None:
@@ -240,9 +240,9 @@ def assign_positions(connection: Executor, ids: Sequence[JobId]) -> None:
     execute(connection, "gates/assign_positions", {"ids": bigints(ids)})
 
 
-def list_lines(connection: Executor, *, after: str, limit: int) -> list[str]:
-    """Return the next gates that have blocked jobs. See sql/gates/list_lines.sql."""
-    return fetch_values(connection, "gates/list_lines", {"after": after, "limit": limit})
+def list_blocked_gates(connection: Executor, *, after: str, limit: int) -> list[str]:
+    """Return the next gates that have blocked jobs. See sql/gates/list_blocked_gates.sql."""
+    return fetch_values(connection, "gates/list_blocked_gates", {"after": after, "limit": limit})
 
 
 def prune_permits(connection: Executor, *, limit: int) -> int:

@@ -7,9 +7,9 @@ from collections.abc import Iterable
 from ..execute import Executor, execute, fetch_values, run
 
 
-def note_changes(connection: Executor, gates: Iterable[str]) -> None:
-    """Record that some gates may have opened. See sql/gates/note_changes.sql."""
-    execute(connection, "gates/note_changes", {"gates": list(gates)})
+def record_changes(connection: Executor, gates: Iterable[str]) -> None:
+    """Record that some gates may have opened. See sql/gates/record_changes.sql."""
+    execute(connection, "gates/record_changes", {"gates": list(gates)})
 
 
 def take_changes(connection: Executor, *, limit: int) -> list[str]:

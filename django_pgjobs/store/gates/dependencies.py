@@ -13,7 +13,7 @@ from ..execute import Executor, JobId, execute, fetch_rows, fetch_values
 from .names import BATCH, JOB
 
 #: The maximum number of jobs that one call of ``resolve_dependents`` handles.
-RESOLVE_AT_MOST: Final = 500
+MAX_RESOLVED: Final = 500
 
 
 @dataclass(frozen=True, slots=True)
@@ -225,9 +225,9 @@ def list_relatives(connection: Executor, job_id: int, *, limit: int) -> list[Rel
     return fetch_rows(connection, "dependencies/list_relatives", params, Relative)
 
 
-def make_batch(connection: Executor, *, name: str) -> int:
-    """Create a batch; return its id. See sql/dependencies/make_batch.sql."""
-    (batch_id,) = fetch_values(connection, "dependencies/make_batch", {"name": name})
+def insert_batch(connection: Executor, *, name: str) -> int:
+    """Create a batch; return its id. See sql/dependencies/insert_batch.sql."""
+    (batch_id,) = fetch_values(connection, "dependencies/insert_batch", {"name": name})
     return int(batch_id)
 
 
@@ -281,15 +281,15 @@ def keep_members(
     execute(connection, "dependencies/keep_members", {"starts_at": starts_at, "ends_at": ends_at})
 
 
-def forget_dependencies(
+def delete_dependencies(
     connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
 ) -> int:
-    """Delete the dependencies of expired history. See sql/dependencies/forget_dependencies.sql."""
+    """Delete the dependencies of expired history. See sql/dependencies/delete_dependencies.sql."""
     params = {"starts_at": starts_at, "ends_at": ends_at}
-    return len(fetch_values(connection, "dependencies/forget_dependencies", params))
+    return len(fetch_values(connection, "dependencies/delete_dependencies", params))
 
 
-def forget_batches(connection: Executor, *, retention: timedelta, limit: int) -> int:
-    """Delete old batches that have finished. See sql/dependencies/forget_batches.sql."""
+def prune_batches(connection: Executor, *, retention: timedelta, limit: int) -> int:
+    """Delete old batches that have finished. See sql/dependencies/prune_batches.sql."""
     params = {"retention": retention, "limit": limit}
-    return len(fetch_values(connection, "dependencies/forget_batches", params))
+    return len(fetch_values(connection, "dependencies/prune_batches", params))

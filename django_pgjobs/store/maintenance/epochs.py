@@ -117,13 +117,13 @@ def use_floors(connection: Executor, *, generation: int) -> int:
     return int(used)
 
 
-def forget_floors(connection: Executor, *, from_generation: int = 0) -> list[int]:
+def prune_floors(connection: Executor, *, from_generation: int = 0) -> list[int]:
     """Delete unused floors; return the epochs that are no longer kept.
 
-    See sql/epochs/forget_floors.sql.
+    See sql/epochs/prune_floors.sql.
     """
     params = {"from_generation": from_generation}
-    return fetch_values(connection, "epochs/forget_floors", params)
+    return fetch_values(connection, "epochs/prune_floors", params)
 
 
 def find_waiting_floor(connection: Executor) -> int:

@@ -120,14 +120,14 @@ def record_worker(
     return bool(fetch_values(connection, "maintain/record_worker", params)[0])
 
 
-def forget_worker(connection: Executor, *, worker_id: WorkerId) -> None:
-    """Remove a stopping worker from the list. See sql/maintain/forget_worker.sql."""
-    execute(connection, "maintain/forget_worker", {"worker_id": worker_id})
+def delete_worker(connection: Executor, *, worker_id: WorkerId) -> None:
+    """Remove a stopping worker from the list. See sql/maintain/delete_worker.sql."""
+    execute(connection, "maintain/delete_worker", {"worker_id": worker_id})
 
 
-def forget_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[WorkerId]:
-    """Remove workers without a heartbeat. See sql/maintain/forget_lost_workers.sql."""
-    return fetch_values(connection, "maintain/forget_lost_workers", {"lost_after": lost_after})
+def delete_lost_workers(connection: Executor, *, lost_after: timedelta) -> list[WorkerId]:
+    """Remove workers without a heartbeat. See sql/maintain/delete_lost_workers.sql."""
+    return fetch_values(connection, "maintain/delete_lost_workers", {"lost_after": lost_after})
 
 
 def lock_old_history_of_queue(

@@ -19,7 +19,7 @@ class WorkerRow:
     Attributes:
         memory_bytes: the resident memory of the worker's main process.
         is_draining: an operator has told it to stop claiming jobs.
-        is_silent: it is unresponsive, having missed several heartbeats.
+        is_unresponsive: it is unresponsive, having missed several heartbeats.
         job_names: the names of its running jobs, the most frequent first.
         job_counts: how many jobs it runs of each name.
         leases_end: when its last lease expires. A dead worker's jobs are requeued by then.
@@ -35,7 +35,7 @@ class WorkerRow:
     is_draining: bool
     started_at: datetime
     heartbeat_at: datetime
-    is_silent: bool
+    is_unresponsive: bool
     running: int
     job_names: Sequence[str]
     job_counts: Sequence[int]
@@ -203,9 +203,11 @@ class StepRow:
     waits_for: Sequence[str]
 
 
-def list_workers(connection: Executor, *, silent_after: timedelta, limit: int) -> list[WorkerRow]:
+def list_workers(
+    connection: Executor, *, unresponsive_after: timedelta, limit: int
+) -> list[WorkerRow]:
     """Return the workers, unresponsive ones first. See sql/observe/list_workers.sql."""
-    params = {"silent_after": silent_after, "limit": limit}
+    params = {"unresponsive_after": unresponsive_after, "limit": limit}
     return fetch_rows(connection, "observe/list_workers", params, WorkerRow)
 
 

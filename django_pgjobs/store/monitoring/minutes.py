@@ -78,11 +78,11 @@ def count_minute(connection: Executor, counts: Sequence[MinuteCount]) -> None:
     execute(connection, "finish/count_minute", params)
 
 
-def note_pending(connection: Executor, pending: Mapping[str, int | None]) -> None:
-    """Record the number of pending jobs in each queue. See sql/maintain/note_pending.sql."""
+def record_pending(connection: Executor, pending: Mapping[str, int | None]) -> None:
+    """Record the number of pending jobs in each queue. See sql/maintain/record_pending.sql."""
     queues = sorted(pending)
     params = {"queues": queues, "pending": [pending[queue] for queue in queues]}
-    execute(connection, "maintain/note_pending", params)
+    execute(connection, "maintain/record_pending", params)
 
 
 def read_history(connection: Executor) -> list[QueueHistory]:

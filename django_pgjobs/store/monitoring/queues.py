@@ -68,10 +68,15 @@ def count_pending(connection: Executor, *, limit: int) -> int:
 
 
 def read_queues(
-    connection: Executor, *, limit: int, silent_after: timedelta, queue: str | None = None
+    connection: Executor, *, limit: int, unresponsive_after: timedelta, queue: str | None = None
 ) -> list[QueueState]:
     """Return the state of each queue. See sql/observe/read_queues.sql."""
-    params = {"limit": limit, "silent_after": silent_after, "target": TARGET, "only": queue}
+    params = {
+        "limit": limit,
+        "unresponsive_after": unresponsive_after,
+        "target": TARGET,
+        "only": queue,
+    }
     return fetch_rows(connection, "observe/read_queues", params, QueueState)
 
 

@@ -46,10 +46,10 @@ class Vitals:
 
 
 def list_unresponsive_workers(
-    connection: Executor, *, silent_after: timedelta, limit: int
+    connection: Executor, *, unresponsive_after: timedelta, limit: int
 ) -> list[UnresponsiveWorker]:
     """Return the workers that may be dead. See sql/observe/list_unresponsive_workers.sql."""
-    params = {"silent_after": silent_after, "limit": limit}
+    params = {"unresponsive_after": unresponsive_after, "limit": limit}
     return fetch_rows(connection, "observe/list_unresponsive_workers", params, UnresponsiveWorker)
 
 

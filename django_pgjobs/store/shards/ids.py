@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Final
 
-from ...conf import MOST_SHARDS
+from ...conf import MAX_SHARDS
 from ..execute import Executor, fetch_values, open_transaction, run
 from ..maintenance.sequences import advance_sequence
 
@@ -33,7 +33,7 @@ def find_known_ids(connection: Executor, ids: Sequence[int]) -> list[int]:
 
 def read_shard_number(connection: Executor) -> int | None:
     """Return this shard's number, if it has one. See sql/observe/read_shard_number.sql."""
-    numbers = fetch_values(connection, "observe/read_shard_number", {"step": MOST_SHARDS})
+    numbers = fetch_values(connection, "observe/read_shard_number", {"step": MAX_SHARDS})
     return numbers[0] if numbers else None
 
 
@@ -50,7 +50,7 @@ def number_shard(connection: Executor, number: int) -> None:
         cursor.execute("SET LOCAL lock_timeout = '5s'")
         for name in _SEQUENCES:
             cursor.execute(
-                f"ALTER SEQUENCE {name} INCREMENT {MOST_SHARDS:d} START {first:d} RESTART"
+                f"ALTER SEQUENCE {name} INCREMENT {MAX_SHARDS:d} START {first:d} RESTART"
             )
         if number:
             cursor.execute(f"ALTER SEQUENCE jobs_fence RESTART {number * _FENCES:d}")

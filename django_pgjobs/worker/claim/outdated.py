@@ -9,7 +9,7 @@ import psycopg
 
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import JobId
-from ...store.gates.changes import note_changes
+from ...store.gates.changes import record_changes
 from ...store.keys import Outdated, lock_outdated, replace_jobs
 
 
@@ -21,7 +21,7 @@ def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -
     with connection.transaction():
         changes = {job.id: _as_replacement(job) for job in lock_outdated(connection, ids)}
         changed = replace_jobs(connection, changes)
-        note_changes(connection, {gate for one in changed for gate in one.gates})
+        record_changes(connection, {gate for one in changed for gate in one.gates})
 
 
 def _as_replacement(job: Outdated) -> NewJob:

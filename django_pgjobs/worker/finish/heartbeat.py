@@ -23,7 +23,7 @@ from ...store.finish import (
     report_progress,
     resolve_attempts,
 )
-from ...store.maintenance.upkeep import forget_worker, record_worker
+from ...store.maintenance.upkeep import delete_worker, record_worker
 from ..attempts import Attempt, AttemptsInFlight
 from ..run.reporting import cancel_lost
 from ..service_thread import ServiceThread
@@ -222,7 +222,7 @@ class Heartbeat(ServiceThread):
             self._on_isolation()
 
     def _before_end(self) -> None:
-        forget_worker(self._session.connection, worker_id=self._worker_id)
+        delete_worker(self._session.connection, worker_id=self._worker_id)
         self._measurements.write(self._session.connection)
 
 

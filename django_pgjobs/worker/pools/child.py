@@ -67,12 +67,12 @@ class Done:
 
     Attributes:
         memory: The resident size of the process, in bytes.
-        lacks_memory: The handler raised MemoryError.
+        is_out_of_memory: The handler raised MemoryError.
     """
 
     outcome: AttemptOutcome
     memory: int
-    lacks_memory: bool
+    is_out_of_memory: bool
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -192,7 +192,7 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
-            self._send(Done(outcome, resident_bytes(), attempt.lacks_memory))
+            self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory))
 
     def _send(self, message: Message) -> None:
         with self._sending:

@@ -111,7 +111,7 @@ def _threads(
             finisher.submit_all(execution.run_chunk(attempt))
         else:
             finisher.submit(attempt, execution.run(attempt))
-        if attempt.lacks_memory:
+        if attempt.is_out_of_memory:
             needs.on_exhaustion()
 
     return ThreadPool(load.size, work)
@@ -146,7 +146,7 @@ def _loop(load: Load, needs: PoolDependencies, stuck: StuckHandlers) -> LoopPool
             ended = await execution.run_chunk(attempt)
         else:
             ended = [(attempt, await execution.run(attempt))]
-        if attempt.lacks_memory:
+        if attempt.is_out_of_memory:
             needs.on_exhaustion()
         # The pool only tracks a chunk's first attempt, so the others are submitted here.
         if len(ended) > 1:

@@ -117,7 +117,7 @@ class PoolProcess:
         self.is_ready = False
         self.jobs_run = 0
         self.memory = 0
-        self.lacks_memory = False
+        self.is_out_of_memory = False
         self.killed: Killed | None = None
 
     @property
@@ -150,7 +150,7 @@ class PoolProcess:
         done: Done = message
         self.jobs_run += 1
         self.memory = done.memory
-        self.lacks_memory = done.lacks_memory
+        self.is_out_of_memory = done.is_out_of_memory
         return done
 
     def cancel(self, job: ClaimedJob) -> None:

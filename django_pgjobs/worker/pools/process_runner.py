@@ -229,7 +229,7 @@ class ProcessRunner:
         if options.max_memory is not None and process.memory >= options.max_memory:
             logger.info("process replaced: pid=%s bytes=%s", process.pid, process.memory)
             return True
-        if process.lacks_memory:
+        if process.is_out_of_memory:
             logger.warning("process replaced after a MemoryError: pid=%s", process.pid)
             return True
         # A suspected poison pill failed, or the process was killed just after its handler ended.

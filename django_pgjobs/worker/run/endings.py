@@ -88,7 +88,7 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
             log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
     if isinstance(error, TypeError):
-        mismatch = definition.refusal_of(attempt.context.arguments)
+        mismatch = definition.find_argument_error(attempt.context.arguments)
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
             ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))

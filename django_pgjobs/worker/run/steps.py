@@ -137,7 +137,7 @@ class Steps:
         """Measure an attempt whose handler raised an exception, and return its report."""
         self.run_time.note(duration := perf_counter() - started)
         attempt.seconds = duration
-        attempt.lacks_memory = isinstance(error, MemoryError)
+        attempt.is_out_of_memory = isinstance(error, MemoryError)
         return AttemptEnd(definition, attempt.context, ending, error, duration)
 
     def _unknown(self, attempt: Attempt) -> Ending:
@@ -220,7 +220,7 @@ class Chunk:
             duration: How long the handler took, in seconds.
         """
         self._execution.run_time.note(duration)
-        self._attempts[0].lacks_memory = isinstance(error, MemoryError)
+        self._attempts[0].is_out_of_memory = isinstance(error, MemoryError)
         call_outcome = Completion(result) if error is None else error
         ends = []
         for attempt in self._attempts:

@@ -1,4 +1,4 @@
--- note_pending: record the number of pending jobs in each queue for the current minute.
+-- record_pending: record the number of pending jobs in each queue for the current minute.
 --
 -- queues   text[]  in ascending order, to prevent deadlocks
 -- pending  int[]   the count for each; null if it is too large to count

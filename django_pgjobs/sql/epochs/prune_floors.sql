@@ -1,4 +1,4 @@
--- forget_floors: delete floors that claims no longer read, and kept epochs that are empty.
+-- prune_floors: delete floors that claims no longer read, and kept epochs that are empty.
 --
 -- from_generation  bigint  skip older generations, to avoid scanning rows that were already deleted
 --

@@ -1,4 +1,4 @@
--- forget_worker: remove a stopping worker from the list of workers.
+-- delete_worker: remove a stopping worker from the list of workers.
 --
 -- worker_id  text
 --

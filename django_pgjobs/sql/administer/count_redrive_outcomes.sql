@@ -1,4 +1,4 @@
--- count_ends: count the outcomes of redriven jobs.
+-- count_redrive_outcomes: count the outcomes of redriven jobs.
 --
 -- ids    bigint[]
 -- since  timestamptz  the earliest time at which any of them was redriven

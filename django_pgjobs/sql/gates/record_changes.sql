@@ -1,4 +1,4 @@
--- note_changes: record that gates may have opened, for the maintenance process to check.
+-- record_changes: record that gates may have opened, for the maintenance process to check.
 --
 -- gates  text[]
 --

@@ -1,4 +1,4 @@
--- make_batch: create an empty batch.
+-- insert_batch: create an empty batch.
 --
 -- name  text  a display name; may be empty
 --

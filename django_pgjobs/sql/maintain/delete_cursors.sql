@@ -1,4 +1,4 @@
--- forget_cursors: delete the cursors of jobs whose partition is about to be dropped.
+-- delete_cursors: delete the cursors of jobs whose partition is about to be dropped.
 --
 -- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz

@@ -1,4 +1,4 @@
--- forget_breakers: delete up to `limit` per-key circuit breaker rows that are no longer needed.
+-- prune_breakers: delete up to `limit` per-key circuit breaker rows that are no longer needed.
 --
 -- kept   interval  how long a closed key is kept after its last failure
 -- limit  int       at least 1

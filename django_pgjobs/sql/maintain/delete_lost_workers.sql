@@ -1,4 +1,4 @@
--- forget_lost_workers: delete workers without a recent heartbeat.
+-- delete_lost_workers: delete workers without a recent heartbeat.
 --
 -- lost_after  interval  the time since the last heartbeat
 --

@@ -1,4 +1,4 @@
--- begin_probes: start the next round of probes of a half-open breaker, if it is due.
+-- start_probes: start the next round of probes of a half-open breaker, if it is due.
 --
 -- name  text
 --

@@ -1,4 +1,4 @@
--- forget_batches: delete up to `limit` finished batches that were created before the retention period.
+-- prune_batches: delete up to `limit` finished batches that were created before the retention period.
 --
 -- retention  interval  how long history is kept
 -- limit      int       at least 1

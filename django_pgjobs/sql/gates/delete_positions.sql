@@ -1,4 +1,4 @@
--- forget_positions: delete the positions of jobs in their groups.
+-- delete_positions: delete the positions of jobs in their groups.
 --
 -- ids  bigint[]  jobs without a group are ignored
 --

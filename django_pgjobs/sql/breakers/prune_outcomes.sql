@@ -1,4 +1,4 @@
--- forget_outcomes: delete counts of outcomes that are too old for any breaker or retry budget.
+-- prune_outcomes: delete counts of outcomes that are too old for any breaker or retry budget.
 --
 -- kept   interval  at least the longest period
 -- limit  int       at least 1

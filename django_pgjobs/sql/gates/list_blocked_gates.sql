@@ -1,4 +1,4 @@
--- list_lines: list the next gates that have blocked jobs, in order of name.
+-- list_blocked_gates: list the next gates that have blocked jobs, in order of name.
 --
 -- after  text  the last gate from the previous call; empty for the first call
 -- limit  int   at least 1

@@ -1,4 +1,4 @@
--- recall_lines: unblock jobs at the given limits, whether or not there is free capacity.
+-- unblock_stalled: unblock jobs at the given limits, whether or not there is free capacity.
 --
 -- gates       text[]    'limit NAME' or 'limit NAME/KEY', without duplicates
 -- tenant_ids  bigint[]  for each gate, the tenant to start with
