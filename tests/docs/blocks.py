@@ -14,6 +14,8 @@ _BLOCK = re.compile(
     r"(?P<code>.*?)^```$",
     re.MULTILINE | re.DOTALL,
 )
+#: A comment in a block's first line, which usually names its file.
+_COMMENT = re.compile(r"(?:#|<!--) (?P<caption>.+?)(?: -->)?\n")
 
 
 @dataclass(frozen=True)
@@ -28,7 +30,10 @@ class Block:
 def blocks_of(page: Path) -> Iterator[Block]:
     """Yield the blocks of a page, in order."""
     for found in _BLOCK.finditer(page.read_text(encoding="utf-8")):
-        yield Block(found["language"], found["caption"] or "", found["code"])
+        caption = found["caption"] or ""
+        if not caption and (comment := _COMMENT.match(found["code"])):
+            caption = comment["caption"]
+        yield Block(found["language"], caption, found["code"])
 
 
 def rows(text):

@@ -23,10 +23,8 @@ def project(tmp_path):
     url = urlsplit(os.environ["DATABASE_URL"])
     environment = {
         **{k: v for k, v in os.environ.items() if not k.startswith(("DJANGO_", "PYTEST_"))},
-        "PGHOST": url.hostname or "",
-        "PGPORT": str(url.port or 5432),
-        "PGUSER": url.username or "",
-        "PGPASSWORD": url.password or "",
+        # Other runs of this test may use the same server.
+        "DATABASE_URL": url._replace(path=f"/bookshop_{os.getpid()}").geturl(),
     }
 
     def run(*arguments):
@@ -54,8 +52,6 @@ def project(tmp_path):
 
 def write(path, code, *, is_appended=False):
     path.parent.mkdir(parents=True, exist_ok=True)
-    # Other runs of this test may use the same server.
-    code = code.replace('"bookshop"}', f'"bookshop_{os.getpid()}"}}')
     with path.open("a" if is_appended else "w", encoding="utf-8") as file:
         file.write(f"\n\n{code}")
 

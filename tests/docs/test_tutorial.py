@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import signal
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -20,6 +21,9 @@ class TutorialReader(Reader):
 
     def __init__(self, directory):
         super().__init__(directory, "bookshop")
+        # The project must get its URL from the tutorial's .env file.
+        url = urlsplit(self.environment.pop("DATABASE_URL"))
+        self.database_url = url._replace(path=f"/{self.names[1]}").geturl()
         self.worker = None
         self.ordered = 0
 
@@ -27,7 +31,9 @@ class TutorialReader(Reader):
         if block.language == "console":
             for line in block.code.splitlines():
                 self.type(line.removeprefix("$ "))
-        elif block.caption == "in the shell":
+        elif block.caption == ".env":
+            self.write(".env", re.sub(r"postgres://\S+", self.database_url, block.code))
+        elif block.caption == "In the shell":
             self.run("manage.py", "shell", "--command", block.code)
         else:
             name, _, at_the_end = block.caption.partition(", ")
@@ -81,5 +87,5 @@ def test_the_tutorial_does_what_it_says(reader):
         reader.follow(block)
 
     assert reader.ordered == 3
-    assert "The printer is having lunch." in reader.output()
+    assert "The mail server is unavailable." in reader.output()
     assert re.search(r"job failed: .* attempt=1/5 ", reader.output())
