@@ -1,4 +1,4 @@
-"""Somebody who does what a page says, in a directory and a database of his own."""
+"""A reader who follows a page, in their own directory and database."""
 
 from __future__ import annotations
 

@@ -1,9 +1,10 @@
-"""Follow the README word by word in a new environment, with the wheel that is to be published."""
+"""Follow the README's quickstart word for word in a new environment, with the built wheel."""
 
 from __future__ import annotations
 
 import re
 import shlex
+from urllib.parse import urlsplit
 
 import pytest
 
@@ -26,6 +27,9 @@ class Newcomer(Stranger):
     def __init__(self, directory, wheel, django, python):
         super().__init__(directory, "mysite", python)
         self.wheel, self.django = wheel, django
+        # The README must say itself how to reach the server.
+        for name in ("DATABASE_URL", "PGHOST", "PGPORT", "PGUSER", "PGPASSWORD"):
+            del self.environment[name]
 
     def follow(self, block):
         if block.language == "console":
@@ -42,8 +46,12 @@ class Newcomer(Stranger):
             case "python", "-m", "pip", "install", ".", *others:
                 # The wheel that pip would build of the clone.
                 self.install(self.wheel, f"django=={self.django}.*", *others)
-            case "createdb", _:
+            case "createdb", "--host", _, "--username", _, "mysite":
                 self.make_database()
+            case "export", "DATABASE_URL=postgres://myuser:mypassword@localhost:5432/mysite":
+                # With the reader's own host, user and password.
+                url = urlsplit(self.maintenance)._replace(path=f"/{self.names[1]}")
+                self.environment["DATABASE_URL"] = url.geturl()
             case "python", "manage.py", "runserver":
                 self.start_site(*arguments)
             case "python", "manage.py", "pgjobs_worker", *_:
@@ -56,6 +64,7 @@ class Newcomer(Stranger):
 
     def order(self):
         """See the bar move, and then what the job has returned."""
+        assert "<form" in self.site.get("/order/")
         page = self.site.post("/", {}).partition(str(self.port))[2]
         address = re.search(r'"(/jobs/progress/[^"]+)"', self.site.get(page))[1]
         wait_for(lambda: "items packed" in self.site.get(address), "the progress bar moves")
@@ -70,7 +79,7 @@ def test_the_readme_leads_to_a_job_a_test_and_a_progress_bar(django, wheel, tmp_
         pytest.skip(f"Django {django} needs Python {' or '.join(DJANGOS[django])}.")
     newcomer = Newcomer(tmp_path, wheel, django, python)
     text = (ROOT / "README.md").read_text(encoding="utf-8")
-    steps = re.search(r"^## In five minutes$.*?(?=^## )", text, re.M | re.S)[0]
+    steps = re.search(r"^## Quickstart$.*", text, re.M | re.S)[0]
     page = tmp_path / "steps.md"
     page.write_text(steps, encoding="utf-8")
 
