@@ -42,6 +42,8 @@ import copyreg
 from datetime import timedelta
 from typing import Any
 
+from django.core.exceptions import PermissionDenied
+
 
 class PgJobsError(Exception):
     """Base class of all django-pgjobs errors. Do not raise it directly."""
@@ -256,8 +258,8 @@ class JobNotFound(OperationError):
         self.job_id = job_id
 
 
-class PermissionRequired(OperationError):
-    """The user lacks the permission that the action requires.
+class PermissionRequired(OperationError, PermissionDenied):
+    """The user lacks the permission that the action requires. In a view, it causes a 403.
 
     Attributes:
         permission: the missing permission, such as ``django_pgjobs.cancel_job``.

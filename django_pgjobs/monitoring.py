@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
+from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
-from .observability.diagnosis import Diagnosis, diagnose
-from .observability.errors import error_groups
+from .observability import diagnosis, errors
+from .observability.diagnosis import Diagnosis
 from .observability.health_report import report_health
 from .observability.scaling import read_wanted_slots
+from .producer.enqueued import EnqueuedJob
+from .producer.jobs import Job
 from .store.monitoring.errors import ErrorGroup
 
 if TYPE_CHECKING:
@@ -33,6 +37,31 @@ def health() -> dict[str, Any]:
     is reported as a problem.
     """
     return report_health()
+
+
+def diagnose(job: int | str | EnqueuedJob, *, shows_errors: bool = True) -> Diagnosis:
+    """Explain why a job is not running, or how it finished. ``job`` is an id or a handle.
+
+    It never waits for a lock. Error messages may contain private data, and
+    ``shows_errors=False`` leaves them out.
+    """
+    job_id = job.id if isinstance(job, EnqueuedJob) else int(job)
+    return diagnosis.diagnose(job_id, shows_errors=shows_errors)
+
+
+def error_groups(
+    within: timedelta = timedelta(days=1),
+    *,
+    job: Job[..., Any] | str | None = None,
+    tenants: Collection[int] | None = None,
+    limit: int = 50,
+) -> list[ErrorGroup]:
+    """Return recent errors in groups: those with dead jobs first, then the most frequent.
+
+    Errors are in the same group if they have the same class and passed through the same functions.
+    """
+    name = job.name if isinstance(job, Job) else job
+    return errors.error_groups(within=within, job=name, tenants=tenants, limit=limit)
 
 
 def register_prometheus(registry: CollectorRegistry | None = None) -> None:

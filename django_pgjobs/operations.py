@@ -1,11 +1,12 @@
 """Everything that an operator can do in the admin, as functions.
 
-Each function takes the acting ``user`` as an optional keyword. With a user, it requires the same
-permission as the admin, reaches only that user's tenants, and raises ``PermissionRequired``
-otherwise. Without one, everything is allowed. Invalid input raises ``OperationError``.
+Each function takes the acting ``user`` as an optional keyword. That user needs the same permission
+as in the admin, or ``PermissionRequired`` is raised. If they are limited to some tenants, other
+tenants' jobs are treated as if they didn't exist. Without a user, everything is allowed. Invalid
+input raises ``OperationError``.
 
 Every change is recorded in the audit log, with its ``reason``, and joins the caller's transaction
-if one is open. ``jobs`` is one id or handle, or an iterable of them.
+if one is open. ``jobs`` is one id, handle or job model instance, or an iterable of them.
 """
 
 from __future__ import annotations
@@ -40,11 +41,12 @@ from .administration.operations.reasons import check_reason
 from .administration.priorities import Prioritization
 from .administration.rescheduling import Rescheduling
 from .administration.tenant_moves import Moved, TenantMove
+from .definitions.gates.limits import Limit
 from .exceptions import OperationError
+from .models import ActiveJob, CompletedJob, CronSchedule
 from .producer.enqueued import EnqueuedJob
 
 if TYPE_CHECKING:
-    from .models import CronSchedule
     from .producer.jobs import Job
     from .store.execute import JobId
 
@@ -94,10 +96,18 @@ __all__ = [
     "unmute_error",
 ]
 
-OneJob: TypeAlias = int | str | EnqueuedJob
+OneJob: TypeAlias = int | str | EnqueuedJob | ActiveJob | CompletedJob
 Jobs: TypeAlias = OneJob | Iterable[OneJob]
 Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
 F = TypeVar("F", bound=Filter)
+
+#: The kind of filter that each bulk action takes; None for either.
+_FILTERS: dict[str, type[Filter] | None] = {
+    "cancel": UnfinishedFilter,
+    "redrive": UnsuccessfulFilter,
+    "reschedule": UnfinishedFilter,
+    "purge": None,
+}
 
 
 def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
@@ -187,8 +197,8 @@ def start_bulk_action(
 
     ``at`` is the new time for ``"reschedule"``, and defaults to now.
     """
-    if action not in bulk.KINDS:
-        raise OperationError(f"The action must be one of {', '.join(bulk.KINDS)}, not {action!r}.")
+    if action not in _FILTERS:
+        raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
     if at is not None and not (
         action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
     ):
@@ -196,7 +206,7 @@ def start_bulk_action(
             f"at must be an aware datetime and is only for reschedule, not {at!r}."
         )
     options = {"at": at.isoformat()} if at else None
-    total = preview_bulk_action(matching, user=user).count
+    total = preview_bulk_action(_filter(matching, _FILTERS[action]), user=user).count
     return int(
         bulk.ask(user, action, matching, reason=reason, options=options, pace=pace, total=total).pk
     )
@@ -210,7 +220,10 @@ def stop_bulk_action(action_id: int, *, user: Actor = None) -> bool:
 def pause(
     queue: str, *, until: datetime | None = None, reason: str = "", user: Actor = None
 ) -> bool:
-    """Stop starting a queue's jobs; running ones continue. Return False if already paused."""
+    """Stop starting a queue's jobs; running ones continue. The queue doesn't have to exist yet.
+
+    Returns False if it was already paused. Nothing changes then, including ``until``.
+    """
     return operations.pause(user, queue, reason=reason, until=until)
 
 
@@ -225,15 +238,16 @@ def set_target(queue: str, target: timedelta | None, *, user: Actor = None) -> N
 
 
 def change_limit(
-    name: str,
+    limit: Limit | str,
     *,
     concurrency: int | EllipsisType | None = ...,
     per_period: int | EllipsisType | None = ...,
     reason: str = "",
     user: Actor = None,
 ) -> None:
-    """Override a limit's concurrency, its rate per declared period, or both.
+    """Override a limit's concurrency, its rate, or both.
 
+    ``per_period`` counts jobs per declared period, or per minute if the limit declares no rate.
     0 lets no job start, and None restores the declared number. An override survives deploys.
     """
     check_reason(reason)
@@ -241,6 +255,7 @@ def change_limit(
     numbers = {option: number for option, number in given.items() if number is not ...}
     if not numbers:
         raise OperationError("Pass concurrency, per_period or both.")
+    name = limit.name if isinstance(limit, Limit) else limit
     limits.override_limit(user, name, reason, **numbers)
 
 
@@ -321,8 +336,8 @@ def _ids(jobs: Jobs) -> list[int]:
 
 
 def _id(value: object) -> int:
-    """Read an id from a number, from its digits as a URL delivers them, or from a handle."""
-    found = value.id if isinstance(value, EnqueuedJob) else value
+    """Read an id from a number, from its digits as a URL delivers them, or from a job."""
+    found = value.id if isinstance(value, EnqueuedJob | ActiveJob | CompletedJob) else value
     if isinstance(found, str) and re.fullmatch("[0-9]{1,19}", found):
         found = int(found)
     if not (isinstance(found, int) and is_id(found)):

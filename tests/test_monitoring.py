@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from datetime import timedelta
 
 import pytest
 from django.core.management import call_command
@@ -10,7 +11,7 @@ from opentelemetry.sdk.metrics import MeterProvider
 from opentelemetry.sdk.metrics.export import InMemoryMetricReader
 from prometheus_client import CollectorRegistry
 
-from django_pgjobs import monitoring
+from django_pgjobs import get_job, monitoring
 from tests import factories
 
 
@@ -43,3 +44,21 @@ def test_metrics_are_added_to_an_opentelemetry_provider(tables):
     monitoring.register_opentelemetry(MeterProvider([reader], shutdown_on_exit=False))
 
     assert "pgjobs_queue_pending_jobs" in reader.get_metrics_data().to_json()
+
+
+@pytest.mark.parametrize("spell", [int, str, get_job])
+def test_a_job_is_diagnosed_by_its_id_or_handle(db, spell):
+    factories.PausedQueueFactory(queue_name="email")
+    job = factories.pending_job(queue_name="email")
+
+    assert any("email" in reason for reason in monitoring.diagnose(spell(job.id)).reasons)
+
+
+def test_errors_are_grouped_for_one_declared_job(db, declare):
+    @declare(name="payroll.pay")
+    def pay(): ...
+
+    for job_id, name in enumerate(("payroll.pay", "payroll.report"), 1):
+        factories.JobAttemptFactory(job_id=job_id, job_name=name)
+
+    assert [group.count for group in monitoring.error_groups(timedelta(days=1), job=pay)] == [1]

@@ -7,13 +7,14 @@ from datetime import datetime, timedelta
 
 import pytest
 from asgiref.sync import async_to_sync
-from django.contrib.auth.models import Permission, User
+from django.contrib.auth.models import AnonymousUser, Permission, User
+from django.core.exceptions import PermissionDenied
 
 from django_pgjobs import Limit, get_job, models, operations
 from django_pgjobs.administration.bulk import work_on
 from django_pgjobs.exceptions import InvalidHandler, OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
-from django_pgjobs.operations import Person, UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.operations import Pace, Person, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.testing import run_jobs
 from tests import factories
 
@@ -155,8 +156,9 @@ def test_a_user_needs_the_permission(paying, name):
         lambda one: [one],
         lambda one: {str(one)},
         lambda one: iter([get_job(one)]),
+        lambda one: ActiveJob.objects.filter(pk=one),
     ],
-    ids=["id", "string", "handle", "list", "set", "iterator"],
+    ids=["id", "string", "handle", "list", "set", "iterator", "queryset"],
 )
 def test_jobs_are_ids_or_handles_and_one_or_many(spell):
     job_id = factories.pending_job(id=4711).id
@@ -202,6 +204,7 @@ def test_a_bulk_action_reschedules_to_the_given_time():
     ("action", "at", "named"),
     [
         ("delete", None, "purge"),
+        ("redrive", None, "UnsuccessfulFilter"),
         ("cancel", datetime.fromisoformat("2030-01-01T00:00Z"), "reschedule"),
         ("reschedule", datetime.fromisoformat("2030-01-01T00:00"), "aware"),
     ],
@@ -224,7 +227,7 @@ def test_a_limit_can_be_closed_before_any_worker_has_started_and_then_restored(p
 
 def test_changing_one_number_of_a_limit_keeps_the_other(paying):
     operations.change_limit("bank", concurrency=5)
-    operations.change_limit("bank", per_period=7)
+    operations.change_limit(paying.definition.limits[0], per_period=7)
 
     limit = models.Limit.objects.get()
     assert (limit.at_a_time_override, limit.per_period_override) == (5, 7)
@@ -287,3 +290,39 @@ def test_a_job_declares_its_own_limit_under_either_name(declare, options):
 def test_two_different_values_for_concurrency_are_rejected(declare):
     with pytest.raises(InvalidHandler, match="at_a_time"):
         declare(concurrency=3, at_a_time=4)(pay)
+
+
+def bulk_cancel(pace):
+    operations.start_bulk_action("cancel", UnfinishedFilter(), pace=pace)
+
+
+@pytest.mark.parametrize(
+    ("call", "named"),
+    [
+        (lambda: bulk_cancel(5), "5"),
+        (lambda: bulk_cancel(Pace(tolerance=10)), "tolerance=10"),
+        (lambda: bulk_cancel(Pace(rate=0)), "rate=0"),
+        (lambda: bulk_cancel(Pace(trial=-1)), "trial=-1"),
+        (lambda: bulk_cancel(Pace(rate="5")), "rate='5'"),
+        (lambda: operations.set_target("email", 5), "timedelta"),
+        (lambda: operations.pause("email", until=HOUR), "until"),
+        (lambda: operations.cancel(1, user="root"), "'root'"),
+    ],
+)
+def test_a_value_of_the_wrong_type_or_range_is_rejected(call, named):
+    with pytest.raises(OperationError, match=named):
+        call()
+
+    assert not AuditEntry.objects.exists()
+
+
+def test_a_missing_permission_makes_a_view_respond_with_403():
+    with pytest.raises(PermissionDenied, match=r"anonymous.*cancel_job"):
+        operations.cancel(1, user=AnonymousUser())
+
+
+def test_celery_spellings_get_a_hint(declare, paying):
+    with pytest.raises(InvalidHandler, match="JobContext"):
+        declare(bind=True)(pay)
+    with pytest.raises(AttributeError, match="enqueue"):
+        paying.delay()

@@ -6,7 +6,7 @@ from typing import Final, Protocol, TypeAlias
 
 from django.utils.translation import gettext as _
 
-from ..exceptions import PermissionRequired
+from ..exceptions import OperationError, PermissionRequired
 from .system_actors import SystemActor
 from .tenants import tenants_of
 
@@ -67,11 +67,14 @@ def require(actor: Actor, permission: str) -> None:
         PermissionRequired: the user lacks it, or it affects all tenants and they are limited to
             some.
     """
+    if not (actor is None or hasattr(actor, "has_perm")):
+        raise OperationError(f"The acting user must be a user object, not {actor!r}.")
     if actor is None or may(actor, permission):
         return
-    text = f"{name_of(actor)} needs the permission {permission}."
+    user = f"User {name!r}" if (name := name_of(actor)) else "An anonymous user"
+    text = f"{user} lacks the permission {permission}."
     if actor.has_perm(permission):
-        text = f"{name_of(actor)} is limited to some tenants, but {permission} affects them all."
+        text = f"{user} is limited to some tenants, but {permission} affects them all."
     raise PermissionRequired(text, permission=permission)
 
 
@@ -82,5 +85,5 @@ def name_of(actor: Actor) -> str:
 
 def shown(name: str) -> str:
     """Return a stored actor name for display. Usernames are returned unchanged."""
-    # Translators: stands in for a username, as in "Paused by code".
-    return _("code") if name == _SYSTEM else name
+    # Translators: stands in for a username, as in "Paused by application code".
+    return _("application code") if name == _SYSTEM else name

@@ -35,9 +35,11 @@ def set_target(actor: Actor, queue_name: str, target: timedelta | None) -> None:
     require(actor, CHANGE_QUEUE)
     for problem in queue_problems(queue_name):
         raise OperationError(problem)
-    if target is not None and not SHORTEST <= target <= LONGEST:
+    if target is not None and not (
+        isinstance(target, timedelta) and SHORTEST <= target <= LONGEST
+    ):
         raise OperationError(
-            f"The wait time target must be between 1 millisecond and 1,000 years, not {target}."
+            f"The target must be a timedelta from 1 millisecond to 1,000 years, not {target}."
         )
     alias = get_settings().database
     with transaction.atomic(using=alias):

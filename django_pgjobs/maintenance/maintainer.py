@@ -239,7 +239,9 @@ class Maintainer:
         if leads != self._is_leader:
             self._is_leader = leads
             logger.info(
-                "maintenance %s: process=%s", "leads" if leads else "stands by", self._leader_id
+                "maintenance %s: process=%s",
+                "became leader" if leads else "is on standby",
+                self._leader_id,
             )
         if not leads:
             return _RETRY * (1 + self._random.random())

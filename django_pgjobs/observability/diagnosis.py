@@ -161,7 +161,7 @@ def _check(
     since = _("Since %(time)s.") % {"time": _local(job.scheduled_at)}
     conditions = [
         _condition(_("Job is due"), time, since),
-        _condition(_("Free of limits, groups and dependencies"), held),
+        _condition(_("Not blocked by a limit, group or dependency"), held),
         _condition(_("Queue is active"), find_pause(snapshot, job), f"{job.queue_name}."),
         _condition(
             _("Queue has a worker"),

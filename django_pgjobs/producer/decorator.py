@@ -205,10 +205,7 @@ def schedule(
 
 
 def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, Any]:
-    known = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
-    for option in options:
-        if option not in known:
-            raise InvalidHandler(f"@job has no option {option!r}. {suggest(option, known)}")
+    _check_names(options)
     of_schedule = {name: options[name] for name in options if name in SCHEDULE_OPTIONS}
     options = {name: options[name] for name in options if name not in SCHEDULE_OPTIONS}
     if (concurrency := options.pop("concurrency", None)) is not None:
@@ -224,6 +221,18 @@ def _declare(function: Callable[..., Any], options: dict[str, Any]) -> Job[Any, 
     if of_schedule:
         declare_schedule(definition, **of_schedule)
     return ContextJob(definition) if definition.takes_context else Job(definition)
+
+
+def _check_names(options: Iterable[str]) -> None:
+    known = (*_OPTIONS, "concurrency", *sorted(SCHEDULE_OPTIONS))
+    for option in options:
+        if option == "bind":
+            raise InvalidHandler(
+                "@job has no option 'bind'. Take a JobContext as first parameter."
+            )
+        if option not in known:
+            hint = suggest(option, [name for name in known if name != "at_a_time"])
+            raise InvalidHandler(f"@job has no option {option!r}. {hint}")
 
 
 def _default_name(function: Callable[..., Any]) -> str:

@@ -111,6 +111,13 @@ class Job(JobRequest[P], Generic[P, R]):
     def __repr__(self) -> str:
         return f"<Job {self.name}>"
 
+    # Hidden from type checkers, which would accept any attribute.
+    if not TYPE_CHECKING:
+
+        def __getattr__(self, name):
+            hint = " Use enqueue()." if name in {"delay", "apply_async"} else ""
+            raise AttributeError(f"'Job' object has no attribute {name!r}.{hint}")
+
 
 class ContextJob(Job[P, R]):
     """A declared job whose function takes a JobContext first. Enqueues omit it."""

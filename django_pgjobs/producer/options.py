@@ -173,7 +173,7 @@ def aware(value: datetime) -> datetime:
         return value.astimezone(UTC)
     if settings.USE_TZ:
         warnings.warn(
-            f"A job was enqueued with the naive datetime {value!r} while time zone support is "
+            f"django-pgjobs received the naive datetime {value!r} while time zone support is "
             "active. It is interpreted in the default time zone.",
             RuntimeWarning,
             # Points at the caller of enqueue().

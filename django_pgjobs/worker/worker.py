@@ -294,7 +294,7 @@ class Worker:
             self._capacity.loads[pool].run_time.note_at_least(MAX_PREFETCH_WAIT)
         if attempts:
             logger.info("requeuing prefetched jobs stuck behind slow ones: jobs=%s", len(attempts))
-        # Suspects wait for the process pool, which claims from their queue do not check. Without
+        # Suspects wait for the process pool, but claims don't check that pool for room. Without
         # a delay, this worker would reclaim them at once for as long as that pool is busy.
         self._finisher.submit_all(
             [(one, released(one, delay=one.is_suspect * _SUSPECT_DELAY)) for one in attempts]

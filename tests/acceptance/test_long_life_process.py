@@ -65,7 +65,7 @@ def test_memory_does_not_grow_with_the_jobs(processes):
 
 def test_an_idle_worker_logs_nothing(processes):
     worker = processes.worker("--maintain", durations={"POLL_INTERVAL": 0.02})
-    wait_until(lambda: "maintenance leads" in worker.output(), "maintenance leads")
+    wait_until(lambda: "maintenance became leader" in worker.output(), "maintenance became leader")
     query = "SELECT heartbeat_at > started_at + interval '4 s' FROM job_workers"
 
     # As many polls and service runs as would happen in many hours.
@@ -75,7 +75,7 @@ def test_an_idle_worker_logs_nothing(processes):
     assert {line.split(":")[0] for line in lines} <= {
         "worker started",
         "maintenance started",
-        "maintenance leads",
+        "maintenance became leader",
         "partitioner",
     }
     assert len(lines) < 10

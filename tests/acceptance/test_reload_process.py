@@ -135,7 +135,10 @@ def test_a_running_job_is_finished_by_the_old_code_and_the_next_is_run_by_the_ne
     assert version_of(processes, old) == 1
     assert version_of(processes, new) == 2
     assert [event.pid for event in processes.events("start")] == [worker.pid, worker.pid]
-    wait_until(lambda: worker.output().count("maintenance leads") == 2, "maintenance leads again")
+    wait_until(
+        lambda: worker.output().count("maintenance became leader") == 2,
+        "maintenance became leader again",
+    )
     assert worker.output().count("maintenance stopped") == 1
     worker.send(signal.SIGTERM)
     assert worker.wait() == 0

@@ -200,7 +200,7 @@ def _restrict(page: LinkedAdmin, request: HttpRequest, wanted: JobFilter) -> Job
         return ChosenJobs(visible_ids(page.admin_site, request, wanted.ids))
     if is_narrowed(page.get_queryset(request), request):
         raise OperationError(
-            _("It could match jobs that are hidden from you. Select jobs in the list instead.")
+            _("This filter could match jobs that are hidden from you. Select jobs instead.")
         )
     return wanted
 

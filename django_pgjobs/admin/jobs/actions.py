@@ -200,7 +200,12 @@ ACTIONS: Final = (
         statuses=_UNFINISHED,
         run=_cancel,
         form=ReasonForm,
-        paragraphs=(gettext_lazy("If you give a reason, it is also saved with the job."),),
+        paragraphs=(
+            gettext_lazy(
+                "A waiting job is cancelled at once, and a running one is asked to stop."
+            ),
+            gettext_lazy("If you give a reason, it is also saved with the job."),
+        ),
         is_dangerous=True,
     ),
     JobAction(

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Final
 
+from ...exceptions import OperationError
 from ...store.administer import Ends
 from ..operations.selection import BATCH
 
@@ -32,6 +33,21 @@ class Pace:
 
 
 ALL_AT_ONCE: Final = Pace()
+
+
+def check_pace(pace: object) -> None:
+    """Raise OperationError unless this is a Pace that the table's constraint accepts."""
+    match pace:
+        case Pace(rate=None | int() | float(), trial=int(), tolerance=None | int() | float()) if (
+            (pace.rate is None or pace.rate > 0)
+            and 0 <= pace.trial < 2**31
+            and 0 <= (pace.tolerance or 0) <= 1
+        ):
+            return
+    raise OperationError(
+        "pace must be a Pace with a rate above 0, a trial of 0 or more jobs and a tolerance from "
+        f"0 to 1, not {pace!r}."
+    )
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,8 +34,8 @@ class Preview:
         count: the number of jobs found.
         is_complete: False if counting stopped early, so there may be more.
         tenants: the number of distinct tenants that they belong to.
-        exceptions: the number of unfinished jobs that are running, or of finished jobs whose
-            idempotency key an unfinished job holds.
+        exceptions: special cases, not errors. Among unfinished jobs, how many are running; among
+            finished ones, how many can't be redriven because an unfinished job holds their key.
         samples: the ids of the newest jobs found.
     """
 

@@ -22,7 +22,7 @@ from ..operations.reasons import check_reason
 from ..operations.selection import connection
 from ..tenants import tenants_of
 from .kinds import KINDS
-from .pace import ALL_AT_ONCE, Pace
+from .pace import ALL_AT_ONCE, Pace, check_pace
 
 _FILTERS: Final = {
     "chosen": ChosenJobs,
@@ -61,6 +61,7 @@ def ask(
     kind = KINDS[act]
     require(actor, kind.permission)
     check_reason(reason)
+    check_pace(pace)
     if len(shards_in_reach()) > 1:
         raise OperationError(
             "Bulk actions run on one shard. Call this inside on_shard() or ask_each()."

@@ -83,7 +83,7 @@ def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
 
 
 def _check_until(until: datetime | None) -> None:
-    if until is not None and not timezone.is_aware(until):
+    if until is not None and not (isinstance(until, datetime) and timezone.is_aware(until)):
         raise OperationError(f"until must be an aware datetime, not {until!r}.")
     if until is not None and until <= datetime.now(UTC):
         raise OperationError(f"The pause must end in the future, but {until} is in the past.")

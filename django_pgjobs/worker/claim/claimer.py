@@ -103,7 +103,7 @@ class Claimer(ServiceThread):
         return any(self._context.capacity.room(queue) > 0 for queue in self._context.order.names)
 
     def _claim(self, *, has_room: bool) -> list[ClaimedJob]:
-        """Claim if there is room. Free slots of capped tenants are passed on even if not."""
+        """Claim if there is room. Even without room, hand over capped tenants' free slots."""
         try:
             self._caps.before_claim()
             jobs = self._fetcher.fetch() if has_room else []
@@ -131,7 +131,7 @@ class Claimer(ServiceThread):
     def _after_error(self) -> None:
         self._caps.handover.close()
         self._context.turns.end(self._shard, wants_more=False)
-        # The idle mark may be gone: a server crash empties the table of workers.
+        # A server crash empties the workers table, and with it the flag that requests a NOTIFY.
         self._sleeper.note_unsure()
         self._chores.orphans.note_error()
 

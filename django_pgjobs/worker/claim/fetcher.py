@@ -19,7 +19,7 @@ from .tenant_walk import TenantWalker
 #: Seconds that handlers get to start after an idle worker's claim.
 _HEAD_START: Final = 0.001
 
-#: The same after a claim that filled a cap. Shorter, because another slot may free up meanwhile.
+#: The head start after a claim brings a tenant to its cap. Shorter: a slot may free up meanwhile.
 _HEAD_START_AT_CAP: Final = 0.0003
 
 

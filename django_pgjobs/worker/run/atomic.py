@@ -2,8 +2,8 @@
 
 The handler's changes and the job's success commit together or not at all, so effects in that
 database happen exactly once. A worker that dies before the commit leaves no trace; one that dies
-after it leaves a completed job. If the reply to the commit is lost, the finisher finds the
-recorded success with resolve_attempts (worker/finish/finisher.py).
+after it leaves a completed job. If the reply to the commit is lost, the worker finds the
+recorded success with ``cancel_unrecorded`` (worker/finish/heartbeat.py).
 """
 
 from __future__ import annotations
