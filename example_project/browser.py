@@ -1,4 +1,4 @@
-"""HTTP client of the demo: fetches pages and sends forms, as a browser does."""
+"""The demo's HTTP client: fetches pages and submits forms like a browser."""
 
 from __future__ import annotations
 
@@ -8,10 +8,10 @@ from urllib.request import HTTPCookieProcessor, Request, build_opener
 
 
 class Browser:
-    """Keeps cookies and sends the CSRF token. One per thread.
+    """Stores cookies and sends the CSRF token. Use one instance per thread.
 
     Args:
-        site: address of the shop.
+        site: the shop's base URL.
     """
 
     def __init__(self, site: str) -> None:
@@ -26,10 +26,10 @@ class Browser:
             return text
 
     def post(self, path: str, fields: dict[str, str]) -> str:
-        """Send a form, and return the address of the page that came back.
+        """Submit a form and return the final URL after redirects.
 
         Raises:
-            HTTPError: the form was refused.
+            HTTPError: the form was rejected.
         """
         if "csrftoken" not in self._values():
             self.get("/")
@@ -39,10 +39,10 @@ class Browser:
             return str(response.url)
 
     def upload(self, path: str, name: str, text: str) -> str:
-        """Send a form with one file, and return the address of the page that came back.
+        """Submit a form with one file and return the final URL after redirects.
 
         Raises:
-            HTTPError: the form was refused.
+            HTTPError: the form was rejected.
         """
         if "csrftoken" not in self._values():
             self.get("/")

@@ -1,4 +1,4 @@
-"""Databases of the shop: on the server of ``DATABASE_URL``, or on a private one."""
+"""The shop's databases, on the server at ``DATABASE_URL`` or on a temporary server."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tools.postgres import PostgresServer
 
 @contextmanager
 def server() -> Iterator[str]:
-    """Yield the address of a database: that of ``DATABASE_URL``, or of a private server."""
+    """Yield ``DATABASE_URL`` if it is set, or else the URL of a temporary server."""
     given = os.environ.get("DATABASE_URL")
     if given:
         yield given
@@ -27,9 +27,9 @@ def server() -> Iterator[str]:
 
 @contextmanager
 def scratch_database(url: str) -> Iterator[str]:
-    """Make a database on the server of ``url``, yield its address, and drop it at the end."""
+    """Create a database on the server at ``url``, yield its URL, and drop it afterward."""
     name = f"shop_{os.getpid()}_{secrets.token_hex(4)}"
-    # A database that every server has; the one in the address may be missing.
+    # Every server has the "postgres" database. The one in the URL might not exist.
     maintenance = urlsplit(url)._replace(path="/postgres").geturl()
     _execute(maintenance, sql.SQL("CREATE DATABASE {}").format(sql.Identifier(name)))
     try:

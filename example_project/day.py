@@ -1,6 +1,6 @@
-"""A day of the shop, for the admin to show: orders that come in, and jobs in every state.
+"""Simulated traffic for ``make serve``: a stream of orders, and jobs in every state.
 
-Imported after ``django.setup()``.
+Import this module after ``django.setup()``.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from django_pgjobs.operations import pause, set_target
 
 from .mail import FULL
 from .shop.carriers import SERVED
-from .shop.catalogue import load, read_lines
+from .shop.catalog import load, read_lines
 from .shop.checkout import check_out
 from .shop.imports import COLUMNS, start_import
 from .shop.jobs import ask_for_review, daily_report, export_orders, track_parcel
@@ -27,28 +27,28 @@ from .shop.models import Merchant, Order, Product
 DATA: Final = Path(__file__).parent / "data"
 ORDERS: Final = DATA / "orders.csv"
 
-#: Customers who are asked for a review as soon as the queue is resumed.
+#: How many review requests wait in the paused queue.
 _REVIEWS: Final = 20
 
-#: An import has the catalogue so many times, to be a batch of several jobs.
+#: The import repeats the catalog this many times, so that its batch has several jobs.
 _REPEATED: Final = 50
 
-#: One in so many customers has a full mailbox.
+#: One in this many customers has a full mailbox.
 _FULL_MAILBOXES: Final = 8
 
 
 class Day:
-    """Places an order with each step, and keeps an export under way."""
+    """Places one order per step and keeps an export running."""
 
     def __init__(self) -> None:
         load(ORDERS)
         self._baskets = itertools.cycle(_read_baskets(ORDERS))
         self._number = itertools.count(1)
 
-    def begin(self) -> None:
-        """Enqueue jobs that wait for something, and pause the queue of some."""
+    def start(self) -> None:
+        """Enqueue jobs that wait for different reasons, and pause one queue."""
         with connection.cursor() as cursor:
-            # Charts show an hour, which the shop has not been open for.
+            # The charts cover an hour, but the shop has only just opened.
             cursor.execute((DATA / "last_hour.sql").read_text())
         set_target("reviews", timedelta(seconds=5))
         pause("reviews", reason="The new template is not ready yet.")
@@ -61,14 +61,14 @@ class Day:
         ask_for_review.using(tenant=tenant, delay=timedelta(days=7)).enqueue(order_id=order.pk)
         track_parcel.using(tenant=tenant).enqueue(order_id=order.pk)
         unwanted = ask_for_review.using(tenant=tenant, delay=timedelta(days=1))
-        unwanted.enqueue(order_id=order.pk).cancel(reason="The customer asked for it.")
+        unwanted.enqueue(order_id=order.pk).cancel(reason="The customer opted out.")
 
     def step(self) -> None:
-        """Place the next order. If no export is under way, start one."""
+        """Place the next order, and start an export if none is running."""
         order = self._place_order()
         if not ActiveJob.objects.of_job(export_orders.name).exists():
             export = export_orders.using(tenant=order.merchant_id)
-            # Blocked until the export has ended.
+            # The report is blocked until the export completes.
             daily_report.using(after=export.enqueue(merchant_id=order.merchant_id)).enqueue()
 
     def _import_products(self, merchant: Merchant) -> None:
@@ -91,7 +91,7 @@ class Day:
 
 
 def _read_baskets(path: Path) -> list[list[dict[str, str]]]:
-    """Return the lines of each order of a CSV, those that no carrier delivers first."""
+    """Return the lines of each order in a CSV file, with undeliverable orders first."""
     grouped = itertools.groupby(read_lines(path), key=lambda line: line["order"])
     baskets = [list(lines) for _, lines in grouped]
     Random(1).shuffle(baskets)

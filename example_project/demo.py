@@ -1,9 +1,9 @@
-"""The demo: run the shop from beginning to end, print what happened, and check it.
+"""The demo: run the shop end to end, print what happened, and check the results.
 
     python -m example_project.demo
 
-Exits with 0 only if every statement under "Checks" holds. Everything it starts it stops again,
-and the database that it makes it drops.
+Exits with status 0 only if all checks pass. The demo stops every process that it started and
+drops the database that it created.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Results of the demo: read the database and the mailboxes, and check them."""
+"""Collect the demo's results from the database and the mail server, and check them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from django_pgjobs.states import JobStatus, Outcome
 
 from .mail import MailCatcher
 from .shop.carriers import SERVED
-from .shop.catalogue import read_lines
+from .shop.catalog import read_lines
 from .shop.jobs import (
     ask_for_review,
     book_shipment,
@@ -33,14 +33,14 @@ _REFUSED = "SMTPRecipientsRefused"
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """A statement about the demo, and the problem if it does not hold."""
+    """Something that should be true after the demo. ``problem`` is empty if it is."""
 
     statement: str
     problem: str
 
     @property
-    def holds(self) -> bool:
-        """True when there is no problem."""
+    def passed(self) -> bool:
+        """Whether the check found no problem."""
         return not self.problem
 
 
@@ -62,9 +62,9 @@ def collect(catcher: MailCatcher, orders: Path, *, answered: int = 0, page: str 
 
     Args:
         catcher: the mail server.
-        orders: the CSV of the orders.
+        orders: the CSV file of orders.
         answered: how many orders the website confirmed.
-        page: its list of orders.
+        page: the HTML of the website's order list.
     """
     receipts = Counter(str(m["X-Order"]) for m in catcher.messages if m["X-Order"])
     wanted = len({line["order"] for line in read_lines(orders)})
@@ -94,16 +94,16 @@ def collect(catcher: MailCatcher, orders: Path, *, answered: int = 0, page: str 
 def _merchants(receipts: Counter[str]) -> Iterator[tuple[object, ...]]:
     for merchant in Merchant.objects.annotate(placed=Count("orders")).order_by("-placed"):
         lines = OrderLine.objects.filter(order__merchant=merchant)
-        turnover = lines.aggregate(
-            turnover=Sum(F("quantity") * F("unit_price"), output_field=DecimalField())
-        )["turnover"]
+        revenue = lines.aggregate(
+            revenue=Sum(F("quantity") * F("unit_price"), output_field=DecimalField())
+        )["revenue"]
         delivered = sum(receipts[str(order.pk)] for order in merchant.orders.all())
         yield (
             merchant.name,
             merchant.pk,
             merchant.placed,
             lines.count(),
-            f"{turnover or Decimal(0):,.2f} €",
+            f"{revenue or Decimal(0):,.2f} €",
             delivered,
         )
 
@@ -111,11 +111,11 @@ def _merchants(receipts: Counter[str]) -> Iterator[tuple[object, ...]]:
 def _mail(catcher: MailCatcher, receipts: Counter[str]) -> Iterator[tuple[object, ...]]:
     reviews = sum("review-" in str(m["Message-ID"]) for m in catcher.messages)
     yield "receipts delivered", receipts.total()
-    yield "questions how it was", reviews
+    yield "review requests", reviews
     summaries = sum("import-" in str(m["Message-ID"]) for m in catcher.messages)
-    yield "summaries of imports", summaries
+    yield "import summaries", summaries
     yield "reports", len(catcher.messages) - receipts.total() - reviews - summaries
-    yield "deliveries refused with 451", len(catcher.refused)
+    yield "deliveries rejected (SMTP 451)", len(catcher.refused)
 
 
 def _jobs() -> Iterator[tuple[object, ...]]:
@@ -154,12 +154,12 @@ def _schedules() -> Iterator[tuple[object, ...]]:
 def _check_orders(wanted: int, answered: int) -> Check:
     found = Order.objects.count()
     problem = f"{answered} were confirmed and {found} exist." * (not wanted == answered == found)
-    return Check(f"All {wanted} orders of the CSV were placed over HTTP", problem)
+    return Check(f"All {wanted} orders in the CSV file were placed over HTTP", problem)
 
 
 def _check_page(page: str) -> Check:
     problem = "" if 'class="state ' in page else "It shows none."
-    return Check("The page of orders shows the states of their jobs", problem)
+    return Check("The order list shows the status of each order's jobs", problem)
 
 
 def _check_receipts(receipts: Counter[str]) -> Check:
@@ -167,7 +167,7 @@ def _check_receipts(receipts: Counter[str]) -> Check:
     missing = [pk for pk in orders if receipts[pk] == 0]
     repeated = [pk for pk, count in receipts.items() if count > 1]
     problem = f"Missing: {_some(missing)}. " * bool(missing)
-    problem += f"Repeated: {_some(repeated)}." * bool(repeated)
+    problem += f"Duplicated: {_some(repeated)}." * bool(repeated)
     return Check(f"Exactly one receipt was delivered for each of {len(orders)} orders", problem)
 
 
@@ -179,10 +179,10 @@ def _check_retries(catcher: MailCatcher) -> Check:
     delivered = mailing.filter(id__in=failed.values("job_id"), attempt__gt=1).count()
     counts = (len(catcher.refused), failed.count(), delivered)
     problem = (
-        "" if len(set(counts)) == 1 and counts[0] else "Refused, failed, retried: %d, %d, %d."
+        "" if len(set(counts)) == 1 and counts[0] else "Rejected, failed, retried: %d, %d, %d."
     )
     return Check(
-        f"Each of {len(catcher.refused)} refused deliveries failed an attempt and was tried again",
+        f"All {len(catcher.refused)} emails that the mail server rejected were sent on a retry",
         problem and problem % counts,
     )
 
@@ -193,8 +193,8 @@ def _check_dead() -> Check:
     dead = CompletedJob.objects.filter(status=JobStatus.DEAD)
     found = set(dead.of_job(book_shipment.name).values_list("id", flat=True))
     right = expected == found and len(found) == dead.count() and found
-    problem = "" if right else f"Dead are {_some(dead.values_list('id', flat=True))}."
-    return Check("Dead are exactly the shipments to where no carrier goes", problem)
+    problem = "" if right else f"Dead jobs: {_some(dead.values_list('id', flat=True))}."
+    return Check("The only dead jobs are the shipments to countries without a carrier", problem)
 
 
 def _check_import(catcher: MailCatcher) -> Check:
@@ -204,8 +204,8 @@ def _check_import(catcher: MailCatcher) -> Check:
     mails = [m for m in catcher.messages if "import-" in str(m["Message-ID"])]
     right = products and errors and [len(str(m.get_content()).split("\n")) for m in mails]
     return Check(
-        f"The import of {products + errors:,} lines ended with one mail, of {errors} errors",
-        f"Mails: {len(mails)}, of {right} lines." * (right != [errors + 1]),
+        f"The import of {products + errors:,} lines sent one email listing {errors} errors",
+        f"Emails: {len(mails)}. Lines per email: {right}." * (right != [errors + 1]),
     )
 
 
@@ -219,18 +219,17 @@ def _check_lost() -> Check:
         and job.attempt == 2
         and job.locked_by != lost[0].worker_id
     ]
-    problem = f"Attempts lost: {len(lost)}. Exports made again: {len(again)}."
+    problem = f"Lost attempts: {len(lost)}. Retried exports: {len(again)}."
     right = len(again) == exports.count() == Export.objects.count() == 1
-    return Check(
-        "The export of the killed worker was made again by another", problem * (not right)
-    )
+    return Check("Another worker completed the killed worker's export", problem * (not right))
 
 
 def _check_delays() -> Check:
     jobs = CompletedJob.objects.of_job(ask_for_review.name)
     early = [j.id for j in jobs if j.started_at - j.created_at < settings.SHOP_REVIEW_DELAY]
     problem = f"Early: {_some(early)}." if early else "" if jobs else "None ran."
-    return Check(f"No question came before its delay of {settings.SHOP_REVIEW_DELAY}", problem)
+    delay = settings.SHOP_REVIEW_DELAY.total_seconds()
+    return Check(f"Every review request waited for its {delay:.0f}-second delay", problem)
 
 
 def _check_counts() -> Check:
@@ -239,7 +238,7 @@ def _check_counts() -> Check:
     wrong = [sku for sku, total in totals if sold[sku] != total]
     has_run = CompletedJob.objects.of_job(count_sold.name).exists()
     problem = f"Wrong: {_some(wrong)}." if wrong else "" if has_run else "None ran."
-    return Check("The async handler counted what was sold of each product", problem)
+    return Check("The async job counted each product's sales correctly", problem)
 
 
 def _check_schedule(catcher: MailCatcher) -> Check:
@@ -248,12 +247,12 @@ def _check_schedule(catcher: MailCatcher) -> Check:
     runs = CompletedJob.objects.of_job(daily_report.name).count()
     right = runs == len(reports) >= 1 and fired.exists()
     problem = f"Jobs: {runs}. Reports: {len(reports)}."
-    return Check("The schedule fired, and its report came", problem * (not right))
+    return Check("The cron schedule ran and its report was delivered", problem * (not right))
 
 
 def _check_unfinished() -> Check:
     ids = ActiveJob.objects.values_list("id", flat=True)
-    return Check("No job is left unfinished", f"Left: {_some(ids)}." * bool(ids))
+    return Check("All jobs have finished", f"Unfinished: {_some(ids)}." * bool(ids))
 
 
 def _reason(job: CompletedJob) -> str:

@@ -1,4 +1,4 @@
-"""Mail catcher: an SMTP server on loopback that keeps every message."""
+"""A local SMTP server for the demo."""
 
 from __future__ import annotations
 
@@ -13,21 +13,21 @@ from aiosmtpd.controller import Controller
 
 from tools.machine import LOOPBACK, free_port
 
-#: Each address of this domain is refused the first time, as a greylisting server does.
+#: Simulates greylisting: the first message to each address in this domain is rejected.
 GREYLISTED: Final = "greylisted.example"
 
-#: The mailboxes of this domain are full.
+#: Every mailbox in this domain is full.
 FULL: Final = "full.example"
 
 
 @dataclass
 class MailCatcher:
-    """An SMTP server on loopback that keeps every message.
+    """An SMTP server on the loopback interface that stores every message.
 
     Attributes:
-        port: on which it listens.
-        messages: what was delivered, in order.
-        refused: addresses that were refused, once each.
+        port: the port it listens on.
+        messages: the delivered messages, in order.
+        refused: the greylisted addresses, each of which was rejected once.
     """
 
     port: int
@@ -37,7 +37,7 @@ class MailCatcher:
     async def handle_RCPT(
         self, server: Any, session: Any, envelope: Any, address: str, options: list[str]
     ) -> str:
-        """Accept a recipient, or refuse it for now."""
+        """Accept a recipient, or reject it with a temporary error."""
         if address.endswith(f"@{GREYLISTED}") and address not in self.refused:
             self.refused.append(address)
             return "451 4.7.1 Greylisted, try again later"
@@ -47,7 +47,7 @@ class MailCatcher:
         return "250 2.1.5 OK"
 
     async def handle_DATA(self, server: Any, session: Any, envelope: Any) -> str:
-        """Keep a message."""
+        """Store a message."""
         self.messages.append(message_from_bytes(envelope.content, policy=policy.default))
         return "250 2.0.0 OK"
 

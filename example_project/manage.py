@@ -11,10 +11,10 @@ from django.core.management import execute_from_command_line
 
 
 def main() -> None:
-    """Run a command of Django."""
+    """Run a management command."""
     os.environ.setdefault("DJANGO_SETTINGS_MODULE", "example_project.settings")
     if not __package__:
-        # Run as a script: what Python put on the path is this directory, not the checkout.
+        # Run as a script: Python put this directory on the path instead of the repository root.
         sys.path[0] = str(Path(__file__).resolve().parent.parent)
     execute_from_command_line(sys.argv)
 

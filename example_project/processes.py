@@ -1,4 +1,4 @@
-"""Child processes of the shop: start and stop commands of ``manage.py``."""
+"""Start and stop the shop's ``manage.py`` commands as child processes."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ MANAGE: Final = Path(__file__).parent / "manage.py"
 
 @contextmanager
 def command(*arguments: str, log: Path | None = None) -> Iterator[subprocess.Popen[bytes]]:
-    """Run a command of ``manage.py`` in a process; at the end stop it and wait for it.
+    """Run a management command in a child process. On exit, stop it and wait for it.
 
     Args:
-        arguments: of ``manage.py``.
-        log: file for its output; None for the terminal.
+        arguments: the arguments to ``manage.py``.
+        log: a file for its output. Defaults to the terminal.
     """
     output = log.open("ab") if log else None
     process = subprocess.Popen(
@@ -48,7 +48,7 @@ def command(*arguments: str, log: Path | None = None) -> Iterator[subprocess.Pop
 
 
 def stop(process: subprocess.Popen[bytes]) -> int:
-    """Ask a process to stop, make it stop if it does not, and return its status."""
+    """Stop a process gracefully, kill it if that times out, and return its exit status."""
     if process.poll() is None:
         process.terminate()
     try:
@@ -60,11 +60,11 @@ def stop(process: subprocess.Popen[bytes]) -> int:
 
 @contextmanager
 def website(log: Path | None = None, *, port: int | None = None) -> Iterator[str]:
-    """Run the shop's web server in a process, and yield its address once it answers.
+    """Run the shop's web server in a child process, and yield its URL once it responds.
 
     Args:
-        log: file for its output; None for the terminal.
-        port: to listen on if it is free; otherwise, or when None, another one is chosen.
+        log: a file for its output. Defaults to the terminal.
+        port: the preferred port. If it is in use or None, any free port is used.
 
     Raises:
         ChildProcessError: it did not start.
@@ -72,38 +72,38 @@ def website(log: Path | None = None, *, port: int | None = None) -> Iterator[str
     port = port if port and is_free(port) else free_port()
     url = f"http://{LOOPBACK}:{port}"
     with command("runserver", "--noreload", f"{LOOPBACK}:{port}", log=log) as process:
-        wait_until(lambda: _answers(url, process), "the web server answers", seconds=30)
+        wait_until(lambda: _responds(url, process), "the web server to respond", seconds=30)
         yield url
 
 
-def _answers(url: str, process: subprocess.Popen[bytes]) -> bool:
+def _responds(url: str, process: subprocess.Popen[bytes]) -> bool:
     if process.poll() is not None:
-        raise ChildProcessError(f"The web server ended with status {process.returncode}.")
+        raise ChildProcessError(f"The web server exited with status {process.returncode}.")
     try:
-        with urlopen(url, timeout=5) as response:  # noqa: S310 - its own address
+        with urlopen(url, timeout=5) as response:  # noqa: S310 - our own server
             return bool(response.status == 200)
     except URLError:
         return False
 
 
 def wait_until(condition: Callable[[], bool], what: str, *, seconds: float) -> None:
-    """Wait until a condition holds.
+    """Wait until a condition is true.
 
     Raises:
-        TimeoutError: it does not hold in time.
+        TimeoutError: it is still false after ``seconds``.
     """
     end = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > end:
-            raise TimeoutError(f"Waited {seconds:.0f} seconds in vain until {what}.")
+            raise TimeoutError(f"Timed out after {seconds:.0f} seconds waiting for {what}.")
         time.sleep(0.1)
 
 
 def stop_on_terminate() -> None:
-    """Make signals end this process as Ctrl-C does, so that it stops what it started.
+    """Treat SIGTERM like Ctrl-C, so that this process stops its children before it exits.
 
-    Once in half a second: timeout(1) sends its signal to this process and then to its group, and
-    the second one must not disturb the stopping.
+    A second signal within half a second is ignored: timeout(1) signals this process and then its
+    process group, and the second signal must not interrupt the cleanup.
     """
     last = -inf
 
@@ -118,18 +118,18 @@ def stop_on_terminate() -> None:
         if lost.exc_type is not KeyboardInterrupt:
             sys.__unraisablehook__(lost)
             return
-        # It was raised in a finalizer, whose exceptions Python ignores; as it would one from here.
+        # Python ignores exceptions raised in a finalizer or in this hook, so signal again later.
         last = -inf
         Timer(0.1, os.kill, (os.getpid(), signal.SIGINT)).start()
 
     sys.unraisablehook = interrupt_again
     signal.signal(signal.SIGTERM, interrupt)
-    # A shell that starts a command in the background has it ignore SIGINT.
+    # A command that a shell starts in the background ignores SIGINT by default.
     signal.signal(signal.SIGINT, interrupt)
 
 
 def use(database_url: str, smtp_port: int) -> None:
-    """Point this process, and those it starts, at a database and a mail server."""
+    """Point this process and its children at a database and a mail server."""
     os.environ["DJANGO_SETTINGS_MODULE"] = "example_project.settings"
     os.environ["DATABASE_URL"] = database_url
     os.environ["EMAIL_PORT"] = str(smtp_port)

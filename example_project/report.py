@@ -1,4 +1,4 @@
-"""Print findings as tables."""
+"""Print the demo's results as tables."""
 
 from __future__ import annotations
 
@@ -9,24 +9,23 @@ from .findings import Findings
 
 
 def show(findings: Findings, *, elapsed: float) -> bool:
-    """Print everything; return whether all checks hold."""
-    head = ("merchant", "tenant", "orders", "lines", "turnover", "receipts")
+    """Print the results and return whether all checks passed."""
+    head = ("merchant", "tenant", "orders", "lines", "revenue", "receipts")
     _table("Orders", head, findings.merchants)
-    _table("Mail", ("what", "count"), findings.mail)
+    _table("Email", ("type", "count"), findings.mail)
     _table("Jobs", ("job", "completed", "dead", "cancelled", "unfinished"), findings.jobs)
-    _table(
-        "Attempts that did not succeed", ("job", "outcome", "error", "count"), findings.attempts
-    )
+    _table("Unsuccessful attempts", ("job", "outcome", "error", "count"), findings.attempts)
     _table("Dead jobs", ("id", "job", "attempts", "reason"), findings.dead)
-    _table("Schedules", ("name", "cron", "last fired for", "jobs"), findings.schedules)
+    _table("Schedules", ("name", "cron", "last run", "jobs"), findings.schedules)
     print("\nChecks")
     for check in findings.checks:
         print(
-            f"  {'ok  ' if check.holds else 'FAIL'}  {check.statement}. {check.problem}".rstrip()
+            f"  {'ok  ' if check.passed else 'FAIL'}  {check.statement}. {check.problem}".rstrip()
         )
-    failed = [check for check in findings.checks if not check.holds]
-    verdict = f"{len(failed)} of {len(findings.checks)} checks failed" if failed else "All is well"
-    print(f"\n{verdict}, after {elapsed:.0f} seconds.", flush=True)
+    failed = [check for check in findings.checks if not check.passed]
+    total = len(findings.checks)
+    verdict = f"{len(failed)} of {total} checks failed" if failed else f"All {total} checks passed"
+    print(f"\n{verdict}. The demo took {elapsed:.0f} seconds.", flush=True)
     return not failed
 
 
@@ -48,5 +47,5 @@ def _table(title: str, head: Sequence[str], rows: Sequence[Sequence[object]]) ->
 
 
 def _width(text: str) -> int:
-    """Return how many columns of a terminal a text takes."""
+    """Return the width of a string in terminal columns."""
     return sum(2 if east_asian_width(character) in "WF" else 1 for character in text)

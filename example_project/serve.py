@@ -1,8 +1,8 @@
-"""Run the shop until Ctrl-C: website, admin, a worker with maintenance, customers who order.
+"""Run the shop until Ctrl-C: website, admin, a worker with maintenance, and simulated customers.
 
     python -m example_project.serve
 
-At the end everything is stopped. Without ``DATABASE_URL`` the data is deleted too.
+On exit, all processes are stopped. Unless ``DATABASE_URL`` is set, the data is deleted too.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ from .processes import command, stop_on_terminate, use, website
 if TYPE_CHECKING:
     from .day import Day
 
-#: Port of the website, if it is free.
+#: The website's port, if it is free.
 PORT: Final = 8000
 
 
 def main() -> int:
     """Run until interrupted."""
     stop_on_terminate()
-    # Long enough to be watched.
+    # Make exports slow enough to watch.
     os.environ.setdefault("SHOP_EXPORT_SECONDS", "60")
-    # Its circuit breaker opens, and its parcels wait.
-    os.environ.setdefault("SHOP_SILENT_CARRIERS", "NO")
+    # Norway's carrier is down, so its circuit breaker opens and blocks those shipments.
+    os.environ.setdefault("SHOP_OFFLINE_CARRIERS", "NO")
     os.environ.setdefault("RELEASE", "1.4.2")
     try:
         with server() as url, mail_catcher() as catcher:
@@ -63,13 +63,13 @@ def _serve(catcher: MailCatcher) -> None:
         worker = started.enter_context(
             command("pgjobs_worker", "--maintain", log=logs / "worker.log")
         )
-        day.begin()
+        day.start()
         site = started.enter_context(website(logs / "website.log", port=PORT))
         print(f"\n  The shop    {site}/")
         print(f"  The admin   {site}/admin/   user admin, password {password}")
-        print(f"  Its logs    {logs}/   also the mail to customers")
+        print(f"  Its logs    {logs}/   including the email sent to customers")
         print("  Stop        Ctrl-C\n", flush=True)
-        _live(day, catcher, worker, logs)
+        _simulate(day, catcher, worker, logs)
 
 
 def _make_superuser() -> str:
@@ -83,8 +83,8 @@ def _make_superuser() -> str:
     return password
 
 
-def _live(day: Day, catcher: MailCatcher, worker: Popen[bytes], logs: Path) -> None:
-    """Let customers order, and log the mail that they get."""
+def _simulate(day: Day, catcher: MailCatcher, worker: Popen[bytes], logs: Path) -> None:
+    """Place orders, and log the email that customers receive."""
     logged = 0
     while worker.poll() is None:
         day.step()
@@ -93,8 +93,8 @@ def _live(day: Day, catcher: MailCatcher, worker: Popen[bytes], logs: Path) -> N
             for message in catcher.messages[logged:]:
                 print(f"to {message['To']}: {message['Subject']}", file=file)
                 logged += 1
-    last_words = (logs / "worker.log").read_text(encoding="utf-8", errors="replace")[-2000:]
-    raise ChildProcessError(f"{last_words}\nThe worker ended with status {worker.returncode}.")
+    log_tail = (logs / "worker.log").read_text(encoding="utf-8", errors="replace")[-2000:]
+    raise ChildProcessError(f"{log_tail}\nThe worker exited with status {worker.returncode}.")
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-"""Settings of the example shop; addresses of servers come from environment variables.
+"""Settings for the example shop. Server addresses come from environment variables.
 
 ``DATABASE_URL`` is required; ``make demo`` and ``make serve`` start a server when it is missing.
 """
@@ -17,7 +17,7 @@ DEBUG = env.bool("DEBUG", default=True)
 ALLOWED_HOSTS = ["127.0.0.1", "localhost", "testserver"]
 
 DATABASES = {"default": env.db_url("DATABASE_URL")}
-# What a program forgets must not hold back vacuum for ever.
+# A runaway query or a transaction left open must not block vacuum forever.
 DATABASES["default"]["OPTIONS"] = {
     "options": "-c statement_timeout=5min -c idle_in_transaction_session_timeout=10min"
 }
@@ -36,7 +36,7 @@ INSTALLED_APPS = [
 
 MIDDLEWARE = [
     "django.contrib.sessions.middleware.SessionMiddleware",
-    # The admin speaks German to whose browser asks for it.
+    # Shows the admin in German if the browser asks for it.
     "django.middleware.locale.LocaleMiddleware",
     "django.middleware.common.CommonMiddleware",
     "django.middleware.csrf.CsrfViewMiddleware",
@@ -82,14 +82,14 @@ DEFAULT_FROM_EMAIL = "shop@shop.example"
 
 TASKS = {"default": {"BACKEND": "django_pgjobs.backend.PgJobsBackend", "QUEUES": ["email"]}}
 
-# Times are short so that something can be seen of a lost worker within seconds. For a shop in
-# production the defaults are right.
+# The intervals are short so that you can watch a crashed worker's jobs recover within seconds.
+# In production, use the defaults.
 PGJOBS = {
     "RELEASE": env.str("RELEASE", default=""),
     "META_PROCESSORS": ["example_project.shop.middleware.request_meta"],
     "TENANT_NAMES": "example_project.shop.models.merchant_names",
     "KEEP_LANGUAGE": True,
-    # "parent" where OpenTelemetry is set up, for instance by opentelemetry-instrument.
+    # Set this to "parent" if OpenTelemetry is configured, for example by opentelemetry-instrument.
     "TRACING": env.str("SHOP_TRACING", default=None),
     "LEASE_DURATION": timedelta(seconds=6),
     "HEARTBEAT_INTERVAL": timedelta(seconds=2),
@@ -99,11 +99,11 @@ PGJOBS = {
     "SHUTDOWN_TIMEOUT": timedelta(seconds=10),
 }
 
-# When customers are asked for a review: a week later, in a real shop.
+# How long after an order the customer is asked for a review. A real shop would wait a week.
 SHOP_REVIEW_DELAY = timedelta(seconds=3)
-# How long an export takes: as long as a large one would.
+# How long an export takes, to simulate a large one.
 SHOP_EXPORT_DURATION = timedelta(seconds=env.int("SHOP_EXPORT_SECONDS", default=3))
-# Countries whose post does not answer.
-SHOP_SILENT_CARRIERS = env.list("SHOP_SILENT_CARRIERS", default=[])
-# Whether the website runs jobs itself, so that no worker has to be started.
+# Countries whose carrier does not respond, to simulate an outage.
+SHOP_OFFLINE_CARRIERS = env.list("SHOP_OFFLINE_CARRIERS", default=[])
+# Whether to run jobs in the web process, so that you don't need a separate worker.
 SHOP_EMBEDDED_WORKER = env.bool("SHOP_EMBEDDED_WORKER", default=False)

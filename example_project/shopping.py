@@ -9,17 +9,17 @@ from pathlib import Path
 from typing import Final
 
 from .browser import Browser
-from .shop.catalogue import read_lines
+from .shop.catalog import read_lines
 
-#: Customers who order at a time.
+#: How many customers order concurrently.
 CUSTOMERS: Final = 4
 
 
 def place_orders(site: str, path: Path) -> list[str]:
-    """Place the orders of a CSV, several at a time; return the address of each one's page.
+    """Place the orders in a CSV file concurrently, and return the URL of each order's page.
 
     Raises:
-        HTTPError: an order was refused.
+        HTTPError: an order was rejected.
     """
     here = threading.local()
 

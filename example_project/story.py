@@ -1,4 +1,4 @@
-"""Script of the demo: its steps, in order. Imported after ``django.setup()``."""
+"""The steps of the demo, in order. Import this module after ``django.setup()``."""
 
 from __future__ import annotations
 
@@ -21,54 +21,54 @@ from .findings import Findings, collect
 from .mail import MailCatcher
 from .processes import command, wait_until, website
 from .report import show
-from .shop.catalogue import load
+from .shop.catalog import load
 from .shop.jobs import daily_report, export_orders
 from .shop.models import Merchant
 from .shopping import place_orders
 
 ORDERS: Final = Path(__file__).parent / "data" / "orders.csv"
 
-#: The merchant that asks for an export.
+#: The merchant that requests an export.
 EXPORTING: Final = "kaesewerk"
 
-#: The merchant that imports its products, of which some have no price.
+#: The merchant that imports products, some of them without a price.
 IMPORTING: Final = "papierladen"
 LINES: Final = 5_000
 WITHOUT_PRICE: Final = 5
 
 #: How long the jobs may take after the last order.
-PATIENCE_SECONDS: Final = 60
+TIMEOUT_SECONDS: Final = 60
 
 
 def play(catcher: MailCatcher, logs: Path) -> bool:
-    """Run the demo; return whether all checks hold.
+    """Run the demo and return whether all checks passed.
 
     Args:
         catcher: the mail server.
-        logs: a directory for the output of the processes, shown when something is wrong.
+        logs: a directory for the processes' output, which is printed if something fails.
     """
-    began = time.monotonic()
-    _print_step("Make the tables, the merchants and their products")
+    started = time.monotonic()
+    _print_step("Create the tables, merchants and products")
     call_command("migrate", verbosity=0)
     load(ORDERS)
     try:
         findings = _run(catcher, logs)
     except OSError as error:
-        # A time-out, a process that ended, or a page that was refused.
+        # A timeout, a process that exited, or an HTTP error.
         print(f"\n{error}")
         _show_logs(logs)
         findings = collect(catcher, ORDERS)
     finally:
         connection.close()
-    is_right = show(findings, elapsed=time.monotonic() - began)
-    if not is_right:
+    passed = show(findings, elapsed=time.monotonic() - started)
+    if not passed:
         _show_logs(logs)
-    return is_right
+    return passed
 
 
 def _run(catcher: MailCatcher, logs: Path) -> Findings:
     with ExitStack() as started:
-        _print_step("Start maintenance, two workers and the web server")
+        _print_step("Start the maintenance process, two workers and the web server")
         started.enter_context(command("pgjobs_maintain", log=logs / "maintenance"))
         worker = ("pgjobs_worker", "--queues", "default,email", "--concurrency", "8")
         started.enter_context(command(*worker, log=logs / "worker"))
@@ -76,7 +76,7 @@ def _run(catcher: MailCatcher, logs: Path) -> Findings:
         first = started.enter_context(command(*exporter, log=logs / "exporter"))
         site = started.enter_context(website(logs / "website"))
 
-        _print_step("Ask for an export, and kill the worker that makes it")
+        _print_step("Request an export, and kill the worker while it is running the job")
         _export(site)
         _kill(first)
         started.enter_context(command(*exporter, log=logs / "exporter"))
@@ -90,8 +90,8 @@ def _run(catcher: MailCatcher, logs: Path) -> Findings:
         placed = place_orders(site, ORDERS)
         _make_report_due()
 
-        _print_step("Wait until no job is left")
-        wait_until(_is_done, "all jobs are finished", seconds=PATIENCE_SECONDS)
+        _print_step("Wait for all jobs to finish")
+        wait_until(_is_done, "all jobs to finish", seconds=TIMEOUT_SECONDS)
         return collect(catcher, ORDERS, answered=len(placed), page=Browser(site).get("/"))
 
 
@@ -99,7 +99,7 @@ def _export(site: str) -> None:
     merchant = Merchant.objects.get(slug=EXPORTING)
     Browser(site).post(f"/merchants/{merchant.slug}/export/", {})
     running = ActiveJob.objects.running().of_job(export_orders.name)
-    wait_until(running.exists, "the export runs", seconds=30)
+    wait_until(running.exists, "the export to start", seconds=30)
 
 
 def _import(site: str) -> None:
@@ -117,7 +117,7 @@ def _kill(worker: Popen[bytes]) -> None:
 
 
 def _make_report_due() -> None:
-    """Pretend that nothing has fired the schedule for three days. It catches up with one slot."""
+    """Pretend that the schedule has not run for three days. It catches up with a single run."""
     then = timezone.now() - timedelta(days=3)
     schedule = CronSchedule.objects.filter(job_name=daily_report.name)
     schedule.update(active_since=then, next_run_at=None)
@@ -135,5 +135,5 @@ def _print_step(what: str) -> None:
 def _show_logs(logs: Path) -> None:
     for log in sorted(logs.iterdir()):
         lines = log.read_text(errors="replace").splitlines()[-20:]
-        print(f"\nThe end of the output of {log.name}:")
+        print(f"\nLast lines of the {log.name} log:")
         print("\n".join(f"    {line}" for line in lines))

@@ -1,4 +1,4 @@
-"""Addresses of the example shop."""
+"""The example project's root URLconf."""
 
 from __future__ import annotations
 

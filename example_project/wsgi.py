@@ -1,4 +1,4 @@
-"""WSGI application of the shop. With ``SHOP_EMBEDDED_WORKER=on`` it runs its jobs itself."""
+"""The shop's WSGI application. With ``SHOP_EMBEDDED_WORKER=on``, it also runs the jobs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
--- An invented last hour for the charts: what each queue has done in each minute.
+-- Fake per-minute statistics for each queue, so that the charts show a full hour.
 INSERT INTO queue_minutes (minute, queue_name, completed, failed, started, pending)
 SELECT date_trunc('minute', now()) - minutes.ago * interval '1 minute',
     queues.name,

@@ -1,4 +1,4 @@
-# Image of the example shop: website, worker and maintenance are commands of the same one.
+# The example shop's image, used for the website, the workers and the maintenance process.
 #
 #     docker build --file example_project/deploy/Dockerfile --tag shop .
 
@@ -13,8 +13,8 @@ WORKDIR /srv/shop
 COPY --from=build /wheels /wheels
 RUN pip install --no-cache-dir /wheels/*.whl "psycopg[binary]~=3.3" "django-environ~=0.12" "aiosmtpd~=1.4" "django-tasks~=0.12"
 COPY example_project example_project
-# Lines of the log appear at once, and the root file system may be read-only.
+# Log lines are written immediately, and the root file system can be read-only.
 ENV PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1
 USER 10001
-# With brackets: a shell in between would not pass on signals.
+# Use the exec form (with brackets): a shell would not forward signals.
 CMD ["python", "example_project/manage.py", "pgjobs_worker", "--alive-file", "/tmp/alive"]

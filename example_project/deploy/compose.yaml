@@ -23,7 +23,7 @@ services:
     volumes:
       - database:/var/lib/postgresql
     healthcheck:
-      # By TCP: the server that sets up a new volume answers on its socket, and then stops.
+      # Check over TCP: the temporary server that initializes a new volume also responds on the socket.
       test: ["CMD", "pg_isready", "--host", "127.0.0.1", "--username", "shop"]
       interval: 2s
       retries: 30
@@ -44,7 +44,7 @@ services:
   worker:
     <<: *shop
     restart: always
-    # PGJOBS["SHUTDOWN_TIMEOUT"] and 15 seconds.
+    # PGJOBS["SHUTDOWN_TIMEOUT"] plus 15 seconds.
     stop_grace_period: 25s
 
   maintenance:
@@ -52,7 +52,7 @@ services:
     command: ["python", "example_project/manage.py", "pgjobs_maintain"]
     restart: always
 
-  # Prints the mails of the shop.
+  # Prints the email that the shop sends.
   mail:
     <<: *shop
     command: ["python", "-m", "aiosmtpd", "--nosetuid", "--listen", "0.0.0.0:2525"]

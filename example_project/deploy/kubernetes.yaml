@@ -1,4 +1,4 @@
-# Worker and maintenance of the example shop. The secret "shop" has DATABASE_URL and SECRET_KEY.
+# Workers and maintenance for the example shop. The secret "shop" holds DATABASE_URL and SECRET_KEY.
 #
 #     kubectl apply --filename example_project/deploy/kubernetes.yaml
 
@@ -16,7 +16,7 @@ spec:
       labels:
         app: shop-worker
     spec:
-      # PGJOBS["SHUTDOWN_TIMEOUT"] and 15 seconds.
+      # PGJOBS["SHUTDOWN_TIMEOUT"] plus 15 seconds.
       terminationGracePeriodSeconds: 25
       securityContext:
         runAsNonRoot: true
@@ -33,7 +33,7 @@ spec:
           env:
             - name: DEBUG
               value: "false"
-          # A look at the time of a file. What asks the database would restart all workers when it is away.
+          # Checks a file's age. A probe that queried the database would restart all workers during an outage.
           livenessProbe:
             exec:
               command: ["sh", "-c", "test -n \"$(find /tmp/alive -mmin -1)\""]
@@ -57,7 +57,7 @@ spec:
         - name: tmp
           emptyDir: {}
 ---
-# While nodes are drained, one worker is missing at a time.
+# When nodes are drained, evict only one worker at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -68,7 +68,7 @@ spec:
     matchLabels:
       app: shop-worker
 ---
-# One leads, the other takes over within 15 seconds.
+# One replica is the leader. If it crashes, the other takes over within 17 seconds.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,1 +1,1 @@
-"""Orders of several merchants, and the jobs that follow an order."""
+"""A shop with several merchants, and the background jobs that each order triggers."""

@@ -1,4 +1,4 @@
-"""The shop in the admin."""
+"""Admin pages for the shop's models."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Configuration of the shop."""
+"""The shop's app configuration."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The carriers of parcels: the post of each country."""
+"""A fake shipping API, with one carrier per country."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from django.conf import settings
 
 logger = logging.getLogger(__name__)
 
-#: Countries whose post the shop has a contract with.
+#: The countries that the shop ships to.
 SERVED: Final = frozenset(
     {"AT", "CH", "DE", "DK", "ES", "FI", "FR", "IT", "JP", "MX", "NO", "PL", "SE"}
 )
@@ -20,20 +20,20 @@ class NotDeliverable(Exception):
 
 
 def book(country: str, city: str, *, key: int) -> str:
-    """Book a parcel, and return its number.
+    """Book a shipment and return its tracking number.
 
     Args:
-        country: of the customer.
-        city: of the customer.
-        key: of the request. A second one with the same key returns the first booking.
+        country: the customer's country code.
+        city: the customer's city.
+        key: an idempotency key. A second request with the same key returns the first booking.
 
     Raises:
-        NotDeliverable: nobody brings parcels there.
-        ConnectionError: the carrier does not answer.
+        NotDeliverable: no carrier delivers there.
+        ConnectionError: the carrier does not respond.
     """
     if country not in SERVED:
         raise NotDeliverable(f"No carrier delivers to {city}, {country}.")
-    if country in settings.SHOP_SILENT_CARRIERS:
-        logger.warning("request %s to the post of %s: no answer", key, country)
-        raise ConnectionError(f"The post of {country} does not answer.")
+    if country in settings.SHOP_OFFLINE_CARRIERS:
+        logger.warning("request %s to the carrier for %s got no response", key, country)
+        raise ConnectionError(f"The carrier for {country} is not responding.")
     return f"PKG-{key:06}"

@@ -14,12 +14,12 @@ from .models import Customer, Merchant, Order, OrderLine, Product
 def check_out(
     merchant: Merchant, address: Mapping[str, str], basket: Mapping[Product, int]
 ) -> Order:
-    """Place an order. Order and jobs exist together, or not at all.
+    """Place an order. The order and its jobs are committed together or not at all.
 
     Args:
-        merchant: of all products in the basket.
-        address: name, email, city and country of the customer.
-        basket: how many of which products; at least one.
+        merchant: the merchant that sells all products in the basket.
+        address: the customer's name, email, city and country.
+        basket: the quantity of each product. Must not be empty.
     """
     with transaction.atomic():
         customer, _ = Customer.objects.get_or_create(
@@ -41,7 +41,7 @@ def _enqueue_jobs(order: Order, basket: Mapping[Product, int]) -> None:
     receipt = send_receipt.using(tenant=tenant, tags=["order"]).enqueue(order_id=order.pk)
     shipment = book_shipment.using(tenant=tenant).enqueue(order_id=order.pk, country=order.country)
     count_sold.using(tenant=tenant).enqueue(product_ids=[product.pk for product in basket])
-    # However often a customer orders in a week, he is asked once.
+    # The idempotency key means one review request per customer, however often they order.
     ask_for_review.using(
         tenant=tenant,
         delay=settings.SHOP_REVIEW_DELAY,

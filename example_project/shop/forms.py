@@ -1,4 +1,4 @@
-"""The forms of an order and of an import."""
+"""Forms for placing an order and importing products."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ class ImportForm(forms.Form):
         except UnicodeDecodeError:
             raise forms.ValidationError("Save the file as UTF-8.") from None
         if not set(COLUMNS) <= set(text.partition("\n")[0].strip().split(",")):
-            raise forms.ValidationError(f"Its first line must be: {','.join(COLUMNS)}")
+            raise forms.ValidationError(f"The first line must be: {','.join(COLUMNS)}")
         return text
 
 
 class OrderForm(forms.Form):
-    """A customer, and how many he wants of each product of a merchant."""
+    """The customer's details, and a quantity for each of the merchant's products."""
 
     name = forms.CharField(max_length=100)
     email = forms.EmailField()
@@ -54,6 +54,6 @@ class OrderForm(forms.Form):
 
     @property
     def basket(self) -> dict[Product, int]:
-        """What was chosen. Only of a valid form."""
+        """The quantity of each selected product. The form must be valid."""
         chosen = {p: self.cleaned_data.get(sku) for sku, p in self.products.items()}
         return {product: quantity for product, quantity in chosen.items() if quantity}

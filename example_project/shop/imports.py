@@ -1,4 +1,4 @@
-"""Import the products of a merchant: a job for each part of the file, and one mail at the end."""
+"""Import a merchant's products as a batch: one job per part of the file, then one email."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from django_pgjobs import enqueue_batch
 from .jobs import import_products, mail_summary
 from .models import Import, Merchant
 
-#: Columns of the CSV.
+#: The required CSV columns.
 COLUMNS: Final = ("sku", "name", "price")
 
-#: Lines of one job: they are written by one statement.
+#: Lines per job. Each job saves its lines with one query.
 PART: Final = 100
 
 
 def start_import(merchant: Merchant, text: str) -> Import:
-    """Enqueue the import of a CSV. It exists with all its jobs, or not at all."""
+    """Start importing a CSV file. The import and its jobs are committed together."""
     lines = [{name: line[name] for name in COLUMNS} for line in csv.DictReader(text.splitlines())]
     parts = [lines[start : start + PART] for start in range(0, len(lines), PART)]
     job = import_products.using(tenant=merchant.pk)

@@ -1,4 +1,4 @@
-"""The jobs of the shop. All are idempotent: a second run does no harm."""
+"""The shop's jobs. All are idempotent: running one twice does no harm."""
 
 from __future__ import annotations
 
@@ -15,6 +15,7 @@ from django.core.exceptions import ValidationError
 from django.core.mail import EmailMessage
 from django.db.models import OuterRef, Subquery, Sum
 from django.db.models.functions import Coalesce
+from django.template.defaultfilters import pluralize
 from django.template.loader import render_to_string
 from django.utils import timezone
 
@@ -26,13 +27,13 @@ from .models import Export, Import, Merchant, Order, OrderLine, Product
 
 logger = logging.getLogger(__name__)
 
-#: When the post of one country does not answer, parcels to the others go on.
-POST: Final = Breaker("post", by="country", minimum=5, cooldown=timedelta(seconds=10))
+#: One circuit breaker per country, so one carrier's outage doesn't delay the other shipments.
+CARRIER: Final = Breaker("carrier", by="country", minimum=5, cooldown=timedelta(seconds=10))
 
 
 @job(queue="email", max_attempts=5, timeout=timedelta(seconds=30))
 def send_receipt(context: JobContext, *, order_id: int) -> None:
-    """Mail a receipt. When the mail server refuses, the job fails and is retried."""
+    """Email a receipt. If the mail server rejects it, the job fails and is retried."""
     order = Order.objects.select_related("customer", "merchant").get(pk=order_id)
     body = render_to_string("shop/receipt.txt", {"order": order})
     EmailMessage(
@@ -40,15 +41,15 @@ def send_receipt(context: JobContext, *, order_id: int) -> None:
         body=body,
         to=[order.customer.email],
         reply_to=[order.merchant.email],
-        # Two messages with one Message-ID are one message, so that a mail server or a mailbox
-        # can drop the copy of a receipt that was sent twice.
+        # With a fixed Message-ID, a mail server or mail client can drop the duplicate if the job
+        # runs twice.
         headers={"Message-ID": f"<receipt-{order.pk}@shop.example>", "X-Order": str(order.pk)},
     ).send()
 
 
-@job(breaker=POST, discard_on=NotDeliverable)
+@job(breaker=CARRIER, discard_on=NotDeliverable)
 def book_shipment(context: JobContext, *, order_id: int, country: str) -> str:
-    """Book a carrier. For an address that no carrier serves, the job ends dead."""
+    """Book a shipment. If no carrier serves the address, the job is marked dead, not retried."""
     order = Order.objects.get(pk=order_id)
     order.shipment = book(country, order.city, key=context.id)
     order.save(update_fields=["shipment"])
@@ -57,14 +58,14 @@ def book_shipment(context: JobContext, *, order_id: int, country: str) -> str:
 
 @dataclass
 class CountSold:
-    """What a count is enqueued with."""
+    """The arguments of ``count_sold``."""
 
     product_ids: list[int]
 
 
 @job(chunk=100, schema=CountSold)
 async def count_sold(jobs: list[ChunkedJob]) -> None:
-    """Recount the sales of products, for many orders at once. A second run changes nothing."""
+    """Recount product sales for many orders at once. Running it twice changes nothing."""
     products = {pk for job in jobs for pk in job.arguments["product_ids"]}
     lines = OrderLine.objects.filter(product=OuterRef("pk")).values("product")
     sold = Subquery(lines.annotate(sold=Sum("quantity")).values("sold"))
@@ -73,11 +74,11 @@ async def count_sold(jobs: list[ChunkedJob]) -> None:
 
 @job(queue="email", max_attempts=5)
 def ask_for_review(*, order_id: int) -> None:
-    """Mail a customer to ask for a review."""
+    """Email a customer to ask for a review."""
     order = Order.objects.select_related("customer", "merchant").get(pk=order_id)
     EmailMessage(
         subject=f"How did you like {order.merchant.name}?",
-        body=f"Dear {order.customer.name},\n\nwhat do you think of your order {order.pk}?\n",
+        body=f"Dear {order.customer.name},\n\nWhat did you think of your order {order.pk}?\n",
         to=[order.customer.email],
         headers={"Message-ID": f"<review-{order.pk}@shop.example>"},
     ).send()
@@ -86,7 +87,7 @@ def ask_for_review(*, order_id: int) -> None:
 @with_delay
 @job
 def track_parcel(*, order_id: int) -> None:
-    """Ask the carrier where a parcel is, every quarter of an hour until it has arrived."""
+    """Poll the carrier every 15 minutes until the parcel has arrived."""
     order = Order.objects.get(pk=order_id)
     if timezone.now() < order.placed_at + timedelta(days=2):
         raise Snooze(timedelta(minutes=15))
@@ -94,12 +95,12 @@ def track_parcel(*, order_id: int) -> None:
 
 @job(cron="0 6 * * *", timezone="Europe/Berlin")
 def daily_report() -> dict[str, int]:
-    """Mail the numbers of the day, every morning."""
+    """Email the day's order counts every morning."""
     midnight = timezone.now().replace(hour=0, minute=0, second=0, microsecond=0)
     orders = Order.objects.filter(placed_at__gte=midnight)
     counts = {m.name: orders.filter(merchant=m).count() for m in Merchant.objects.all()}
     EmailMessage(
-        subject=f"Orders of {midnight:%d %B %Y}",
+        subject=f"Orders for {midnight:%d %B %Y}",
         body="\n".join(f"{count:5} {name}" for name, count in counts.items()),
         to=["reports@shop.example"],
     ).send()
@@ -108,17 +109,17 @@ def daily_report() -> dict[str, int]:
 
 @job(keep_logs="all")
 def import_products(*, merchant_id: int, lines: list[dict[str, str]]) -> list[str]:
-    """Write some lines of an import; log and return what is wrong with the others."""
+    """Save the valid lines in one part of an import. Log and return the errors in the others."""
     products, errors = {}, []
     for line in lines:
         product = Product(merchant_id=merchant_id, **line)
         try:
-            # Checking the merchant would be a query for each line.
+            # Validating the merchant would cost one query per line.
             product.clean_fields(exclude=["merchant"])
             products[product.sku] = product
         except ValidationError as error:
             errors.append(f"{product.sku}: {' '.join(error.messages)}")
-            logger.warning("left out: %s", line)
+            logger.warning("skipped invalid line: %s", line)
     Product.objects.bulk_create(
         products.values(),
         update_conflicts=True,
@@ -130,7 +131,7 @@ def import_products(*, merchant_id: int, lines: list[dict[str, str]]) -> list[st
 
 @job(queue="email", max_attempts=5)
 def mail_summary(context: JobContext, *, import_id: int) -> None:
-    """Mail how an import has ended, when all of its parts have."""
+    """Email a summary of an import after all of its jobs have finished."""
     done = Import.objects.select_related("merchant").get(pk=import_id)
     errors = [
         error
@@ -138,7 +139,7 @@ def mail_summary(context: JobContext, *, import_id: int) -> None:
         for error in ([part.error] if part.result is None else part.result)
     ]
     EmailMessage(
-        subject=f"{done} has ended with {len(errors)} errors",
+        subject=f"{done} finished with {len(errors)} error{pluralize(errors)}",
         body="\n".join(errors),
         to=[done.merchant.email],
         headers={"Message-ID": f"<import-{done.pk}@shop.example>"},
@@ -147,26 +148,26 @@ def mail_summary(context: JobContext, *, import_id: int) -> None:
 
 @job(queue="exports")
 def export_orders(context: JobContext, *, merchant_id: int) -> int:
-    """Write all orders of a merchant as CSV, and return how many lines there are."""
+    """Export a merchant's orders as CSV, and return the number of lines."""
     lines = OrderLine.objects.filter(order__merchant_id=merchant_id).order_by("pk")
     content = io.StringIO()
     writer = csv.writer(content)
     for line in lines.select_related("order", "product"):
         writer.writerow([line.order_id, line.product.sku, line.quantity, line.unit_price])
-    _take_time(context)
+    _simulate_slow_export(context)
     Export.objects.update_or_create(
         job_id=context.id, defaults={"merchant_id": merchant_id, "content": content.getvalue()}
     )
     return len(lines)
 
 
-def _take_time(context: JobContext) -> None:
-    began, length = monotonic(), settings.SHOP_EXPORT_DURATION.total_seconds()
-    while (passed := monotonic() - began) < length:
+def _simulate_slow_export(context: JobContext) -> None:
+    started, length = monotonic(), settings.SHOP_EXPORT_DURATION.total_seconds()
+    while (passed := monotonic() - started) < length:
         context.progress(int(100 * passed / length), 100, "written")
         if context.is_cancelled:
-            raise Cancel("The export was called off.")
+            raise Cancel("The export was cancelled.")
         if context.is_stopping:
-            # Another worker begins anew.
+            # This worker is shutting down. Another worker will restart the export.
             raise Snooze(timedelta(0))
         sleep(0.1)

@@ -1,4 +1,4 @@
-"""Request context for jobs: the admin shows with each job who has caused it."""
+"""Attach request details to jobs, so that the admin shows who enqueued each one."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _request: ContextVar[HttpRequest | None] = ContextVar("request", default=None)
 
 
 def remember_request(get_response: View) -> View:
-    """Return a middleware that keeps the request where ``request_meta`` finds it."""
+    """Return a middleware that stores the current request for ``request_meta``."""
 
     def middleware(request: HttpRequest) -> HttpResponse:
         token = _request.set(request)
@@ -26,7 +26,7 @@ def remember_request(get_response: View) -> View:
 
 
 def request_meta() -> dict[str, object]:
-    """Return the user and the id that a proxy has given the request, where there are such."""
+    """Return the user ID and the proxy's request ID, omitting either if it is missing."""
     request = _request.get()
     if request is None:
         return {}

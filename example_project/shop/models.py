@@ -1,4 +1,4 @@
-"""Models of merchants, products, customers, orders, imports and exports."""
+"""Models for merchants, products, customers, orders, imports and exports."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from django.urls import reverse
 
 
 class Merchant(models.Model):
-    """A merchant is a tenant: its key is the ``tenant`` of its jobs."""
+    """Each merchant is a tenant: its primary key is the ``tenant`` of its jobs."""
 
     slug = models.SlugField(unique=True)
     name = models.CharField(max_length=100)
@@ -26,7 +26,7 @@ class Merchant(models.Model):
 
 
 class Product(models.Model):
-    """A product of a merchant."""
+    """A product that a merchant sells."""
 
     merchant = models.ForeignKey(Merchant, models.CASCADE, related_name="products")
     sku = models.CharField(max_length=20, unique=True)
@@ -55,7 +55,7 @@ class Customer(models.Model):
 
 
 class Order(models.Model):
-    """An order of a customer at a merchant."""
+    """An order that a customer placed with a merchant."""
 
     merchant = models.ForeignKey(Merchant, models.PROTECT, related_name="orders")
     customer = models.ForeignKey(Customer, models.PROTECT, related_name="orders")
@@ -63,7 +63,7 @@ class Order(models.Model):
     country = models.CharField(max_length=2)
     placed_at = models.DateTimeField(auto_now_add=True)
     shipment = models.CharField(max_length=40, blank=True)
-    # Jobs move from one table to another when they finish, so these are no foreign keys.
+    # These are not foreign keys, because a job moves to another table when it finishes.
     receipt_job = models.BigIntegerField(null=True, editable=False)
     shipment_job = models.BigIntegerField(null=True, editable=False)
 
@@ -78,12 +78,12 @@ class Order(models.Model):
 
     @property
     def total(self) -> Decimal:
-        """What the customer pays."""
+        """The total price of the order."""
         return sum((line.total for line in self.lines.all()), Decimal("0.00"))
 
 
 class OrderLine(models.Model):
-    """A quantity of one product, with its price at that time."""
+    """A quantity of one product, with its price at the time of the order."""
 
     order = models.ForeignKey(Order, models.CASCADE, related_name="lines")
     product = models.ForeignKey(Product, models.PROTECT, related_name="lines")
@@ -95,25 +95,25 @@ class OrderLine(models.Model):
 
     @property
     def total(self) -> Decimal:
-        """The price of all of them."""
+        """The total price of the line."""
         return self.quantity * self.unit_price
 
 
 class Import(models.Model):
-    """Products of a merchant that are read from a CSV, by a batch of jobs."""
+    """A product import from a CSV file, run as a batch of jobs."""
 
     merchant = models.ForeignKey(Merchant, models.CASCADE, related_name="imports")
     batch_id = models.BigIntegerField(default=0, editable=False)
 
     def __str__(self) -> str:
-        return f"Import {self.pk} of {self.merchant}"
+        return f"Import {self.pk} for {self.merchant}"
 
     def get_absolute_url(self) -> str:
         return reverse("import", args=[self.pk])
 
 
 class Export(models.Model):
-    """A merchant's orders as CSV, made by a job."""
+    """A merchant's orders as CSV, created by a job."""
 
     # An export that runs twice replaces its own result.
     job_id = models.BigIntegerField(primary_key=True)
@@ -125,9 +125,9 @@ class Export(models.Model):
         ordering = ("-pk",)
 
     def __str__(self) -> str:
-        return f"Export of {self.merchant}"
+        return f"Export for {self.merchant}"
 
 
 def merchant_names(ids: list[int]) -> dict[int, str]:
-    """Return the names of some tenants, for the admin of jobs."""
+    """Return the tenant names to show in the job admin."""
     return dict(Merchant.objects.filter(pk__in=ids).values_list("pk", "name"))

@@ -1,4 +1,4 @@
-"""Tasks of Django's own framework. They run in the same workers as the jobs."""
+"""Tasks that use Django's Tasks framework. They run in the same workers as the jobs."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ else:
 
 @task(queue_name="email")
 def mail_export(job_id: int) -> None:
-    """Mail an export to its merchant."""
+    """Email an export to its merchant."""
     export = Export.objects.select_related("merchant").get(pk=job_id)
     message = EmailMessage(
         subject=str(export),

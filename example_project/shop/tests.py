@@ -1,4 +1,4 @@
-"""What an order leads to, without a worker: ``python example_project/manage.py test``"""
+"""Test the shop's jobs without a worker: ``python example_project/manage.py test``"""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ from .models import Export, Merchant, Order, Product
 
 
 class ShopTestCase(TestCase):
-    """A merchant with one product, and somebody who orders it."""
+    """Sets up a merchant with one product, and has a helper that orders it."""
 
     @classmethod
     def setUpTestData(cls) -> None:
@@ -60,7 +60,7 @@ class ShopTestCase(TestCase):
 class OrderTests(ShopTestCase):
     """Jobs are enqueued with the order."""
 
-    def test_an_order_enqueues_what_follows_from_it(self):
+    def test_an_order_enqueues_its_jobs(self):
         order = self.order()
 
         self.assertEqual(enqueued(send_receipt), [{"order_id": order.pk}])
@@ -75,7 +75,7 @@ class OrderTests(ShopTestCase):
 
 
 class JobTests(ShopTestCase):
-    """Jobs do what they are for, also when something fails."""
+    """Jobs do their work, even when something fails."""
 
     def test_an_order_is_sent_and_counted(self):
         order = self.order()
@@ -100,7 +100,7 @@ class JobTests(ShopTestCase):
         updates = [q for q in queries if q["sql"].startswith('UPDATE "shop_product"')]
         self.assertEqual(len(updates), 1)
 
-    def test_a_customer_is_asked_once_how_it_was(self):
+    def test_a_customer_gets_only_one_review_request(self):
         self.order()
         self.order()
         run_jobs()
@@ -111,14 +111,14 @@ class JobTests(ShopTestCase):
 
         self.assertEqual(self.subjects(), ["How did you like Inks?"])
 
-    def test_an_address_that_nobody_serves_is_an_error(self):
+    def test_an_undeliverable_address_raises_an_error(self):
         self.order(country="GL")
 
         with self.assertRaisesMessage(NotDeliverable, "No carrier delivers to Graz, GL."):
             run_jobs()
 
-    def test_a_country_without_post_does_not_hold_up_the_others(self):
-        with override_settings(SHOP_SILENT_CARRIERS=["NO"]):
+    def test_one_carriers_outage_does_not_block_the_others(self):
+        with override_settings(SHOP_OFFLINE_CARRIERS=["NO"]):
             waiting = [self.order(country="NO") for _ in range(5)]
             run_jobs(raise_errors=False)
             waiting.append(self.order(country="NO"))
@@ -134,7 +134,7 @@ class JobTests(ShopTestCase):
             order.refresh_from_db()
             self.assertTrue(order.shipment)
 
-    def test_a_receipt_that_was_refused_is_sent_again(self):
+    def test_a_rejected_receipt_is_retried(self):
         order = self.order()
         with patch.object(EmailMessage, "send", side_effect=SMTPRecipientsRefused({})):
             run_jobs(raise_errors=False)
@@ -145,7 +145,7 @@ class JobTests(ShopTestCase):
 
         self.assertIn(f"Your order {order.pk} at Inks", self.subjects())
 
-    def test_a_receipt_that_was_sent_twice_is_one_message(self):
+    def test_a_duplicate_receipt_has_the_same_message_id(self):
         self.order()
 
         run_jobs(crash_after="handler")
@@ -154,19 +154,19 @@ class JobTests(ShopTestCase):
         one, other = mail.outbox
         self.assertEqual(one.extra_headers["Message-ID"], other.extra_headers["Message-ID"])
 
-    def test_an_import_ends_with_one_mail(self):
+    def test_an_import_sends_one_summary_email(self):
         started = start_import(self.merchant, "sku,name,price\nINK,Ink,6\nPEN,Pen,much\nNIB,Nib,1")
 
         run_jobs(raise_errors=False)
 
-        self.assertEqual(self.subjects(), [f"{started} has ended with 1 errors"])
+        self.assertEqual(self.subjects(), [f"{started} finished with 1 error"])
         self.assertIn("PEN: ", mail.outbox[0].body)
         self.ink.refresh_from_db()
         self.assertEqual(self.ink.price, 6)
-        self.assertContains(self.client.get(started.get_absolute_url()), "1 of 1 parts, 1 errors")
+        self.assertContains(self.client.get(started.get_absolute_url()), "1 of 1 parts, 1 error")
         self.assertIn("'sku': 'PEN'", CompletedJob.objects.get(batch_id=started.batch_id).log)
 
-    def test_a_report_is_written_every_morning(self):
+    def test_a_report_is_sent_every_morning(self):
         advance("2 days", schedules=[daily_report])
 
         run_jobs()
@@ -182,7 +182,7 @@ class JobTests(ShopTestCase):
 
         self.assertEqual(Export.objects.get().content, f"{order.pk},INK,2,5.00\r\n")
 
-    def test_an_order_that_is_deleted_counts_no_more(self):
+    def test_deleting_an_order_recounts_its_products(self):
         order = self.order()
         run_jobs()
 
@@ -195,9 +195,9 @@ class JobTests(ShopTestCase):
 
 @override_settings(SHOP_EXPORT_DURATION=timedelta(0))
 class PageTests(ShopTestCase):
-    """Pages enqueue jobs, and show what becomes of them."""
+    """Views enqueue jobs and show their status."""
 
-    def test_an_export_shows_a_bar_then_its_result_and_is_mailed_by_a_task(self):
+    def test_an_export_shows_progress_then_its_result_and_is_emailed_by_a_task(self):
         self.order()
         self.assertContains(self.client.post("/merchants/inks/export/", follow=True), "<progress")
 
@@ -206,9 +206,9 @@ class PageTests(ShopTestCase):
 
         self.client.post("/export/")
         run_jobs()
-        self.assertIn("Export of Inks", self.subjects())
+        self.assertIn("Export for Inks", self.subjects())
 
-    def test_an_import_shows_a_bar(self):
+    def test_an_import_shows_a_progress_bar(self):
         started = start_import(self.merchant, "sku,name,price\nINK,Ink,6")
 
         self.assertContains(self.client.get(started.get_absolute_url()), "<progress")
@@ -220,7 +220,7 @@ class PageTests(ShopTestCase):
 
         self.assertContains(self.client.get(order.get_absolute_url()), 'class="state dead"')
 
-    def test_a_job_knows_the_user_the_request_and_its_language(self):
+    def test_a_job_records_the_user_request_id_and_language(self):
         user = User.objects.create_user("ann")
         self.client.force_login(user)
         self.addCleanup(translation.deactivate)
@@ -232,7 +232,7 @@ class PageTests(ShopTestCase):
         (run,) = run_jobs()
         self.assertEqual(run.job.meta["language"], "de")
 
-    def test_a_call_in_the_manner_of_celery_enqueues_a_job(self):
+    def test_a_celery_style_call_enqueues_a_job(self):
         order = self.order()
 
         self.client.post(f"/orders/{order.pk}/track/")

@@ -1,4 +1,4 @@
-"""Addresses of the shop."""
+"""The shop's URLs."""
 
 from __future__ import annotations
 

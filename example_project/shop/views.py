@@ -1,4 +1,4 @@
-"""Pages of the shop: place orders, and see orders with the state of their jobs."""
+"""The shop's views: place orders, and show orders with the status of their jobs."""
 
 from __future__ import annotations
 
@@ -19,15 +19,15 @@ from .jobs import export_orders, track_parcel
 from .models import Import, Merchant, Order
 from .tasks import mail_export
 
-#: Orders on the page that lists them.
-SHOWN = 100
+#: How many orders the order list shows.
+PAGE_SIZE = 100
 
 
 @require_GET
 def list_orders(request: HttpRequest) -> HttpResponse:
-    """Show the latest orders, each with the state of its jobs."""
+    """Show the latest orders with the status of their jobs."""
     latest = Order.objects.select_related("customer", "merchant").prefetch_related("lines")
-    rows = _with_jobs(latest[:SHOWN])
+    rows = _with_jobs(latest[:PAGE_SIZE])
     merchants = Merchant.objects.all()
     return render(request, "shop/orders.html", {"rows": rows, "merchants": merchants})
 
@@ -41,7 +41,7 @@ def show_order(request: HttpRequest, order_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def place_order(request: HttpRequest, slug: str) -> HttpResponse:
-    """Show the form of an order, or place one."""
+    """Show the order form, or place an order."""
     merchant = get_object_or_404(Merchant, slug=slug)
     form = OrderForm(request.POST or None, merchant=merchant)
     if request.method == "POST" and form.is_valid():
@@ -53,21 +53,21 @@ def place_order(request: HttpRequest, slug: str) -> HttpResponse:
 
 @require_POST
 def export(request: HttpRequest, slug: str) -> HttpResponse:
-    """Ask for a merchant's orders as CSV."""
+    """Start a CSV export of a merchant's orders."""
     merchant = get_object_or_404(Merchant, slug=slug)
     job = export_orders.using(tenant=merchant.pk).enqueue(merchant_id=merchant.pk)
-    # Not in the address, where anybody could put the id of another job.
+    # Keep the ID out of the URL, where a visitor could replace it with another job's ID.
     request.session["export"] = job.id
     return redirect("show-export")
 
 
 @require_http_methods(["GET", "POST"])
 def show_export(request: HttpRequest) -> HttpResponse:
-    """Show how far the visitor's export is, or have it mailed."""
+    """Show the progress of the visitor's export, or email the finished export."""
     try:
         job = get_job(request.session["export"])
     except (KeyError, JobNotFound) as error:
-        raise Http404("You have asked for no export.") from error
+        raise Http404("You have not requested an export.") from error
     if request.method == "POST" and job.status == "completed":
         mail_export.enqueue(job.id)
         return redirect("orders")
@@ -76,7 +76,7 @@ def show_export(request: HttpRequest) -> HttpResponse:
 
 @require_POST
 def track(request: HttpRequest, order_id: int) -> HttpResponse:
-    """Have a parcel tracked. This view is as it would be halfway through a move from Celery."""
+    """Start tracking a parcel. This uses Celery's calling API, as you might during a migration."""
     order = get_object_or_404(Order, pk=order_id)
     track_parcel.apply_async(kwargs={"order_id": order.pk}, countdown=60)
     return redirect(order)
@@ -84,7 +84,7 @@ def track(request: HttpRequest, order_id: int) -> HttpResponse:
 
 @require_http_methods(["GET", "POST"])
 def start(request: HttpRequest, slug: str) -> HttpResponse:
-    """Show the form of an import, or start one."""
+    """Show the import form, or start an import."""
     merchant = get_object_or_404(Merchant, slug=slug)
     form = ImportForm(request.POST or None, request.FILES or None)
     if request.method == "POST" and form.is_valid():
@@ -96,7 +96,7 @@ def start(request: HttpRequest, slug: str) -> HttpResponse:
 
 @require_GET
 def show_import(request: HttpRequest, import_id: int) -> HttpResponse:
-    """Show how far an import is, and which lines are wrong."""
+    """Show an import's progress and its invalid lines."""
     shown = get_object_or_404(Import.objects.select_related("merchant"), pk=import_id)
     batch = Batch(shown.batch_id)
     progress = batch.progress()
@@ -114,7 +114,7 @@ def show_import(request: HttpRequest, import_id: int) -> HttpResponse:
 def _with_jobs(
     orders: Iterable[Order],
 ) -> list[dict[str, Order | ActiveJob | CompletedJob | None]]:
-    """Return each order with the jobs of its receipt and its shipment."""
+    """Return each order with its receipt job and its shipment job."""
     found = list(orders)
     ids = [pk for order in found for pk in (order.receipt_job, order.shipment_job)]
     jobs: dict[int | None, ActiveJob | CompletedJob] = {

@@ -1,4 +1,4 @@
-"""The demo, from beginning to end, against the server of the tests."""
+"""Run the demo end to end against the test server."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 @pytest.fixture
 def environment():
-    """The demo has settings of its own, and makes a database of its own."""
+    """The demo uses its own settings and creates its own database."""
     return {k: v for k, v in os.environ.items() if k != "DJANGO_SETTINGS_MODULE"}
 
 
 def databases_of(pid):
-    """Return the databases that a demo made."""
+    """Return the databases that a demo created."""
     url = urlsplit(os.environ["DATABASE_URL"])._replace(path="/postgres").geturl()
     with psycopg.connect(url) as connection:
         pattern = f"^shop_{pid}_"
@@ -36,13 +36,13 @@ def databases_of(pid):
 
 
 def processes_of(pid):
-    """Return the processes that a demo started, where the kernel tells."""
+    """Return the processes that a demo started, if the kernel lists them."""
     children = Path(f"/proc/{pid}/task/{pid}/children")
     return children.read_text().split() if children.exists() else []
 
 
 @pytest.mark.thorough
-def test_the_demo_ends_well(environment):
+def test_the_demo_passes_its_checks(environment):
     with (CHECKOUT / "example_project" / "data" / "orders.csv").open(encoding="utf-8") as file:
         orders = len({line["order"] for line in csv.DictReader(file)})
 
@@ -69,7 +69,7 @@ def test_an_interrupted_demo_leaves_nothing_behind(environment):
         made, started = databases_of(demo.pid), processes_of(demo.pid)
 
         demo.send_signal(signal.SIGINT)
-        # As timeout(1) does, to the process and then to its group: no second request.
+        # Like timeout(1), which signals the process and then its group: one request.
         demo.send_signal(signal.SIGINT)
         output = demo.stdout.read()
 
@@ -93,7 +93,7 @@ except KeyboardInterrupt:
 """
 
 
-def test_an_interrupt_that_falls_into_a_finalizer_is_not_lost():
+def test_an_interrupt_during_a_finalizer_is_not_lost():
     command = [sys.executable, "-c", IN_A_FINALIZER]
 
     assert subprocess.check_output(command, cwd=CHECKOUT, text=True) == "interrupted\n"

@@ -1,4 +1,4 @@
-"""The shop that is left running, with its admin."""
+"""``make serve``: the long-running shop and its admin."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ def test_the_shop_takes_orders_and_stops_when_interrupted(shop):
 
 
 @pytest.mark.thorough
-def test_an_import_shows_its_progress_and_ends_with_one_mail(shop, database):
+def test_an_import_shows_its_progress_and_sends_one_email(shop, database):
     (site,) = read_until(shop.stdout, r"The shop +(\S+)/")
     (logs,) = read_until(shop.stdout, r"Its logs +(\S+)/")
     browser, mail = Browser(site), Path(logs, "mail.log")
@@ -92,9 +92,9 @@ def test_an_import_shows_its_progress_and_ends_with_one_mail(shop, database):
         page = urlsplit(browser.upload("/merchants/nandu/import/", "file", text)).path
         wait_for(lambda: '<progress max="100" value="98"' in browser.get(page))
 
-    wait_for(lambda: mail.exists() and "has ended with 5 errors" in mail.read_text())
+    wait_for(lambda: mail.exists() and "finished with 5 errors" in mail.read_text())
     assert "50 of 50 parts, 5 errors" in browser.get(page)
-    assert mail.read_text().count("has ended with 5 errors") == 1
+    assert mail.read_text().count("finished with 5 errors") == 1
 
 
 def wait_for(condition):

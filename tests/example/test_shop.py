@@ -17,7 +17,7 @@ pytestmark = [pytest.mark.process, pytest.mark.slow]
 
 def test_the_tests_of_the_shop_pass():
     environment = {k: v for k, v in os.environ.items() if k != "DJANGO_SETTINGS_MODULE"}
-    # Django makes test_shop_… beside it.
+    # Django creates test_shop_… on the same server.
     url = urlsplit(os.environ["DATABASE_URL"])._replace(path=f"/shop_{os.getpid()}").geturl()
 
     done = subprocess.run(

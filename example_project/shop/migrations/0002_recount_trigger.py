@@ -1,4 +1,4 @@
-"""A trigger enqueues a recount when a line of an order is deleted, by whatever program."""
+"""A trigger that enqueues a recount when any program deletes an order line."""
 
 from __future__ import annotations
 

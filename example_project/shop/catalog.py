@@ -1,4 +1,4 @@
-"""Fill the shop with the merchants and products of a file of orders."""
+"""Load the merchants and products from a CSV file of orders."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from .models import Merchant, Product
 
 
 def read_lines(path: Path) -> Iterator[dict[str, str]]:
-    """Yield the lines of a CSV of orders, each by the names of its columns."""
+    """Yield each line of a CSV file as a dict keyed by column name."""
     with path.open(encoding="utf-8", newline="") as file:
         yield from csv.DictReader(file)
 
 
 def load(path: Path) -> None:
-    """Make the merchants and products that a CSV of orders mentions, if they are missing."""
+    """Create any merchants and products in a CSV file of orders that don't exist yet."""
     with transaction.atomic():
         for line in read_lines(path):
             slug = line["merchant"]
