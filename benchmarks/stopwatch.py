@@ -1,6 +1,7 @@
-"""Child process of ``revisions``: times the step that each line of its input names, in jobs/s.
+"""Child process of ``revisions``: times the step named on each input line, in jobs/s.
 
-It is copied into older checkouts, so it uses only what they have too.
+This file is copied into older checkouts, so it imports only public names from ``django_pgjobs``.
+Internal names come through the checkout's own benchmark modules, which know where they are.
 """
 
 from __future__ import annotations
@@ -18,9 +19,8 @@ import django
 from django.db import transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.store.connections.sessions import connect
 
-from .consumer import Progress, consume, make_claimer
+from .consumer import Progress, connect, consume, make_claimer
 from .peers.adapters.pgjobs import PgJobs
 from .peers.probe import VARIABLE, read_waits
 from .rows import clear, fill
