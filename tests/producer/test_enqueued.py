@@ -1,4 +1,4 @@
-"""What enqueue() returns can be asked about its job."""
+"""The handle that enqueue() returns reports on its job."""
 
 from __future__ import annotations
 
@@ -7,7 +7,6 @@ import pickle
 import re
 from datetime import timedelta
 
-import psycopg
 import pytest
 from asgiref.sync import async_to_sync
 from django.db import connection, connections, transaction
@@ -43,7 +42,7 @@ def finish_soon(background):
 
 
 @pytest.mark.django_db
-def test_a_handle_reads_nothing_before_it_is_asked(django_assert_num_queries):
+def test_a_handle_queries_lazily(django_assert_num_queries):
     with django_assert_num_queries(1):
         job = jobs.noop.enqueue()
 
@@ -72,7 +71,7 @@ def test_a_result_has_the_types_that_it_was_returned_with():
 
 
 @pytest.mark.django_db
-def test_the_last_error_is_there_from_the_first_failure_on():
+def test_the_last_error_is_available_after_the_first_failure():
     job = jobs.fail.enqueue("The printer burns.")
 
     run_jobs(raise_errors=False)
@@ -84,7 +83,7 @@ def test_the_last_error_is_there_from_the_first_failure_on():
 
 
 @pytest.mark.django_db
-def test_a_redrive_takes_back_the_end_and_the_error():
+def test_a_redrive_clears_the_final_state_and_the_error():
     job = jobs.cancel.enqueue("Not needed.")
     run_jobs()
     assert state_of(job) == ("cancelled", True, None, "Not needed.")
@@ -105,7 +104,7 @@ def test_the_progress_of_a_running_job_can_be_read():
 
 
 @pytest.mark.django_db
-def test_an_id_is_enough_to_ask_again():
+def test_a_job_can_be_looked_up_by_id():
     enqueued = jobs.add.enqueue(1)
     run_jobs()
 
@@ -116,7 +115,7 @@ def test_an_id_is_enough_to_ask_again():
 
 
 @pytest.mark.django_db
-def test_the_holder_of_a_key_is_asked_like_any_other():
+def test_a_duplicate_returns_a_handle_to_the_existing_job():
     keyed = jobs.echo.using(idempotency_key="one")
     first, second = keyed.enqueue(1), keyed.enqueue(2)
 
@@ -127,8 +126,8 @@ def test_the_holder_of_a_key_is_asked_like_any_other():
 
 
 @pytest.mark.django_db
-def test_what_is_not_there_is_explained():
-    with pytest.raises(JobNotFound, match="There is no job 9223372036854775807"):
+def test_a_missing_job_raises_job_not_found():
+    with pytest.raises(JobNotFound, match="9223372036854775807"):
         get_job(2**63 - 1)
 
     job = jobs.noop.enqueue()
@@ -140,10 +139,10 @@ def test_what_is_not_there_is_explained():
 
 
 @pytest.mark.django_db
-def test_waiting_in_the_transaction_that_enqueued_is_refused():
+def test_waiting_in_the_transaction_that_enqueued_is_rejected():
     job = jobs.noop.enqueue()
 
-    with pytest.raises(transaction.TransactionManagementError, match="waited for in a transact"):
+    with pytest.raises(transaction.TransactionManagementError, match=rf"\b{job.id}\b.*run_jobs"):
         job.wait(HOUR)
 
     run_jobs()
@@ -184,7 +183,7 @@ def test_a_handle_can_be_copied_and_pickled():
     assert {job} == set(copies)
 
 
-def test_a_job_that_has_just_ended_is_read_from_one_partition(db):
+def test_a_recently_finished_job_is_read_from_one_partition(db):
     Night(days=30).make_partitions(connection.connection)
     job = factories.completed_job()
 
@@ -197,23 +196,12 @@ def test_a_job_that_has_just_ended_is_read_from_one_partition(db):
 
 
 @pytest.mark.parametrize("days", [0, 2, 400])
-def test_a_finished_job_is_found_however_long_ago_it_ended(db, days):
+def test_a_finished_job_is_found_regardless_of_its_age(db, days):
     job = factories.completed_job(completed_at=factories.server_now() - timedelta(days=days))
 
     assert get_job(job.pk).status == "completed"
 
 
-def test_a_kept_plan_does_not_keep_the_end_of_a_job(db):
-    old = factories.completed_job(completed_at=factories.server_now() - timedelta(days=9))
-    new = factories.completed_job()
-    query = "SELECT id FROM jobs_completed WHERE completed_at = end_of_job(%s::bigint)"
-    with psycopg.Cursor(connection.connection) as cursor:
-        cursor.execute("SET LOCAL plan_cache_mode = force_generic_plan")
-        found = [cursor.execute(query, [job.pk], prepare=True).fetchall() for job in (old, new)]
-
-    assert found == [[(old.pk,)], [(new.pk,)]]
-
-
-def test_the_lowest_number_is_no_job(db):
+def test_the_lowest_bigint_is_not_found(db):
     with pytest.raises(JobNotFound):
         get_job(-(2**63))

@@ -71,7 +71,7 @@ def observer(connect):
 # Transactions
 
 
-def test_a_job_is_seen_when_its_transaction_commits_and_once(observer):
+def test_a_job_becomes_visible_once_when_its_transaction_commits(observer):
     with transaction.atomic():
         enqueued = echo.enqueue(1)
         before = count(observer)
@@ -190,13 +190,13 @@ def test_a_key_taken_in_the_same_transaction_returns_that_job(tables):
     ],
     ids=["key", "tenant", "job", "none"],
 )
-def test_a_key_is_of_one_tenant_and_one_job(tables, other):
+def test_a_key_is_scoped_to_a_tenant_and_a_job_name(tables, other):
     keyed.enqueue()
 
     assert other.enqueue().created
 
 
-def test_the_queue_is_no_part_of_a_key(tables):
+def test_the_queue_is_not_part_of_a_key(tables):
     keyed.enqueue()
 
     assert not keyed.using(queue="other", priority=9).enqueue().created
@@ -221,7 +221,7 @@ def test_a_key_is_free_again_when_its_job_has_finished(connection, tables):
     assert again.id != holder.id
 
 
-def test_a_holder_that_finishes_between_two_looks_frees_its_key(connection, tables):
+def test_a_holder_that_finishes_between_two_lookups_frees_its_key(connection, tables):
     holder = factories.running_job(idempotency_key="k")
 
     def finish_first(execute, sql, params, many, context):
@@ -236,7 +236,7 @@ def test_a_holder_that_finishes_between_two_looks_frees_its_key(connection, tabl
 
 
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
-def test_a_holder_that_is_never_seen_is_given_up(observer, many):
+def test_enqueue_gives_up_if_the_key_holder_is_never_found(observer, many):
     keyed.enqueue()
 
     def hide_from_looks(execute, sql, params, many, context):
@@ -260,7 +260,9 @@ def test_a_rolled_back_holder_frees_its_key(tables):
 
 @pytest.mark.parametrize("is_committed", [True, False], ids=["committed", "rolled back"])
 @pytest.mark.parametrize("many", [False, True], ids=["one", "many"])
-def test_a_key_that_is_just_being_taken_is_waited_for(observer, background, is_committed, many):
+def test_enqueue_waits_for_an_uncommitted_holder_of_the_key(
+    observer, background, is_committed, many
+):
     connected, second_connection = Event(), []
 
     def enqueue_second():
@@ -286,7 +288,7 @@ def test_a_key_that_is_just_being_taken_is_waited_for(observer, background, is_c
     assert ids_in_order() == [second.id]
 
 
-def test_sixteen_at_a_time_make_one_job_of_one_key(tables):
+def test_sixteen_concurrent_enqueues_with_one_key_create_one_job(tables):
     barrier = Barrier(16)
 
     def enqueue_together():
@@ -304,7 +306,7 @@ def test_sixteen_at_a_time_make_one_job_of_one_key(tables):
 
 
 @pytest.mark.parametrize("at_most", [INSERT_AT_MOST, 30], ids=["one statement", "several"])
-def test_two_bulks_with_the_same_keys_in_other_orders_do_not_deadlock(
+def test_two_bulk_inserts_with_keys_in_different_orders_do_not_deadlock(
     tables, monkeypatch, at_most
 ):
     monkeypatch.setattr(key_order, "INSERT_AT_MOST", at_most)
@@ -355,7 +357,7 @@ def test_a_caller_with_a_snapshot_enqueues(tables):
 
 
 def test_a_key_taken_behind_a_snapshot_is_a_serialization_failure(observer, background):
-    """Such a caller has to begin again anyway: it cannot see the job that it would be told of."""
+    """The caller has to retry anyway, because its snapshot cannot see the existing job."""
 
     @transaction.atomic
     def enqueue_late():
@@ -376,7 +378,7 @@ def use_one_snapshot():
         cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ")
 
 
-# Many
+# Bulk inserts
 
 
 def prepared(numbers, job=echo):
@@ -393,7 +395,7 @@ def test_results_are_in_the_order_of_the_jobs(tables, size):
     assert all(job.created and job.name == "tests.echo" for job in enqueued)
 
 
-def test_nothing_is_enqueued_without_a_query(django_assert_num_queries, db):
+def test_an_empty_list_runs_no_query(django_assert_num_queries, db):
     with django_assert_num_queries(0):
         assert enqueue_many([]) == []
         assert enqueue_many(iter(())) == []
@@ -411,7 +413,7 @@ def test_one_prepared_job_may_be_enqueued_again(tables):
     assert len({job.id for job in enqueue_many([one, one])}) == 2
 
 
-def test_a_bulk_of_1000_with_500_duplicates_makes_500_jobs(tables):
+def test_a_bulk_insert_of_1000_with_500_duplicates_makes_500_jobs(tables):
     jobs = [
         echo.using(idempotency_key=f"key {number % 500}").prepare(number) for number in range(1000)
     ]
@@ -443,7 +445,7 @@ def test_keys_that_are_taken_and_free_and_absent_may_be_mixed(tables):
     assert ActiveJob.objects.count() == 5
 
 
-def test_the_jobs_of_a_bulk_are_in_line_as_they_were_given_whatever_their_keys(tables):
+def test_a_bulk_insert_keeps_the_given_order_regardless_of_keys(tables):
     keys = ["b", "c", "a", None, "0"]
 
     enqueued = enqueue_many([noop.using(idempotency_key=key).prepare() for key in keys])
@@ -452,7 +454,7 @@ def test_the_jobs_of_a_bulk_are_in_line_as_they_were_given_whatever_their_keys(t
 
 
 @pytest.mark.parametrize("size", [3, COPY_FROM], ids=["INSERT", "COPY"])
-def test_a_bulk_writes_what_single_jobs_write(tables, size):
+def test_a_bulk_insert_writes_what_single_jobs_write(tables, size):
     at = datetime(2100, 1, 1, tzinfo=UTC)
     kinds = [
         send.using(tags=["a", "\\N\t\n\\"]).prepare("\\.\n\t\b\\x", subject="é\u2028'\""),
@@ -471,7 +473,7 @@ def test_a_bulk_writes_what_single_jobs_write(tables, size):
 
 
 def row_of(enqueued):
-    """Return the row without what is its own: instants as distances from the enqueue."""
+    """Return the row without its unique values, and with times relative to the enqueue."""
     fields = [field.attname for field in ActiveJob._meta.fields if not field.generated]
     row = ActiveJob.objects.values(*fields).get(pk=enqueued.id)
     begun = row.pop("created_at")
@@ -514,7 +516,7 @@ def test_a_copy_needs_no_time_zone_support(tables, settings, zone):
 @pytest.mark.parametrize(
     "size", [3, COPY_FROM, INSERT_AT_MOST + 1], ids=["INSERT", "COPY", "second INSERT"]
 )
-def test_a_failure_half_way_leaves_nothing_and_a_usable_transaction(tables, size):
+def test_a_failure_halfway_leaves_nothing_and_a_usable_transaction(tables, size):
     jobs = [noop.prepare()] * size
     if size > INSERT_AT_MOST:
         jobs[0] = keyed.prepare()
@@ -545,7 +547,7 @@ def test_100000_jobs_are_enqueued_at_once(tables, is_keyed):
     assert ActiveJob.objects.get(pk=enqueued[50_000].id).payload == {"value": 50_000}
 
 
-# Mistakes
+# Invalid input
 
 
 def circular():
@@ -588,7 +590,7 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("mistake", MISTAKES)
-def test_a_mistake_sends_no_query_and_leaves_the_transaction_usable(
+def test_an_invalid_job_sends_no_query_and_leaves_the_transaction_usable(
     db, django_assert_num_queries, mistake
 ):
     error, act = MISTAKES[mistake]
@@ -613,7 +615,7 @@ LONGEST = {
 
 @pytest.mark.parametrize("field", LONGEST)
 def test_the_extreme_values_are_stored(db, field):
-    """No limit of the server, such as that of an index, is smaller."""
+    """The server's own limits, such as the size of an index entry, are not lower than ours."""
     enqueued = LONGEST[field]()
 
     assert ActiveJob.objects.get().id == enqueued.id

@@ -13,7 +13,7 @@ from tests.fix_database import database
 from tests.store.test_enqueue import new_job
 from tools.postgres import PostgresServer
 
-# Before PostgreSQL 17 the queue is 8 GB, whatever one says.
+# Before PostgreSQL 17, the queue size is fixed at 8 GB.
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.skipif(
@@ -27,7 +27,7 @@ USAGE = "SELECT pg_notification_queue_usage()"
 
 @pytest.fixture(scope="module")
 def address():
-    """Return the address of a database of a server whose queue is as small as can be."""
+    """Return the URL of a database on a server with the smallest possible notification queue."""
     with (
         PostgresServer.ephemeral(
             settings={"fsync": False, "shared_buffers": "16MB", "max_notify_queue_pages": 64}
@@ -60,7 +60,7 @@ def listener(address):
 
 
 def fill(connection) -> None:
-    """Notify until the queue takes hardly any more."""
+    """Notify until the queue is almost full."""
     for _ in range(1_000):
         with suppress(psycopg.errors.ProgramLimitExceeded):
             connection.execute(FILL, [3])
@@ -69,14 +69,14 @@ def fill(connection) -> None:
     raise AssertionError("The queue is never full.")
 
 
-def test_it_fails_who_notifies(connection, listener):
+def test_a_plain_notify_fails(connection, listener):
     fill(connection)
 
     with pytest.raises(psycopg.errors.ProgramLimitExceeded):
         connection.execute(FILL, [50])
 
 
-def test_it_does_not_fail_who_enqueues(connection, listener):
+def test_an_enqueue_still_succeeds(connection, listener):
     fill(connection)
 
     with connection.transaction():
@@ -88,7 +88,7 @@ def test_it_does_not_fail_who_enqueues(connection, listener):
     assert connection.execute("SELECT id FROM orders").fetchone() == (1,)
 
 
-def test_when_it_is_free_again_workers_are_woken(connection, listener):
+def test_workers_are_woken_again_once_the_queue_has_room(connection, listener):
     fill(connection)
     listener.execute("COMMIT")
     listener.execute("UNLISTEN *")

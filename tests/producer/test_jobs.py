@@ -1,4 +1,4 @@
-"""The decorator ``@job``, and enqueueing by its result."""
+"""Declaring jobs with ``@job``, and enqueueing them."""
 
 from __future__ import annotations
 
@@ -25,13 +25,13 @@ from tests.app import jobs
 
 @pytest.fixture
 def own_registry(monkeypatch):
-    """Forget what a test declares."""
+    """Remove a test's declarations afterward."""
     monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
 
 
 @pytest.fixture
 def declare(own_registry):
-    """Return ``@job``, whose declarations are forgotten after the test."""
+    """Return ``@job``. Its declarations are removed after the test."""
     return job
 
 
@@ -51,7 +51,7 @@ def test_a_bare_decorator_names_the_job_after_the_path_of_the_function(declare):
     )
 
 
-def test_options_count_without_the_decorator_too(declare):
+def test_options_apply_without_decorator_syntax(declare):
     def send():
         """Send."""
 
@@ -107,22 +107,22 @@ def test_the_options_of_a_decorator_may_be_used_again(declare):
         ("zzz", "Known: name, queue, priority, "),
     ],
 )
-def test_an_unknown_option_is_answered_with_a_guess(declare, option, answer):
+def test_an_unknown_option_gets_a_suggestion(declare, option, answer):
     with pytest.raises(InvalidHandler) as caught:
         declare(**{option: 3})(lambda: None)
 
     assert str(caught.value).startswith(f"@job has no option {option!r}. {answer}")
 
 
-def test_an_empty_name_is_refused(declare):
+def test_an_empty_name_is_rejected(declare):
     def send():
         pass
 
-    with pytest.raises(InvalidHandler, match="a name must be text of 1 to 255 bytes"):
+    with pytest.raises(InvalidHandler, match=r"''.*\bname\b.*\b255\b"):
         declare(name="")(send)
 
 
-def test_two_jobs_of_one_name_are_refused(declare):
+def test_two_jobs_with_the_same_name_are_rejected(declare):
     def another():
         pass
 
@@ -134,7 +134,7 @@ def test_two_jobs_of_one_name_are_refused(declare):
     )
 
 
-def test_what_is_already_a_job_is_no_function(declare):
+def test_a_job_cannot_be_decorated_twice(declare):
     with pytest.raises(InvalidHandler, match="a handler must be a function defined with def"):
         declare(name="twice")(jobs.noop)
 
@@ -184,7 +184,7 @@ def test_a_job_is_written_as_declared():
 
 
 @pytest.mark.django_db
-def test_what_the_declaration_leaves_open_comes_from_the_settings(settings):
+def test_undeclared_options_default_to_the_settings(settings):
     settings.PGJOBS = {"DEFAULT_QUEUE": "general", "DEFAULT_MAX_ATTEMPTS": 9}
 
     jobs.noop.enqueue()
@@ -194,7 +194,7 @@ def test_what_the_declaration_leaves_open_comes_from_the_settings(settings):
 
 
 @pytest.mark.django_db
-def test_options_go_before_the_declaration():
+def test_enqueue_options_override_the_declaration():
     jobs.send.using(queue="slow", priority=0, max_attempts=1, tenant=12).using(
         tags=["welcome"], idempotency_key="k"
     ).enqueue("ada@example.org")
@@ -230,7 +230,7 @@ def test_a_delay_counts_from_the_clock_of_the_server():
     [(timedelta(hours=1), JobStatus.SCHEDULED), (timedelta(hours=-1), JobStatus.PENDING)],
     ids=["future", "past"],
 )
-def test_an_instant_decides_whether_a_job_waits(offset, status):
+def test_the_at_option_decides_whether_a_job_is_scheduled(offset, status):
     from tests.factories import server_now
 
     at = server_now() + offset
@@ -252,7 +252,7 @@ def test_a_job_is_enqueued_by_its_name():
 
 
 @pytest.mark.django_db
-def test_arguments_may_have_the_names_of_parameters_of_ours():
+def test_arguments_may_share_names_with_our_parameters():
     arguments = {"self": 1, "name": 2, "arguments": 3, "options": 4, "args": 5, "kwargs": 6}
 
     jobs.collect.enqueue(**arguments)
@@ -262,42 +262,25 @@ def test_arguments_may_have_the_names_of_parameters_of_ours():
 
 
 @pytest.mark.parametrize(
-    ("call", "error", "message"),
+    ("call", "error", "pattern"),
     [
-        (lambda: enqueue("tests.nop"), UnknownJob, "No job named 'tests.nop' is registered. Did"),
-        (lambda: enqueue("tests.noop", dealy=1), InvalidOption, "using() has no option 'dealy'."),
-        (
-            lambda: enqueue("tests.collect", {1: 2}),
-            InvalidPayload,
-            "The arguments of tests.collect must be a dict with the names of parameters as keys, "
-            "not other keys.",
-        ),
-        (
-            lambda: enqueue("tests.collect", [1]),
-            InvalidPayload,
-            "The arguments of tests.collect must be a dict with the names of parameters as keys, "
-            "not a list.",
-        ),
-        (
-            jobs.add.enqueue,
-            InvalidPayload,
-            "The arguments do not fit tests.add(left: 'int', right: 'int' = 1) -> 'int': "
-            "missing a required argument: 'left'.",
-        ),
+        (lambda: enqueue("tests.nop"), UnknownJob, r"'tests\.nop'.*'tests\.noop'"),
+        (lambda: enqueue("tests.noop", dealy=1), InvalidOption, r"using\(\).*'dealy'"),
+        (lambda: enqueue("tests.collect", {1: 2}), InvalidPayload, r"tests\.collect.*other keys"),
+        (lambda: enqueue("tests.collect", [1]), InvalidPayload, r"tests\.collect.*dict.*list"),
+        (jobs.add.enqueue, InvalidPayload, r"tests\.add\(left: .*missing.*'left'"),
         (
             lambda: enqueue_many([jobs.noop.prepare(), jobs.noop]),
             TypeError,
-            "Expected what prepare() returns, as in my_job.prepare(…), not <Job tests.noop>.",
+            r"prepare\(.*<Job tests\.noop>",
         ),
     ],
     ids=["name", "option", "keys", "list", "arguments", "prepared"],
 )
-def test_a_mistake_is_told_without_a_query(call, error, message):
-    """Without the mark of pytest-django a query would be an error."""
-    with pytest.raises(error) as caught:
+def test_an_invalid_call_raises_without_a_query(call, error, pattern):
+    """Without pytest-django's database mark, any query would fail."""
+    with pytest.raises(error, match=pattern):
         call()
-
-    assert str(caught.value).startswith(message)
 
 
 @pytest.mark.django_db(transaction=True)

@@ -1,4 +1,4 @@
-"""What the request knew travels with the job: its own data and its language."""
+"""A job carries the request's metadata and language."""
 
 from __future__ import annotations
 
@@ -25,12 +25,12 @@ request_id = ContextVar("request_id", default=None)
 
 
 def of_request():
-    """Be a processor of a project."""
+    """Stand in for a project's meta processor."""
     return None if request_id.get() is None else {"request_id": request_id.get()}
 
 
 def schema():
-    """Be a second one."""
+    """Stand in for a second meta processor."""
     return {"schema": "acme"}
 
 
@@ -63,13 +63,13 @@ def test_a_job_finds_the_data_it_was_enqueued_with(seen):
     assert [meta for meta, _ in found] == [data, data, {}]
 
 
-def test_data_and_tags_are_not_taken_for_our_own():
+def test_user_meta_and_tags_are_not_mistaken_for_internal_keys():
     context = JobContext(id=1, name="n", _meta='{"tags":["schedule"],"data":{"batch":1}}')
 
     assert (context.slot, context.batch, context.meta) == (None, None, {"batch": 1})
 
 
-def test_processors_add_what_they_know(settings):
+def test_meta_processors_add_their_values(settings):
     settings.PGJOBS = {"META_PROCESSORS": [f"{__name__}.of_request", f"{__name__}.schema"]}
 
     noop.enqueue()
@@ -115,14 +115,14 @@ def test_a_job_runs_in_the_language_of_its_enqueue(settings, seen, is_kept):
         ({"text": "x" * 70_000}, "The meta takes 70011 bytes, more than the 65536 that"),
     ],
 )
-def test_data_that_cannot_be_stored_is_refused(meta, message):
+def test_data_that_cannot_be_stored_is_rejected(meta, message):
     with pytest.raises(InvalidOption) as caught:
         noop.using(meta=meta).enqueue()
 
     assert str(caught.value).startswith(message)
 
 
-def test_assertions_look_at_it():
+def test_test_assertions_compare_meta():
     echo.using(meta={"schema": "acme", "user": 7}).enqueue(1)
 
     assert_enqueued(echo.using(meta={"user": 7}))
@@ -145,7 +145,7 @@ def test_a_clone_has_the_language_of_the_job_and_not_of_the_operator(settings):
 
 
 def current_tenant():
-    """Be the function of a project that knows its tenant."""
+    """Stand in for a project's function that returns the current tenant."""
     return project_settings.TENANT
 
 
@@ -161,7 +161,7 @@ class TestCurrentTenant:
         assert [get_job(one.id).tenant_id for one in made] == [7, 7, 7]
 
     @pytest.mark.parametrize("tenant", [0, 8])
-    def test_the_enqueue_has_the_last_word(self, tenant):
+    def test_an_explicit_tenant_takes_precedence(self, tenant):
         assert noop.using(tenant=tenant).enqueue().tenant_id == tenant
 
     def test_there_may_be_none(self, settings):

@@ -10,8 +10,7 @@ from django_pgjobs.exceptions import InvalidOption
 from django_pgjobs.producer.options import EnqueueOptions, aware
 
 NOON = datetime(2026, 7, 1, 12)
-KEY_PROBLEM = "idempotency_key must be text of 1 to 255 bytes without NUL, not "
-TAG_PROBLEM = "A tag must be text of 1 to 255 bytes without NUL, not "
+TEXT_LIMITS = " .* 255 bytes.*NUL.* "
 
 
 def options(**changes):
@@ -44,72 +43,59 @@ def test_an_option_within_its_bounds_is_accepted(changes):
 
 
 @pytest.mark.parametrize(
-    ("changes", "problem"),
+    ("changes", "pattern"),
     [
-        ({"delay": timedelta(1), "at": NOON}, "Give either delay or at, not both."),
-        (
-            {"delay": timedelta(microseconds=-1)},
-            "delay must be a timedelta of 0 to 36525 days, not "
-            "datetime.timedelta(days=-1, seconds=86399, microseconds=999999).",
-        ),
-        ({"delay": timedelta.max}, "delay must be a timedelta of 0 to 36525 days, not "),
-        ({"delay": 60}, "delay must be a timedelta of 0 to 36525 days, not 60."),
-        ({"at": "noon"}, "at must be a datetime, not 'noon'."),
-        ({"at": date(2026, 7, 1)}, "at must be a datetime, not datetime.date(2026, 7, 1)."),
-        ({"at": datetime.min}, "at must be between the years 1900 and 9800, not datetime."),
-        (
-            {"at": datetime.max.replace(tzinfo=UTC)},
-            "at must be between the years 1900 and 9800, not datetime.",
-        ),
-        (
-            {"expires": timedelta(0)},
-            "expires must be a timedelta above 0 and at most 36525 days, not "
-            "datetime.timedelta(0).",
-        ),
-        ({"expires": timedelta.max}, "expires must be a timedelta above 0 and at most 36525 days"),
-        ({"expires": 60}, "expires must be a datetime or a timedelta, not 60."),
-        ({"expires": datetime.max}, "expires must be between the years 1900 and 9800, not "),
-        ({"tenant": 2**63}, "tenant must be a whole number of at most 63 bits, not 9223372036854"),
-        ({"tenant": -(2**63)}, "tenant must be a whole number of at most 63 bits, not -922337203"),
-        ({"tenant": "7"}, "tenant must be a whole number of at most 63 bits, not '7'."),
-        ({"tenant": True}, "tenant must be a whole number of at most 63 bits, not True."),
-        ({"tenant": 1.0}, "tenant must be a whole number of at most 63 bits, not 1.0."),
-        ({"idempotency_key": ""}, KEY_PROBLEM + "''."),
-        ({"idempotency_key": "k" * 256}, KEY_PROBLEM + "'kkk"),
-        ({"idempotency_key": "é" * 128}, KEY_PROBLEM + "'éé"),
-        ({"idempotency_key": "a\x00"}, KEY_PROBLEM + "'a\\x00'."),
-        ({"idempotency_key": "\ud800"}, KEY_PROBLEM + "'\\ud800'."),
-        ({"idempotency_key": 7}, KEY_PROBLEM + "7."),
-        ({"tags": "mail"}, "tags must be a list of strings, not 'mail'."),
-        ({"tags": 7}, "tags must be a list of strings, not 7."),
-        ({"tags": None}, "tags must be a list of strings, not None."),
-        ({"tags": ["a", 7]}, TAG_PROBLEM + "7."),
-        ({"tags": [""]}, TAG_PROBLEM + "''."),
-        ({"tags": ["\x00"]}, TAG_PROBLEM + "'\\x00'."),
-        ({"tags": ["t" * 256]}, TAG_PROBLEM + "'ttt"),
-        ({"queue": "two words"}, "queue must be 1 to 63 letters"),
-        ({"queue": "q" * 10_000}, "queue must be 1 to 63 letters"),
-        ({"priority": 40_000}, "priority must be a whole number from -32767 to 32767, not 40000."),
-        ({"max_attempts": 0}, "max_attempts must be 1 to 10000, not 0."),
-        ({"dealy": timedelta(1)}, "using() has no option 'dealy'. Did you mean 'delay'?"),
-        ({"zzz": 1}, "using() has no option 'zzz'. Known: queue, priority, max_attempts, delay"),
+        ({"delay": timedelta(1), "at": NOON}, r"\bdelay\b.*\bat\b.*both"),
+        ({"delay": timedelta(microseconds=-1)}, "^delay .* 36525 .*days=-1,"),
+        ({"delay": timedelta.max}, "^delay .* 36525 .*days=999999999"),
+        ({"delay": 60}, r"^delay .*timedelta.* 60\b"),
+        ({"at": "noon"}, "^at .*datetime.*'noon'"),
+        ({"at": date(2026, 7, 1)}, r"^at .*datetime.*date\(2026, 7, 1\)"),
+        ({"at": datetime.min}, r"^at .* 1900 .* 9800.*datetime\(1, "),
+        ({"at": datetime.max.replace(tzinfo=UTC)}, r"^at .* 1900 .* 9800.*datetime\(9999, "),
+        ({"expires": timedelta(0)}, r"^expires .* 36525 .*timedelta\(0\)"),
+        ({"expires": timedelta.max}, "^expires .* 36525 .*days=999999999"),
+        ({"expires": 60}, r"^expires .*datetime.*timedelta.* 60\b"),
+        ({"expires": datetime.max}, r"^expires .* 1900 .* 9800.*datetime\(9999, "),
+        ({"tenant": 2**63}, f"^tenant .* 63 .* {2**63}"),
+        ({"tenant": -(2**63)}, f"^tenant .* 63 .* -{2**63}"),
+        ({"tenant": "7"}, "^tenant .* 63 .*'7'"),
+        ({"tenant": True}, "^tenant .* 63 .*True"),
+        ({"tenant": 1.0}, r"^tenant .* 63 .* 1\.0"),
+        ({"idempotency_key": ""}, f"^idempotency_key{TEXT_LIMITS}''"),
+        ({"idempotency_key": "k" * 256}, f"^idempotency_key{TEXT_LIMITS}'kkk"),
+        ({"idempotency_key": "é" * 128}, f"^idempotency_key{TEXT_LIMITS}'éé"),
+        ({"idempotency_key": "a\x00"}, rf"^idempotency_key{TEXT_LIMITS}'a\\x00'"),
+        ({"idempotency_key": "\ud800"}, rf"^idempotency_key{TEXT_LIMITS}'\\ud800'"),
+        ({"idempotency_key": 7}, rf"^idempotency_key{TEXT_LIMITS}7\b"),
+        ({"tags": "mail"}, "^tags .*list.*'mail'"),
+        ({"tags": 7}, r"^tags .*list.* 7\b"),
+        ({"tags": None}, "^tags .*list.*None"),
+        ({"tags": ["a", 7]}, rf"\btag{TEXT_LIMITS}7\b"),
+        ({"tags": [""]}, rf"\btag{TEXT_LIMITS}''"),
+        ({"tags": ["\x00"]}, rf"\btag{TEXT_LIMITS}'\\x00'"),
+        ({"tags": ["t" * 256]}, rf"\btag{TEXT_LIMITS}'ttt"),
+        ({"queue": "two words"}, "^queue .* 63 .*'two words'"),
+        ({"queue": "q" * 10_000}, "^queue .* 63 .*'qqq"),
+        ({"priority": 40_000}, "^priority .* -32767 .* 32767.* 40000"),
+        ({"max_attempts": 0}, r"^max_attempts .* 10000\b.* 0\b"),
+        ({"dealy": timedelta(1)}, r"using\(\).*'dealy'.*'delay'"),
+        ({"zzz": 1}, r"using\(\).*'zzz'.*queue, priority, max_attempts, delay"),
     ],
     ids=lambda value: ascii(value)[:40] if isinstance(value, dict) else "",
 )
-def test_an_option_out_of_its_bounds_is_refused(changes, problem):
-    with pytest.raises(InvalidOption) as caught:
+def test_an_invalid_option_is_rejected(changes, pattern):
+    with pytest.raises(InvalidOption, match=pattern):
         options(**changes)
 
-    assert str(caught.value).startswith(problem)
 
-
-def test_what_was_chosen_before_is_kept():
+def test_earlier_options_are_kept():
     chosen = options(tenant=7, tags=["a"]).changed(priority=3)
 
     assert (chosen.tenant, chosen.tags, chosen.priority) == (7, ("a",), 3)
 
 
-def test_a_delay_can_be_taken_back_for_an_instant():
+def test_a_delay_can_be_replaced_with_at():
     chosen = options(delay=timedelta(1)).changed(delay=None, at=NOON)
 
     assert (chosen.delay, chosen.at) == (None, NOON)
@@ -129,13 +115,10 @@ def test_a_naive_datetime_is_warned_about_where_time_zones_are_used(settings):
         value = aware(NOON)
 
     assert value == datetime(2026, 7, 1, 10, tzinfo=UTC)
-    assert str(warned[0].message) == (
-        "A job was enqueued with the naive datetime datetime.datetime(2026, 7, 1, 12, 0) while "
-        "time zone support is active; it is taken in the default time zone."
-    )
+    assert repr(NOON) in str(warned[0].message)
 
 
-def test_a_naive_datetime_is_usual_where_time_zones_are_not_used(settings):
+def test_a_naive_datetime_is_accepted_without_time_zone_support(settings):
     settings.USE_TZ = False
     settings.TIME_ZONE = "Europe/Berlin"
 

@@ -1,4 +1,4 @@
-"""Where PGJOBS["DATABASE"] is another alias, jobs belong to the transactions of that one."""
+"""If PGJOBS["DATABASE"] is another alias, jobs use that alias's transactions."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_rollback_there_leaves_no_job(jobs_alias, put):
     assert count(jobs_alias) == 0
 
 
-def test_a_rollback_elsewhere_does_not_concern_the_jobs(jobs_alias, put):
+def test_a_rollback_on_another_database_does_not_affect_jobs(jobs_alias, put):
     with transaction.atomic():
         put()
         transaction.set_rollback(True)

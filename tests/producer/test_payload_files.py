@@ -117,7 +117,7 @@ def test_a_small_job_does_not_need_the_storage(storage):
 
 
 @pytest.mark.parametrize("count", [2, 100], ids=["insert", "copy"])
-def test_jobs_of_a_bulk_have_their_own_files(take, count):
+def test_jobs_of_a_bulk_insert_have_their_own_files(take, count):
     enqueue_many(take.prepare(text=f"{number}{LARGE}") for number in range(count))
 
     assert enqueued(take) == [{"text": f"{number}{LARGE}"} for number in range(count)]
@@ -150,7 +150,9 @@ def test_a_large_event_is_sent_whole(settings, backend):
         ({f"a{number}": 1 for number in range(200)}, r"\b1000\b.*'MAX_PAYLOAD_BYTES'"),
     ],
 )
-def test_what_is_still_too_large_leaves_no_file(take, settings, files, arguments, message):
+def test_a_payload_that_is_still_too_large_leaves_no_file(
+    take, settings, files, arguments, message
+):
     change(settings, MAX_STORED_PAYLOAD_BYTES=10_000)
 
     with pytest.raises(PayloadTooLarge, match=message):
@@ -159,7 +161,7 @@ def test_what_is_still_too_large_leaves_no_file(take, settings, files, arguments
     assert files() == []
 
 
-def test_an_enqueue_fails_with_the_storage_and_the_transaction_goes_on(storage):
+def test_a_storage_error_fails_the_enqueue_but_not_the_transaction(storage):
     storage.is_down = True
 
     with pytest.raises(PayloadNotStored, match=r"tests\.echo was not enqueued.*Nobody answers"):
@@ -192,7 +194,7 @@ def test_a_volume_that_is_not_mounted_costs_no_attempt_and_is_reported(tmp_path)
 
     assert ActiveJob.objects.get().attempt == 0
     (refused,) = read_health(connections["default"], get_settings()).refused
-    problem = refusals_of(refused)
+    problem = unrunnable_jobs_problem(refused)
     assert problem.name == "tests.echo"
     assert "'jobs'" in problem.detail
     assert "FileNotFoundError" in problem.detail
@@ -233,7 +235,7 @@ def test_a_job_without_its_file_is_dead_and_can_be_redriven_with_it(take, files,
 
 
 @pytest.mark.parametrize("more", [{}, {"other": 1}])
-def test_an_argument_that_looks_like_a_reference_is_none(take, more):
+def test_an_argument_that_looks_like_a_reference_is_not_treated_as_one(take, more):
     take.enqueue(text=LARGE)
     forged = ActiveJob.objects.get().payload["text"] | more
     job = echo.enqueue(forged)
@@ -276,7 +278,7 @@ def test_an_erasure_searches_files_and_deletes_them(
 
 
 @pytest.mark.parametrize("act", [reencrypt, lambda: erase(None, Person(text="ada@"))])
-def test_nothing_is_called_done_that_could_not_read_the_files(storage, act):
+def test_an_operation_fails_if_it_cannot_read_the_files(storage, act):
     pay.enqueue(7, iban=LARGE)
     storage.is_down = True
 
@@ -319,7 +321,7 @@ def test_the_sweep_deletes_only_old_files_of_ours_that_no_job_has(take, files, m
     assert files() == kept
 
 
-def test_the_job_of_a_failure_keeps_the_file_of_the_one_that_failed(declare):
+def test_a_failure_hook_keeps_the_file_of_the_failed_job(declare):
     @declare(name="tests.mourn")
     def mourn(text): ...
 
@@ -335,7 +337,7 @@ def test_the_job_of_a_failure_keeps_the_file_of_the_one_that_failed(declare):
     assert [run.arguments for run in (*runs, *run_jobs())] == [{"text": LARGE}] * 2
 
 
-def test_the_sweep_asks_every_database_or_deletes_nothing(jobs_alias, settings, files):
+def test_the_sweep_deletes_nothing_unless_it_can_read_every_database(jobs_alias, settings, files):
     change(settings, PAYLOAD_STORAGE="jobs", MAX_PAYLOAD_BYTES=1000)
     echo.enqueue(LARGE)
     change(settings, DATABASE="default")

@@ -1,4 +1,4 @@
-"""Backpressure: jobs beyond a quota are refused, and the transaction goes on."""
+"""Backpressure: jobs over a quota are rejected, and the transaction stays usable."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class TestPerMinute:
         assert [is_refused(tenant) for _ in range(3)] == [False, False, True]
         assert [is_refused() for _ in range(2)] == [False, True]
 
-    def test_what_is_too_much_is_refused_and_the_transaction_goes_on(self, db):
+    def test_excess_jobs_are_rejected_and_the_transaction_stays_usable(self, db):
         Quota.objects.create(tenant_id=7, max_enqueue_per_minute=2)
         tenant = noop.using(tenant=7)
         with transaction.atomic():
@@ -59,9 +59,7 @@ class TestPerMinute:
                 tenant.enqueue()
 
             assert not is_refused(noop.using(tenant=8))
-        assert str(refused.value).startswith(
-            "2 jobs of tenant 7 may be enqueued in a minute, and no more. Try again in "
-        )
+        assert refused.match(r"\b2 jobs.*tenant 7\b.*minute")
         assert timedelta(seconds=55) < refused.value.retry_after <= timedelta(seconds=61)
         assert ActiveJob.objects.count() == 3
 
@@ -81,16 +79,16 @@ class TestPerMinute:
         assert not is_refused()
         assert is_refused()
 
-    def test_a_bulk_is_admitted_or_refused_as_a_whole(self, db):
+    def test_a_bulk_insert_is_admitted_or_rejected_as_a_whole(self, db):
         Quota.objects.create(queue_name="default", max_enqueue_per_minute=10)
 
-        with pytest.raises(TooManyJobs, match="11 at once are too many") as refused:
+        with pytest.raises(TooManyJobs, match=r"\b10\b.*'default'.*\b11\b") as refused:
             enqueue_many([noop.prepare()] * 11)
 
         assert refused.value.retry_after is None
         assert len(enqueue_many([noop.prepare()] * 10)) == 10
 
-    def test_a_batch_leaves_nothing_when_its_callback_is_refused(self, db):
+    def test_a_batch_leaves_nothing_when_its_callback_is_rejected(self, db):
         Quota.objects.create(max_enqueue_per_minute=2)
 
         with pytest.raises(TooManyJobs):
@@ -99,7 +97,7 @@ class TestPerMinute:
         assert not ActiveJob.objects.exists()
         assert not is_refused()
 
-    def test_what_is_rolled_back_does_not_count(self, db):
+    def test_rolled_back_jobs_do_not_count(self, db):
         Quota.objects.create(max_enqueue_per_minute=1)
         with transaction.atomic():
             noop.enqueue()
@@ -132,7 +130,7 @@ class TestPerMinute:
 
 
 class TestPending:
-    def test_more_than_so_many_pending_jobs_are_refused(self, db):
+    def test_jobs_above_the_pending_limit_are_rejected(self, db):
         Quota.objects.create(queue_name="mail", max_pending_jobs=3)
         Quota.objects.create(tenant_id=7, max_pending_jobs=1)
         factories.pending_jobs(2, queue_name="mail")
@@ -143,11 +141,11 @@ class TestPending:
         assert not is_refused(noop.using(queue="mail"))
         assert is_refused(noop.using(tenant=7, queue="other"))
         count_pending()
-        with pytest.raises(TooManyJobs, match="3 jobs in the queue 'mail' may be pending"):
+        with pytest.raises(TooManyJobs, match=r"\b3\b.*'mail'.*pending"):
             noop.using(queue="mail").enqueue()
         assert sorted(Quota.objects.values_list("pending_jobs", flat=True)) == [1, 3]
 
-    def test_a_queue_can_refuse_what_is_less_important(self, db):
+    def test_a_queue_can_reject_low_priority_jobs(self, db):
         Quota.objects.create(queue_name="default", below_priority=5, max_pending_jobs=2)
         factories.pending_jobs(3)
         count_pending()
@@ -155,7 +153,7 @@ class TestPending:
         assert is_refused(noop.using(priority=4))
         assert not is_refused(noop.using(priority=5))
 
-    def test_an_old_count_refuses_nothing(self, db):
+    def test_a_stale_count_rejects_nothing(self, db):
         Quota.objects.create(max_pending_jobs=0)
         count_pending()
         assert is_refused()
@@ -165,7 +163,7 @@ class TestPending:
         assert not is_refused()
 
 
-def test_where_they_are_off_an_enqueue_is_one_statement(db, settings, django_assert_num_queries):
+def test_with_quotas_disabled_an_enqueue_is_one_statement(db, settings, django_assert_num_queries):
     settings.PGJOBS = {**settings.PGJOBS, "QUOTAS": False}
     Quota.objects.create(max_enqueue_per_minute=0)
 

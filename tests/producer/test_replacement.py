@@ -1,4 +1,4 @@
-"""A job that has not begun gets the arguments of the next one like it: debounce and replace."""
+"""Debounce and replace: a job that has not started gets the latest enqueue's arguments."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def index(declare):
 
 @pytest.fixture
 def remind(declare):
-    """Return a job of which there is one for each order."""
+    """Return a job that is unique per order."""
 
     @declare(unique_by="order")
     def remind(order: int, *, text: str = "") -> None:
@@ -44,13 +44,13 @@ def remind(declare):
 
 
 def due_in(job) -> float:
-    """Return after how many seconds from its enqueue a job is due."""
+    """Return how many seconds after its enqueue a job is due."""
     row = ActiveJob.objects.get(pk=job.id)
     return round((row.scheduled_at - row.created_at).total_seconds())
 
 
 def at_once(count, function):
-    """Call a function in so many threads, each with a connection of its own."""
+    """Call a function in several threads, each with its own connection."""
     barrier = Barrier(count)
 
     def call(number):
@@ -65,7 +65,7 @@ def at_once(count, function):
 
 
 class TestDebounce:
-    def test_the_last_enqueue_says_what_runs_and_when(self, db, index):
+    def test_the_last_enqueue_sets_the_arguments_and_the_time(self, db, index):
         first = index.enqueue(7, version=1)
         other = index.enqueue(8)
         advance("3s")
@@ -79,7 +79,7 @@ class TestDebounce:
         advance("1s")
         assert [run.job.pk for run in run_jobs()] == [first.id]
 
-    def test_it_cannot_be_pushed_back_for_ever(self, db, index):
+    def test_it_cannot_be_pushed_back_forever(self, db, index):
         first = index.enqueue(7)
         for _ in range(20):
             advance("4s")
@@ -87,7 +87,7 @@ class TestDebounce:
 
         assert due_in(first) == 60
 
-    def test_a_job_that_has_begun_is_left_alone(self, db, index, connection):
+    def test_a_job_that_has_started_is_left_alone(self, db, index, connection):
         first = index.using(delay=timedelta(0)).enqueue(7, version=1)
         ActiveJob.objects.update(status="pending")
         claim_jobs(connections["default"])
@@ -107,7 +107,7 @@ class TestDebounce:
 
         assert len(run_jobs()) == 1
 
-    def test_a_job_in_line_leaves_it(self, db, index):
+    def test_a_pending_job_is_rescheduled(self, db, index):
         job = index.enqueue(7)
         ActiveJob.objects.update(status="blocked", held_by="limit bank")
 
@@ -116,7 +116,7 @@ class TestDebounce:
         row = ActiveJob.objects.get(pk=job.id)
         assert (row.status, row.held_by) == ("scheduled", None)
 
-    def test_in_a_bulk_the_last_one_counts(self, db, index):
+    def test_in_a_bulk_insert_the_last_one_counts(self, db, index):
         jobs = enqueue_many(index.prepare(number % 2, version=number) for number in range(6))
 
         assert [job.created for job in jobs] == [True, True, False, False, False, False]
@@ -141,8 +141,8 @@ class TestDebounce:
         assert other.created
         assert ActiveJob.objects.get(pk=child.id).held_by == f"job {parent.id}"
 
-    def test_a_key_of_its_own_does_not_go_with_waiting_for_others(self, db, index):
-        with pytest.raises(InvalidOption, match="either idempotency_key or after"):
+    def test_an_explicit_key_cannot_be_combined_with_dependencies(self, db, index):
+        with pytest.raises(InvalidOption, match=r"idempotency_key.*after"):
             index.using(after=noop.enqueue(), idempotency_key="k").enqueue(7)
 
     def test_no_transaction_waits_for_another_and_no_change_is_missed(self, tables, index):
@@ -192,7 +192,7 @@ class TestReplace:
         assert (second.id, second.created, due_in(first)) == (first.id, False, 60)
         assert enqueued(remind) == [{"order": 7, "text": "b"}]
 
-    def test_one_that_is_debounced_is_not_pushed_back(self, db, index):
+    def test_a_debounced_job_is_not_pushed_back(self, db, index):
         first = index.enqueue(7, version=1)
         advance("3s")
 
@@ -201,13 +201,13 @@ class TestReplace:
         assert due_in(first) == 5
         assert enqueued(index) == [{"document": 7, "version": 2}]
 
-    def test_who_replaces_nothing_finds_the_job(self, db, remind):
+    def test_an_enqueue_without_replace_finds_the_job(self, db, remind):
         first = remind.using(replace=True).enqueue(7, text="a")
 
         assert first.created
         assert remind.enqueue(7, text="b").id == first.id
 
-    def test_beside_a_job_that_has_begun_there_is_another(self, db, remind):
+    def test_a_second_job_is_created_if_the_first_has_started(self, db, remind):
         first = remind.enqueue(7, text="a")
         claim_jobs(connections["default"])
 
@@ -219,21 +219,21 @@ class TestReplace:
         assert first.id != jobs[0].id
         assert [one["text"] for one in enqueued(remind)] == ["a", "d"]
 
-    def test_a_key_given_by_hand_will_do(self, db):
+    def test_an_explicit_key_is_sufficient(self, db):
         jobs = [noop.using(idempotency_key="k", replace=True).enqueue() for _ in range(2)]
 
         assert [job.created for job in jobs] == [True, False]
 
-    def test_what_makes_no_sense_is_refused(self, db, declare, remind):
+    def test_invalid_combinations_are_rejected(self, db, declare, remind):
         @declare(unique_for=SECOND)
         def warn() -> None:
             """Do nothing."""
 
-        with pytest.raises(InvalidOption, match="replace needs a key to find the job by"):
+        with pytest.raises(InvalidOption, match=r"replace.*\bkey\b"):
             noop.using(replace=True).enqueue()
-        with pytest.raises(InvalidOption, match="is unique for a period"):
+        with pytest.raises(InvalidOption, match=r"warn.*unique_for"):
             warn.using(replace=True).enqueue()
-        with pytest.raises(InvalidOption, match="give either replace or after"):
+        with pytest.raises(InvalidOption, match=r"replace.*\bafter\b"):
             remind.using(replace=True, after=1)
 
 
@@ -280,8 +280,8 @@ class TestWhatFollows:
         assert len(run_jobs()) == 1
 
 
-def test_who_changed_a_job_in_line_looks_whether_it_may_go(tables, declare):
-    """Unblocking passes over a row that is locked."""
+def test_changing_a_blocked_job_rechecks_its_gate(tables, declare):
+    """Unblocking skips a locked row."""
 
     @declare(unique_by=[], group_by="account")
     def book(account: int) -> None:

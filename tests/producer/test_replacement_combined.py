@@ -1,4 +1,4 @@
-"""Replace and debounce keep their promises beside other requests, gates and workers."""
+"""Replace and debounce keep their guarantees with concurrent requests, gates and workers."""
 
 from __future__ import annotations
 
@@ -198,7 +198,7 @@ class TestReplace:
 
         assert amounts(pay) == [3100]
 
-    def test_a_job_taken_for_started_is_cancelled_if_it_was_not(self, connection, pay):
+    def test_a_job_assumed_started_is_cancelled_if_it_was_not(self, connection, pay):
         pay.enqueue(7, 3000)
         claimed = start(connection)
         assert pay.using(replace=True).enqueue(7, 3100).outcome == "added"
@@ -231,7 +231,7 @@ class TestReplace:
         assert caught.value.job_id == first.id
         assert (added.outcome, added.created, amounts(pay)) == ("added", True, [3000, 3200])
 
-    def test_a_bulk_acts_like_one_enqueue_after_another(self, db, pay):
+    def test_a_bulk_insert_acts_like_one_enqueue_after_another(self, db, pay):
         replacing = pay.using(replace=True)
 
         jobs = enqueue_many(
@@ -241,7 +241,7 @@ class TestReplace:
         assert [job.outcome for job in jobs] == ["created", "replaced", "found"]
         assert (amounts(pay), run_jobs()) == ([2], [])
 
-    def test_if_started_is_refused_where_it_has_no_meaning(self, db, declare, pay):
+    def test_if_started_is_rejected_where_it_has_no_meaning(self, db, declare, pay):
         @declare(unique_by=[], debounce=DAY)
         def index(): ...
 
@@ -281,7 +281,7 @@ class TestDebounce:
 
         assert ActiveJob.objects.latest("scheduled_at").pk == last.id
 
-    def test_an_earlier_job_that_is_held_up_gets_the_last_arguments(
+    def test_an_earlier_job_that_is_delayed_gets_the_last_arguments(
         self, tables, recalc, request_
     ):
         noop.using(group="busy").enqueue()

@@ -22,7 +22,7 @@ Kind = Enum("Kind", {"MAIL": "mail"}, type=str)
 
 
 def written(job, count):
-    """Return the row of the last of so many equal jobs."""
+    """Enqueue identical jobs, and return the row of the last one."""
     jobs = [job.enqueue()] if count == 1 else enqueue_many([job.prepare()] * count)
     return ActiveJob.objects.get(pk=jobs[-1].id)
 
@@ -34,7 +34,7 @@ class TestEachWay:
 
         assert (row.queue_name, row.group_key) == ("mail", "mail")
 
-    def test_so_it_is_in_the_settings(self, count, settings):
+    def test_an_enum_member_in_the_settings_is_its_value(self, count, settings):
         settings.PGJOBS = {"DEFAULT_QUEUE": Kind.MAIL}
 
         assert written(noop, count).queue_name == "mail"
@@ -54,7 +54,7 @@ class TestEachWay:
         assert row.expires_at - row.scheduled_at == timedelta(hours=2)
 
 
-def test_a_bulk_tells_the_repeated_hour_from_the_first():
+def test_a_bulk_insert_distinguishes_the_repeated_dst_hour():
     times = [datetime(2030, 10, 27, 2, 30, fold=n % 2, tzinfo=BERLIN) for n in range(100)]
 
     enqueue_many(noop.using(at=time).prepare() for time in times)

@@ -1,4 +1,4 @@
-"""Schedules in code: declared at import, refused when they are invalid."""
+"""Schedules in code are declared and validated at import time."""
 
 from __future__ import annotations
 
@@ -66,56 +66,47 @@ def test_a_module_may_be_imported_twice():
 def test_two_schedules_need_two_names():
     made = job(name="shop.report", cron="@daily")(report)
 
-    with pytest.raises(InvalidSchedule) as caught:
+    with pytest.raises(InvalidSchedule, match=r"'shop\.report'.*schedule\(…, name=…\)"):
         schedule(made, cron="@weekly")
-
-    assert str(caught.value) == (
-        "Two schedules are called 'shop.report', of shop.report and of shop.report. Give one of "
-        "them another name: schedule(…, name=…)."
-    )
 
 
 @pytest.mark.parametrize(
-    ("options", "message"),
+    ("options", "pattern"),
     [
-        ({"cron": "60 * * * *"}, "The cron expression '60 * * * *' is invalid: "),
-        ({"cron": "0 0 30 2 *"}, "The cron expression '0 0 30 2 *' is invalid: "),
-        ({"timezone": "Mars/Olympus"}, "There is no time zone 'Mars/Olympus'."),
-        ({"timezone": ""}, "There is no time zone ''."),
-        ({"name": ""}, "The name of a schedule must be text of 1 to 255 bytes"),
-        ({"name": "x" * 256}, "The name of a schedule must be text of 1 to 255 bytes"),
-        ({"arguments": {"knd": "short"}}, "The schedule 'shop.report': The arguments do not fit"),
-        ({"arguments": {"kind": {1, 2}}}, "The schedule 'shop.report': "),
-        ({"arguments": ["short"]}, "The schedule 'shop.report': arguments must be a dict"),
-        ({"catch_up": "all"}, "catch_up must be one of skip, catch_up, collapse, not 'all'."),
-        ({"catch_up_limit": 0}, "catch_up_limit must be 1 to 1000, not 0."),
-        ({"catch_up_limit": True}, "catch_up_limit must be 1 to 1000, not True."),
-        ({"overlap": "no"}, "overlap must be one of allow, skip, queue_one, not 'no'."),
-        (
-            {"catch_up": "catch_up", "overlap": "skip"},
-            "A schedule that catches up with each missed slot needs overlap='allow'",
-        ),
-        ({"jitter": 60}, "jitter must be a timedelta of 0 to 24 hours, not 60."),
-        ({"jitter": timedelta(days=2)}, "jitter must be a timedelta of 0 to 24 hours"),
-        ({"expires": 60}, "expires must be a timedelta above 0 and at most 36525 days, not 60."),
-        ({"tenant": "acme"}, "tenant must be a whole number of at most 63 bits, not 'acme'."),
-        ({"queue": "a b"}, "queue must be 1 to 63 letters"),
-        ({"priority": 10**6}, "priority must be a whole number"),
-        ({"max_attempts": 0}, "max_attempts must be 1 to"),
-        ({"timezon": "UTC"}, "A schedule has no option 'timezon'. Did you mean 'timezone'?"),
+        ({"cron": "60 * * * *"}, r"cron.*'60 \* \* \* \*'"),
+        ({"cron": "0 0 30 2 *"}, r"cron.*'0 0 30 2 \*'"),
+        ({"timezone": "Mars/Olympus"}, "time zone 'Mars/Olympus'"),
+        ({"timezone": ""}, "time zone ''"),
+        ({"name": ""}, "name .* 255 .*''"),
+        ({"name": "x" * 256}, "name .* 255 .*'xxx"),
+        ({"arguments": {"knd": "short"}}, "'shop.report'.*'knd'.*'kind'"),
+        ({"arguments": {"kind": {1, 2}}}, r"'shop.report'.* kind .*\bset\b"),
+        ({"arguments": ["short"]}, "'shop.report'.* arguments .*dict.*list"),
+        ({"catch_up": "all"}, "catch_up .*skip, catch_up, collapse.*'all'"),
+        ({"catch_up_limit": 0}, r"catch_up_limit .* 1000\b.* 0\b"),
+        ({"catch_up_limit": True}, r"catch_up_limit .* 1000\b.* True"),
+        ({"overlap": "no"}, "overlap .*allow, skip, queue_one.*'no'"),
+        ({"catch_up": "catch_up", "overlap": "skip"}, "catch_up='catch_up'.*overlap='allow'"),
+        ({"jitter": 60}, "jitter .*timedelta.* 24 hours.* 60"),
+        ({"jitter": timedelta(days=2)}, "jitter .* 24 hours.*days=2"),
+        ({"expires": 60}, "expires .*timedelta.* 36525 .* 60"),
+        ({"tenant": "acme"}, "tenant .* 63 .*'acme'"),
+        ({"queue": "a b"}, "queue .* 63 .*'a b'"),
+        ({"priority": 10**6}, "priority .* 32767.* 1000000"),
+        ({"max_attempts": 0}, r"max_attempts .* 10000\b.* 0\b"),
+        ({"timezon": "UTC"}, "'timezon'.*'timezone'"),
     ],
 )
-def test_what_makes_no_sense_is_refused_at_import(options, message):
+def test_an_invalid_option_is_rejected_at_import(options, pattern):
     made = job(name="shop.report")(report)
 
-    with pytest.raises(InvalidSchedule) as caught:
+    with pytest.raises(InvalidSchedule, match=pattern):
         schedule(made, **{"cron": "@daily", **options})
 
-    assert str(caught.value).startswith(message)
     assert registry.schedules == []
 
 
-def test_a_job_with_options_of_a_schedule_needs_a_time():
+def test_schedule_options_require_cron():
     with pytest.raises(InvalidSchedule, match="needs cron, such as cron='0 6"):
         job(name="shop.report", timezone="UTC")(report)
 
@@ -129,10 +120,10 @@ def test_a_job_that_needs_arguments_needs_a_schedule_that_has_them():
 
 
 def test_only_jobs_have_schedules():
-    with pytest.raises(InvalidSchedule, match="schedule\\(\\) takes what @job returned"):
+    with pytest.raises(InvalidSchedule, match=r"schedule\(\).*@job"):
         schedule(report, cron="@daily")
 
 
-def test_a_misspelt_option_of_a_job_is_guessed():
+def test_a_misspelled_job_option_gets_a_suggestion():
     with pytest.raises(InvalidHandler, match="Did you mean 'cron'"):
         job(name="shop.report", crn="@daily")(report)

@@ -24,7 +24,7 @@ HOUR = timedelta(hours=1)
 
 @pytest.fixture
 def sync(declare):
-    """Return a job of which there is one for each order."""
+    """Return a job that is unique per order."""
 
     @declare(unique_by="order")
     def sync(order: int = 0, *, note: str = "") -> None:
@@ -35,7 +35,7 @@ def sync(declare):
 
 @pytest.fixture
 def remind(declare):
-    """Return a job of which there is one an hour for each order."""
+    """Return a job that is unique per order for an hour."""
 
     @declare(unique_by="order", unique_for=HOUR)
     def remind(order: int = 0, *, note: str = "") -> None:
@@ -62,13 +62,13 @@ class TestUntilFinished:
         run_jobs()
         assert sync.enqueue(order=7).created
 
-    def test_a_default_counts_as_what_it_is(self, db, sync):
+    def test_an_omitted_argument_counts_as_its_default(self, db, sync):
         assert sync.enqueue().id == sync.enqueue(order=0).id
 
     def test_each_tenant_has_its_own(self, db, sync):
         assert sync.using(tenant=1).enqueue().id != sync.using(tenant=2).enqueue().id
 
-    def test_a_key_given_by_hand_takes_its_place(self, db, sync):
+    def test_an_explicit_key_takes_precedence(self, db, sync):
         sync.enqueue(order=7)
 
         assert sync.using(idempotency_key="forced").enqueue(order=7).created
@@ -85,7 +85,7 @@ class TestUntilFinished:
         with django_assert_num_queries(1):
             sync.enqueue(order=7)
 
-    def test_a_bulk_has_one_for_each_value(self, db, sync):
+    def test_a_bulk_insert_has_one_for_each_value(self, db, sync):
         jobs = enqueue_many(sync.prepare(order=number % 5) for number in range(150))
 
         assert [job.created for job in jobs] == [number < 5 for number in range(150)]
@@ -128,7 +128,7 @@ class TestForAPeriod:
         assert remind.enqueue(order=7).id == first.id
 
     @pytest.mark.parametrize("status", ["dead", "cancelled"])
-    def test_who_did_not_succeed_is_no_reason_to_wait(self, db, remind, status):
+    def test_an_unsuccessful_job_does_not_hold_the_key(self, db, remind, status):
         failed = make_job(remind, status, order=7)
 
         again = remind.enqueue(order=7)
@@ -137,7 +137,7 @@ class TestForAPeriod:
         assert again.id != failed.pk
         assert remind.enqueue(order=7).id == again.id
 
-    def test_a_job_that_is_gone_is_no_reason_to_wait(self, db, remind):
+    def test_a_deleted_job_does_not_hold_the_key(self, db, remind):
         """Django's flush between tests empties the tables of models only."""
         remind.enqueue(order=7)
         run_jobs()
@@ -145,7 +145,7 @@ class TestForAPeriod:
 
         assert remind.enqueue(order=7).created
 
-    def test_a_bulk_has_one_for_each_value(self, db, remind):
+    def test_a_bulk_insert_has_one_for_each_value(self, db, remind):
         held = remind.enqueue(order=1)
         run_jobs()
 
@@ -163,14 +163,14 @@ class TestForAPeriod:
         assert report.enqueue(1).id == report.enqueue(1, year=2026).id
         assert report.enqueue(1, year=2025).created
 
-    def test_what_is_rolled_back_takes_no_key(self, db, remind):
+    def test_a_rolled_back_job_takes_no_key(self, db, remind):
         with transaction.atomic():
             remind.enqueue(order=7)
             transaction.set_rollback(True)
 
         assert remind.enqueue(order=7).created
 
-    def test_to_find_a_key_taken_locks_nothing(self, tables, remind, connection):
+    def test_finding_a_taken_key_locks_nothing(self, tables, remind, connection):
         remind.enqueue(order=7)
         run_jobs()
 
@@ -178,7 +178,7 @@ class TestForAPeriod:
             assert not remind.enqueue(order=7).created
             connection.execute("SELECT FROM job_keys FOR UPDATE NOWAIT")
 
-    def test_of_many_at_once_one_makes_a_job(self, tables, remind):
+    def test_concurrent_enqueues_create_one_job(self, tables, remind):
         barrier = Barrier(6)
 
         def enqueue():
@@ -193,10 +193,10 @@ class TestForAPeriod:
         assert sum(job.created for job in jobs) == 1
         assert len({job.id for job in jobs}) == 1
 
-    def test_it_holds_for_who_has_waited_until_the_job_was_done(
+    def test_it_holds_for_an_enqueue_that_waited_until_the_job_finished(
         self, tables, remind, connection, background
     ):
-        """Who comes second must look at the key again, and not at the job only."""
+        """The second enqueue must recheck the key, not only the job."""
 
         def enqueue():
             django.ensure_connection()
@@ -214,7 +214,7 @@ class TestForAPeriod:
 
         assert (second.id, second.created) == (first.id, False)
 
-    def test_keys_are_forgotten_when_their_period_is_over(self, tables, remind, connection):
+    def test_keys_are_deleted_when_their_period_is_over(self, tables, remind, connection):
         remind.enqueue(order=7)
         run_jobs()
         advance("30 minutes")
@@ -226,7 +226,7 @@ class TestForAPeriod:
         kept = connection.execute("SELECT idempotency_key FROM job_keys").fetchall()
         assert kept == [("order=8",)]
 
-    def test_a_cancelled_job_frees_its_key_for_the_same_bulk(self, db, remind):
+    def test_a_cancelled_job_frees_its_key_for_the_same_bulk_insert(self, db, remind):
         cancel(None, [remind.enqueue(order=7).id])
 
         jobs = enqueue_many(remind.prepare(order=order) for order in (7, 8, 7))

@@ -78,7 +78,7 @@ def test_a_transaction_that_rolls_back_wakes_nobody(listen):
     assert heard() == []
 
 
-def test_a_bulk_wakes_as_many_workers_as_have_something_to_do(listen, settings):
+def test_a_bulk_insert_wakes_as_many_workers_as_have_something_to_do(listen, settings):
     settings.PGJOBS = {"CONCURRENCY": 10}
     heard = listen("a", "b", "c", "d")
 
@@ -124,7 +124,7 @@ def test_an_enqueue_that_notifies_is_one_query_too(listen, django_assert_num_que
 
 
 @pytest.mark.parametrize("options", [{}, {"idempotency_key": "k"}, {"priority": 5}], ids=str)
-def test_and_so_in_a_transaction(listen, django_assert_num_queries, options):
+def test_it_is_one_query_in_a_transaction_too(listen, django_assert_num_queries, options):
     heard = listen("a")
 
     with transaction.atomic(), django_assert_num_queries(1):
@@ -133,7 +133,7 @@ def test_and_so_in_a_transaction(listen, django_assert_num_queries, options):
     assert heard() == ["channel_a"]
 
 
-def test_and_so_where_the_server_binds_parameters(jobs_alias, django_assert_num_queries):
+def test_it_is_one_query_with_server_side_binding_too(jobs_alias, django_assert_num_queries):
     connections[jobs_alias].settings_dict["OPTIONS"] = {"server_side_binding": True}
 
     with django_assert_num_queries(1, connection=connections[jobs_alias]):
@@ -154,7 +154,7 @@ def looks(queries: CaptureQueriesContext) -> int:
     return sum("wake_workers" in query["sql"] for query in queries.captured_queries)
 
 
-def test_a_transaction_looks_once_for_each_queue(listen):
+def test_a_transaction_checks_each_queue_once(listen):
     heard = listen("a", "b", "c")
     heard_other = listen("d", queue="other")
 
@@ -195,7 +195,7 @@ def in_a_released_savepoint_of_another():
 
 
 def in_a_savepoint_without_a_block():
-    # Django 6.1 has given it another name.
+    # Django 6.1 renamed it.
     create = getattr(transaction, "savepoint_create", None) or transaction.savepoint
     savepoint = create()
     noop.enqueue()
@@ -217,7 +217,7 @@ def in_a_savepoint_that_an_error_ends():
         in_a_savepoint_that_an_error_ends,
     ],
 )
-def test_a_notification_that_a_savepoint_took_back_is_made_up_for(listen, undo):
+def test_a_notification_rolled_back_with_a_savepoint_is_sent_again(listen, undo):
     heard = listen("a")
 
     with transaction.atomic():
@@ -257,7 +257,7 @@ def enqueue_without_autocommit():
         transaction.set_autocommit(True)
 
 
-def test_each_transaction_looks_for_itself(listen):
+def test_each_transaction_checks_for_idle_workers(listen):
     heard = listen("a")
 
     enqueue_in_a_decorated_function()
@@ -269,7 +269,7 @@ def test_each_transaction_looks_for_itself(listen):
     assert heard() == ["channel_a"] * 3
 
 
-def test_and_so_where_django_does_not_end_them(listen):
+def test_each_manually_managed_transaction_checks_for_idle_workers(listen):
     heard = listen("a")
 
     enqueue_without_autocommit()
@@ -277,7 +277,7 @@ def test_and_so_where_django_does_not_end_them(listen):
     assert heard() == ["channel_a"] * 2
 
 
-def test_a_bulk_wakes_its_workers_after_a_single_job(listen, settings):
+def test_a_bulk_insert_wakes_its_workers_after_a_single_job(listen, settings):
     settings.PGJOBS = {"CONCURRENCY": 10}
     heard = listen("a", "b", "c")
 
@@ -288,7 +288,7 @@ def test_a_bulk_wakes_its_workers_after_a_single_job(listen, settings):
     assert len(set(heard())) == 3
 
 
-def test_that_nobody_was_idle_is_believed_from_when_it_was_asked():
+def test_the_no_idle_worker_cache_expires_from_the_time_of_the_query():
     awake.note("default", "default", since=monotonic())
     awake.note("default", "waited", since=monotonic() - AWAKE_CACHE_TTL)
 
@@ -299,7 +299,7 @@ def test_that_nobody_was_idle_is_believed_from_when_it_was_asked():
 # Jobs that wake nobody
 
 
-def test_a_job_that_is_refused_wakes_nobody(listen, connection):
+def test_a_job_that_is_rejected_wakes_nobody(listen, connection):
     heard = listen("a")
     connection.execute("ALTER TABLE jobs_active ADD CONSTRAINT refused CHECK (priority < 7)")
 
@@ -328,7 +328,7 @@ def test_a_job_that_is_due_later_wakes_nobody(listen):
     assert heard() == []
 
 
-def test_a_job_that_is_due_before_the_next_look_wakes_a_worker(listen):
+def test_a_job_that_is_due_before_the_next_poll_wakes_a_worker(listen):
     heard = listen("a")
 
     noop.using(delay=timedelta(milliseconds=100)).enqueue()
@@ -346,9 +346,7 @@ def test_a_key_that_is_taken_wakes_nobody(listen):
     assert heard() == []
 
 
-def test_a_worker_that_has_long_been_silent_is_not_woken_in_place_of_a_live_one(
-    listen, connection
-):
+def test_an_unresponsive_worker_is_not_woken_instead_of_a_live_one(listen, connection):
     heard = listen("a", "dead")
     connection.execute(
         "UPDATE job_workers SET heartbeat_at = now() - interval '1 hour' WHERE worker_id = 'dead'"

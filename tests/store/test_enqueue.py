@@ -146,7 +146,7 @@ class TestEveryWay:
 
         assert worth == {"aging": 60_000, "strict": STRICT, "default": STRICT}
 
-    def test_a_rolled_back_job_never_was(self, write):
+    def test_a_rolled_back_job_does_not_exist(self, write):
         with django_transaction.atomic():
             write(connection, new_job())
             django_transaction.set_rollback(True)
@@ -170,7 +170,7 @@ class TestPlainJobs:
             name: general[name] for name in general if name not in own
         }
 
-    def test_in_an_aging_queue_it_stands_in_the_same_place(self):
+    def test_in_an_aging_queue_it_gets_the_same_position(self):
         factories.QueueConfigFactory(queue_name="default", priority_aging=MINUTE)
 
         with django_transaction.atomic():
@@ -204,12 +204,12 @@ class TestPlainJobs:
 class TestKeys:
     """At most one unfinished job for each tenant, name and key."""
 
-    def test_a_key_that_is_taken_is_refused(self, write):
+    def test_a_key_that_is_taken_is_rejected(self, write):
         assert write(connection, new_job(idempotency_key="k")) is not None
         assert write(connection, new_job(idempotency_key="k")) is None
         assert ActiveJob.objects.count() == 1
 
-    def test_the_caller_can_go_on_in_his_transaction(self, write):
+    def test_the_callers_transaction_stays_usable(self, write):
         with django_transaction.atomic():
             write(connection, new_job(idempotency_key="k"))
             write(connection, new_job(idempotency_key="k"))
@@ -222,7 +222,7 @@ class TestKeys:
         assert write(connection, new_job(idempotency_key="k", tenant_id=1))
         assert write(connection, new_job(idempotency_key="k", job_name="tests.other"))
 
-    def test_jobs_without_keys_do_not_meet(self, write):
+    def test_jobs_without_keys_do_not_conflict(self, write):
         assert write(connection, new_job())
         assert write(connection, new_job())
 
@@ -234,7 +234,7 @@ class TestKeys:
         assert write(connection, new_job(idempotency_key="dead"))
 
     @pytest.mark.parametrize("commits", [True, False])
-    def test_the_second_waits_for_what_becomes_of_the_first(
+    def test_the_second_waits_for_the_first_transaction_to_end(
         self, connect, background, write, commits
     ):
         first, second, observer = connect(), connect(), connect()
@@ -248,9 +248,9 @@ class TestKeys:
 
 
 class TestEnqueueJobs:
-    """Many at once."""
+    """Bulk INSERT."""
 
-    def test_positions_tell_which_is_which(self):
+    def test_positions_identify_the_jobs(self):
         jobs = [new_job(payload=f'{{"n": {n}}}', tenant_id=9 - n) for n in range(1, 9)]
 
         written = enqueue_jobs(connection, jobs)
@@ -288,12 +288,12 @@ class TestEnqueueJobs:
         assert waiting.result() == []
         assert ActiveJob.objects.count() == 51
 
-    def test_no_job_is_no_error(self):
+    def test_an_empty_list_is_not_an_error(self):
         assert enqueue_jobs(connection, []) == []
 
 
 class TestFindUnfinished:
-    """Who holds a key."""
+    """Finding the job that holds a key."""
 
     def test_each_holder_is_found_at_its_position(self):
         holder = factories.running_job(idempotency_key="b", tenant_id=3)
@@ -314,7 +314,7 @@ class TestFindUnfinished:
 
 
 class TestCopyJobs:
-    """Very many at once."""
+    """Bulk COPY."""
 
     def test_ids_come_in_the_order_of_the_jobs(self):
         jobs = [new_job(payload=f'{{"n": {n}}}') for n in range(20)]
@@ -330,7 +330,7 @@ class TestCopyJobs:
 
         assert ActiveJob.objects.count() == 2
 
-    def test_a_row_that_the_tables_refuse_writes_none(self, connect):
+    def test_a_row_that_the_tables_reject_writes_none(self, connect):
         jobs = [new_job(), dataclasses.replace(new_job(), max_attempts=0)]
         raw = connect()
 

@@ -19,7 +19,7 @@ def session(tables):
         yield session
 
 
-def test_the_server_begins_nothing_before_the_client_has_all(session):
+def test_the_server_starts_nothing_before_the_client_has_all(session):
     """Else a client that freezes between two statements would keep the locks of the first."""
     with pytest.raises(psycopg.ProgrammingError, match="cannot adapt"):
         execute_together(session, [NEXT, (ECHO, {"value": object()})])

@@ -18,7 +18,7 @@ SHORT = timedelta(seconds=0.3)
 
 @pytest.fixture(params=[True, False], ids=["direct", "pooled"])
 def session(request, tables):
-    """Return a session that soon runs out of patience."""
+    """Return a session with short timeouts."""
     session = Session(
         "default", "pgjobs test", SessionOptions(keeps_state=request.param, response_timeout=SHORT)
     )
@@ -36,22 +36,22 @@ def silent(session, connection):
     os.kill(pid, signal.SIGCONT)
 
 
-def test_a_server_that_falls_silent_is_given_up(session, silent):
-    with pytest.raises(psycopg.OperationalError, match="has not answered for"):
+def test_a_query_times_out_when_the_server_stops_responding(session, silent):
+    with pytest.raises(psycopg.OperationalError, match=r"server.* \d+ seconds"):
         silent.execute("SELECT 1")
 
     assert session.connection.execute("SELECT 1").fetchone() == (1,)
 
 
-def test_so_it_is_in_a_transaction_of_one_round_trip(session, silent):
-    with pytest.raises(psycopg.OperationalError, match="has not answered for"):
+def test_a_pipeline_times_out_when_the_server_stops_responding(session, silent):
+    with pytest.raises(psycopg.OperationalError, match=r"server.* \d+ seconds"):
         execute_together(silent, [("SELECT 1", {})])
 
     assert silent.closed
 
 
-def test_a_slow_answer_is_waited_for(session):
-    """Each look is short, and there are many in the time of one statement."""
+def test_a_slow_response_is_waited_for(session):
+    """Each poll is short, and one statement spans many of them."""
     query = "SELECT pg_sleep(0.2)"
 
     assert session.connection.execute(query).fetchone() == ("",)
@@ -68,7 +68,7 @@ def test_a_statement_that_takes_too_long_is_ended_by_the_server(tables):
     session.close()
 
 
-def test_a_read_only_server_is_left(session):
+def test_the_session_disconnects_from_a_read_only_server(session):
     before = session.connection
     before.execute("SELECT 1")
 
@@ -77,7 +77,7 @@ def test_a_read_only_server_is_left(session):
     assert session.connection is not before
 
 
-def test_a_transaction_that_was_left_open_is_left_too(session):
+def test_the_session_disconnects_if_a_transaction_was_left_open(session):
     before = session.connection
     psycopg.Cursor(before).execute("BEGIN")
 

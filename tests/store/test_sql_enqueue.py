@@ -47,7 +47,7 @@ def test_a_trigger_enqueues_in_its_transaction(connection):
         "CREATE TRIGGER send AFTER INSERT ON orders FOR EACH ROW EXECUTE FUNCTION pg_temp.send()"
     )
 
-    # As in a function that is hardened against what others put on the path.
+    # As in a function that is hardened against search_path attacks.
     connection.execute(
         "SET LOCAL search_path = ''; INSERT INTO pg_temp.orders VALUES (7); RESET search_path"
     )

@@ -28,7 +28,7 @@ SHOW = "SELECT " + ", ".join(f"current_setting('{name}')" for name in SHOWN)
 
 @pytest.fixture
 def serializable(connection):
-    """Have every new session of the database begin at another level, and not be durable."""
+    """Give new sessions a different isolation level and non-durable commits by default."""
     alter = f"ALTER DATABASE {connection.info.dbname}"
     connection.execute(f"{alter} SET default_transaction_isolation = 'serializable'")
     connection.execute(f"{alter} SET synchronous_commit = off")
@@ -46,23 +46,23 @@ def pooled(serializable, pooled_alias):
 
 @pytest.fixture
 def client(serializable, pooled_url):
-    """Return somebody else's connection through the same pool."""
+    """Return another client's connection through the same pool."""
     with psycopg.connect(pooled_url, autocommit=True, prepare_threshold=None) as client:
         yield client
 
 
-def test_each_statement_brings_what_it_needs(pooled):
+def test_each_statement_applies_its_settings(pooled):
     assert pooled.execute(SHOW).fetchone() == tuple(SHOWN.values())
 
 
-def test_a_transaction_brings_what_it_needs(pooled):
+def test_a_transaction_applies_its_settings(pooled):
     with pooled.transaction():
         shown = pooled.execute(SHOW).fetchone()
 
     assert shown == tuple(SHOWN.values())
 
 
-def test_others_see_nothing_of_it(pooled, client):
+def test_other_clients_do_not_see_the_settings(pooled, client):
     for _ in range(10):
         pooled.execute(SHOW)
     with pooled.transaction():
@@ -98,9 +98,9 @@ def ask(connection):
 
 @pytest.mark.parametrize("run", [claim_jobs, ask])
 def test_all_is_sent_in_one_message(run, pooled, tmp_path):
-    """Whatever is sent behind the last answer borrows the server session until the next statement.
+    """Anything sent after the last response holds the server session until the next statement.
 
-    A pipeline ends with a Flush, which may come too late: everybody else waited until then.
+    A pipeline ends with a Flush. If that arrived late, it would block every other client.
     """
     trace = tmp_path / "trace"
     with trace.open("w") as stream:

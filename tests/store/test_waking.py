@@ -28,13 +28,13 @@ class TestWakeIdleWorkers:
         assert set(channels) > {"channel_d"}
         assert len(channels) == 3
 
-    def test_nobody_is_for_a_paused_queue(self, connection):
+    def test_no_worker_is_notified_for_a_paused_queue(self, connection):
         add_worker(connection, "a")
         factories.PausedQueueFactory()
 
         assert wake_idle_workers(connection, ["default"], count=1) == []
 
-    def test_anybody_may_look_into_a_queue_that_nobody_serves(self, connection):
+    def test_any_worker_may_be_notified_for_a_queue_that_none_serves(self, connection):
         add_worker(connection, "a")
         add_worker(connection, "b", queue="mail", idle=False)
 
@@ -52,16 +52,16 @@ class TestListQueuesBelowCaps:
         factories.pending_job(tenant_id=7)
         return 7
 
-    def test_one_below_its_cap_can_go_on(self, connection, tenant):
+    def test_a_tenant_below_its_cap_can_continue(self, connection, tenant):
         assert list_queues_below_caps(connection, [tenant, 8]) == ["default"]
         assert list_queues_below_caps(connection, [8]) == []
 
-    def test_one_at_its_cap_cannot(self, connection, tenant):
+    def test_a_tenant_at_its_cap_cannot_continue(self, connection, tenant):
         factories.running_job(tenant_id=tenant, queue_name="other")
 
         assert list_queues_below_caps(connection, [tenant]) == []
 
-    def test_nor_one_whose_jobs_no_idle_worker_serves(self, connection, tenant):
+    def test_a_tenant_whose_jobs_no_idle_worker_serves_cannot_continue(self, connection, tenant):
         connection.execute("UPDATE jobs_active SET queue_name = 'mail'")
 
         assert list_queues_below_caps(connection, [tenant]) == []
