@@ -11,7 +11,7 @@ from typing import Final
 
 import psycopg
 
-# Read when Django is first used, so whatever the caller's own project is.
+# Django reads this on first use, so it overrides the caller's own project.
 os.environ["DJANGO_SETTINGS_MODULE"] = "benchmarks.settings"
 
 from . import (
@@ -57,7 +57,7 @@ NAMES: Final = [peer.name for peer in PEERS]
 
 
 def main() -> int:
-    """Run the benchmarks that are named, or all."""
+    """Run the named benchmarks, or all of them."""
     options = _parser().parse_args()
     report = Report()
     with server() as url:

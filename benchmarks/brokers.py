@@ -1,4 +1,4 @@
-"""``brokers``: what an event costs its caller, how fast it is relayed, and Celery's fast lane."""
+"""``brokers``: the cost of publishing an event, relay throughput, and Celery's fast lane."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from .worker import finished_rate, worker
 app: Final = Celery("benchmarks", include=["django_pgjobs.celery.consumer"])
 app.conf.CELERY_DB_REUSE_MAX = 1000
 
-#: How many events, and the key of each by its number.
+#: The number of events, and a function from an event's number to its key.
 _KEYS: Final[dict[str, tuple[int, Callable[[int], str | None]]]] = {
     "no key": (10_000, lambda number: None),
     "1,000 keys": (5_000, lambda number: str(number % 1_000)),
@@ -39,7 +39,7 @@ _KEYS: Final[dict[str, tuple[int, Callable[[int], str | None]]]] = {
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the figures, with the brokers of the tests that are installed."""
+    """Run the benchmark against each test broker that is installed."""
     from tests.outbox.brokers import BROKERS  # noqa: PLC0415
 
     with (
@@ -48,7 +48,7 @@ def run(context: Context) -> None:
     ):
         connection.execute("SET statement_timeout = 0")
         _measure_callers(context)
-        # The tests' Kafka and SQS are imitations, whose speed says nothing.
+        # The tests' Kafka and SQS are emulators, so their speed is meaningless.
         for name in ("redis", "rabbitmq", "nats"):
             program, make = BROKERS[name]
             if shutil.which(program) is None:
@@ -137,7 +137,7 @@ def _measure_lane(context: Context, connection: psycopg.Connection[Any], url: st
             while monotonic() < until and not connection.execute(last, [jobs - 1]).fetchall():
                 sleep(0.2)
         rate = finished_rate(connection, jobs, at_most=1)
-        # What the jobs leave to vacuum is part of their price.
+        # The vacuum work that the jobs cause is part of their cost.
         connection.execute("VACUUM jobs_active")
         ((written,),) = connection.execute("SELECT pg_current_wal_lsn() - %s", [before])
         context.report.add(

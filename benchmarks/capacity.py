@@ -1,6 +1,6 @@
 """``capacity``: rows, WAL and bytes on disk for each job, from its enqueue to its vacuum.
 
-The counters are those of the whole server, so nothing else should use it.
+The counters are server-wide, so nothing else should use the server.
 """
 
 from __future__ import annotations
@@ -29,14 +29,14 @@ class Case:
     """A kind of job.
 
     Attributes:
-        name: for the table.
-        size: of its argument, which cannot be compressed.
+        name: its label in the report.
+        size: the size of its argument, which is incompressible.
         failures: attempts that fail before one succeeds.
         delay: before it is due.
         has_key: it has a random idempotency key.
-        is_bulk: all are enqueued in one transaction, and not each in its own.
-        claim: most jobs of one claim.
-        has_checkpoints: one comes between enqueue and claim, and one before vacuum.
+        is_bulk: all jobs are enqueued in one transaction instead of one each.
+        claim: the claim batch size.
+        has_checkpoints: run a checkpoint between enqueue and claim, and another before vacuum.
     """
 
     name: str
@@ -73,7 +73,7 @@ _COLUMNS: Final = ("rows", "WAL bytes", "waiting bytes", "history bytes")
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep what a job of each kind costs."""
+    """Measure, print and record what a job of each kind costs."""
     jobs = context.pick(10_000, 3_000)
     for case in CASES:
         with (

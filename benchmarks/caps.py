@@ -1,4 +1,4 @@
-"""``caps``: whether a tenant at its cap can use all of its places."""
+"""``caps``: whether a tenant can use all the slots that its cap allows."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _JOBS_A_PLACE: Final = 30
 _SECONDS_A_JOB: Final = 0.020
 _STATISTICS: Final = Path("/proc/stat")
 
-#: Each tenant's number is its cap.
+#: Each tenant's ID is also its cap.
 _TENANTS: Final = """
 INSERT INTO tenant_config (tenant_id, quota_weight, max_concurrent_jobs, priority_boost)
 VALUES (1, 10, 1, 0), (5, 10, 5, 0)
@@ -33,7 +33,7 @@ VALUES (1, 10, 1, 0), (5, 10, 5, 0)
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep how long capped jobs take, with one worker and with two."""
+    """Measure, print and record how long capped jobs take, with one worker and with two."""
     with (
         our_database(context.server_url, "caps"),
         connect("default", "benchmark") as connection,
@@ -63,9 +63,9 @@ def run(context: Context) -> None:
 
 
 def _processor_ticks() -> tuple[int, int]:
-    """Return the time that this machine has worked, and that a hypervisor has kept it waiting.
+    """Return this machine's busy CPU time and its steal time.
 
-    Between two jobs are a dozen wake-ups of threads and processes, and each may be kept waiting.
+    A dozen thread and process wake-ups separate two jobs, and the hypervisor can delay each one.
     """
     if not _STATISTICS.exists():
         return 0, 0
@@ -76,7 +76,7 @@ def _processor_ticks() -> tuple[int, int]:
 
 
 def _seconds_of_threads(places: int) -> float:
-    """Return the time that the same jobs take in places that are never empty."""
+    """Return how long the same jobs would take if no slot were ever empty."""
     began = perf_counter()
     with ThreadPoolExecutor(places) as threads:
         list(threads.map(sleep, [_SECONDS_A_JOB] * places * _JOBS_A_PLACE))

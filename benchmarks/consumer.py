@@ -2,7 +2,7 @@
 
     python -m benchmarks.consumer BATCH
 
-Prints ``ready``, starts at the first line of its input and ends with its input. Writes a line of
+Prints ``ready``, starts on the first line of input and exits at end of input. Writes a line of
 JSON for every 1,000 jobs or so: see :class:`Progress`.
 """
 
@@ -30,7 +30,7 @@ from django_pgjobs.worker.claim.tenant_walk import TenantWalker
 
 LEASE: Final = timedelta(minutes=5)
 
-#: A line is written after so many jobs, or so many seconds.
+#: Write a line after this many jobs or this many seconds.
 _JOBS_A_LINE: Final = 1_000
 _SECONDS_A_LINE: Final = 0.25
 
@@ -58,7 +58,7 @@ class Progress:
 
 
 def make_claimer(worker_id: str, seed: int) -> TenantWalker:
-    """Return a claimer as a worker has it."""
+    """Return a claimer that is configured like a worker's."""
     return TenantWalker(
         order=QueueOrder({"default": 1}),
         worker_id=WorkerId(worker_id),
@@ -89,7 +89,7 @@ def complete(
     """Complete claimed jobs.
 
     Raises:
-        RuntimeError: some were lost, so that the measurement is invalid.
+        RuntimeError: some jobs were lost, so the measurement is invalid.
     """
     successes = [Success(job.id, job.fence_token, None) for job in jobs]
     written = complete_jobs(connection, successes, worker_id=worker_id)

@@ -14,10 +14,10 @@ from .processes import python, running
 
 
 class Consumers:
-    """Consumer processes that have begun.
+    """A group of running consumer processes.
 
     Attributes:
-        began_at: when, on the monotonic clock.
+        began_at: when they started, on the monotonic clock.
         progress: everything they reported, in the order of arrival.
     """
 
@@ -38,13 +38,13 @@ class Consumers:
 
     @property
     def rate(self) -> float:
-        """Jobs a second, until the last jobs were completed. Once they have stopped."""
+        """Jobs per second, up to the last completion. Valid once the consumers have stopped."""
         ends = [progress.at for progress in self.progress if progress.jobs]
         return self.jobs / (max(ends) - self.began_at) if ends else 0.0
 
     @property
     def are_alive(self) -> bool:
-        """False when one of them has ended."""
+        """False if any consumer has exited."""
         return all(child.poll() is None for child in self._children)
 
     def stop(self) -> None:
@@ -63,12 +63,12 @@ class Consumers:
 
 @contextmanager
 def consumers(count: int, *, batch: int, url: str) -> Iterator[Consumers]:
-    """Start consumers together; they run until stopped, at the latest with the block.
+    """Start consumers together. They run until they are stopped or the block exits.
 
     Args:
-        count: of processes.
-        batch: most jobs of one claim.
-        url: of the database.
+        count: the number of processes.
+        batch: the claim batch size.
+        url: the database URL.
     """
     with ExitStack() as stack:
         command = python("-m", "benchmarks.consumer", str(batch))

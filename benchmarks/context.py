@@ -16,12 +16,12 @@ class Context:
     """One run.
 
     Attributes:
-        server_url: of a database on the server to measure.
+        server_url: the URL of any database on the server to measure.
         is_quick: rough figures in about a tenth of the time.
         report: collects the results.
         peer_python: the interpreter of other queues' environments, or None for the newest.
         peers: names of the queues to compare with.
-        revision: of this repository, to compare with.
+        revision: the git revision to compare with.
     """
 
     server_url: str

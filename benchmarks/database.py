@@ -27,7 +27,7 @@ SETTINGS = {
 
 @contextmanager
 def server() -> Iterator[str]:
-    """Yield the address of the server: that in DATABASE_URL, or one of our own."""
+    """Yield DATABASE_URL if it is set, or else the URL of a temporary server."""
     given = os.environ.get("DATABASE_URL")
     if given:
         yield given
@@ -38,11 +38,11 @@ def server() -> Iterator[str]:
 
 @contextmanager
 def database(server_url: str, name: str) -> Iterator[str]:
-    """Yield the address of a new database, which is dropped in the end.
+    """Yield the URL of a new database, and drop it afterward.
 
     Args:
-        server_url: of a database on the same server.
-        name: of the benchmark.
+        server_url: the URL of any database on the server.
+        name: the benchmark's name.
     """
     full_name = f"pgjobs_bench_{name}"
     drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(full_name))
@@ -58,7 +58,7 @@ def database(server_url: str, name: str) -> Iterator[str]:
 
 @contextmanager
 def our_database(server_url: str, name: str) -> Iterator[str]:
-    """Yield the address of a new database with our tables, Django's default in this process.
+    """Create a database with our tables, make it Django's default, and yield its URL.
 
     Processes started meanwhile find it in DATABASE_URL.
     """

@@ -37,7 +37,7 @@ SELECT 1, now(), now(), 'pending', 'benchmarks.jobs.nothing', 'default', payload
 FROM unnest(%s::jsonb[]) AS payload
 """
 
-#: Nobody listens on its channel: what that costs is the worker's.
+#: Nobody listens on its channel, because the cost of listening falls on the worker.
 _IDLE_WORKER: Final = """
 INSERT INTO job_workers (
     worker_id, hostname, pid, queues, concurrency, started_at, heartbeat_at, channel, idle_since,
@@ -50,7 +50,7 @@ _NEVER: Final = 10**9
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep rates of single enqueues and of bulks."""
+    """Measure, print and record the rates of single enqueues and bulk inserts."""
     with (
         our_database(context.server_url, "enqueue"),
         connect("default", "benchmark") as connection,
@@ -79,8 +79,8 @@ class Way:
     Attributes:
         transaction: what is committed at once; ways are compared with the bare INSERT of the same.
         how: its name.
-        act: does it.
-        jobs: written by one act.
+        act: the function that writes the jobs.
+        jobs: how many jobs one call writes.
         has_idle_worker: whether there is one to notify.
     """
 
@@ -97,7 +97,7 @@ def _measure_single(context: Context, connection: psycopg.Connection[Any]) -> No
     times: dict[Way, list[float]] = {way: [] for way in ways}
     for number in range(rounds):
         clear(connection)
-        # Back and forth, so that none always comes after the same other.
+        # Alternate the direction, so that no variant always follows the same one.
         for way in ways if number % 2 else reversed(ways):
             _let_worker_idle(connection, is_idle=way.has_idle_worker)
             times[way].append(_seconds_each(way.act, context.pick(40, 20)) / way.jobs)
@@ -116,7 +116,7 @@ def _measure_single(context: Context, connection: psycopg.Connection[Any]) -> No
 
 
 def _ways() -> list[Way]:
-    # Once django.setup() has been called.
+    # Import after django.setup().
     from .jobs import nothing  # noqa: PLC0415
 
     def insert() -> None:
@@ -142,7 +142,7 @@ def _ways() -> list[Way]:
 
 
 def _let_worker_idle(connection: psycopg.Connection[Any], *, is_idle: bool) -> None:
-    """Have a worker that is idle, or none, and no memory of what was before."""
+    """Add or remove the idle worker, and clear the producer's cache of idle workers."""
     connection.execute("DELETE FROM job_workers")
     if is_idle:
         connection.execute(_IDLE_WORKER)

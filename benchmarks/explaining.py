@@ -18,7 +18,7 @@ _OBJECTS: Final = {
     "pkey MB": "jobs_active_pkey",
 }
 
-#: How often a statement runs before it is explained: the first ones mark dead index entries.
+#: Warm-up runs before EXPLAIN. The first runs mark dead index entries.
 _WARM_UPS: Final = 2
 
 
@@ -44,7 +44,7 @@ def explain_claim_and_completion(
 ) -> dict[str, float]:
     """Return milliseconds and buffers of a claim and of its completion.
 
-    Claims ``batch`` jobs for good.
+    The ``batch`` claimed jobs are not rolled back.
     """
     claim = {
         "queue": "default",

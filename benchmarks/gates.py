@@ -1,4 +1,4 @@
-"""``gates``: what limits and groups cost, and whether waiting jobs hold up others."""
+"""``gates``: what limits and groups cost, and whether blocked jobs delay others."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _AHEAD: Final = 5_000
 _WAITING: Final = 100_000
 _CHAIN: Final = 1_000
 
-#: Seconds from the end of each parent until its child has ended too.
+#: Seconds from when each parent finishes until its child finishes.
 _STEPS: Final = """
     SELECT extract(epoch FROM child.completed_at - parent.completed_at)::float8
     FROM jobs_completed AS child
@@ -40,7 +40,7 @@ _STEPS: Final = """
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the rates of jobs at gates, and the wait behind a full one."""
+    """Measure, print and record the rates of jobs at gates, and the wait behind a full one."""
     with (
         our_database(context.server_url, "gates"),
         connect("default", "benchmark") as connection,
@@ -68,7 +68,7 @@ def run(context: Context) -> None:
 
 
 def _cases() -> dict[str, tuple[int, Callable[[int], Any]]]:
-    """Return how many jobs there are of each kind, and what makes one."""
+    """Return the number of jobs of each kind, and a function that creates one."""
     from .jobs import limited, limited_by_key, nothing  # noqa: PLC0415
 
     grouped = nothing.using(group="one")

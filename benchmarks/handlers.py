@@ -16,10 +16,10 @@ from .database import our_database
 from .rows import clear
 from .worker import worker
 
-#: Processes, and jobs that each runs at a time.
+#: The number of processes, and the concurrency of each.
 VARIANTS: Final = ((1, 50), (2, 25))
 
-#: Orders that handlers share: so many that they seldom wait for each other's locks.
+#: The orders that handlers share. There are enough that lock waits are rare.
 _ORDERS: Final = 1_000
 
 #: Without the first tenth, during which processes start and connect.
@@ -35,7 +35,7 @@ FROM (
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep jobs/s."""
+    """Measure, print and record jobs/s."""
     with (
         our_database(context.server_url, "handlers"),
         connect("default", "benchmark") as connection,

@@ -1,8 +1,8 @@
-"""``horizon``: throughput while a forgotten transaction holds back vacuum.
+"""``horizon``: throughput while a long-running transaction blocks vacuum.
 
-The same number of jobs goes through with the xmin horizon free, with it pinned, and with it
-pinned and the epochs of the claim index moving on. Each variant has a database of its own, which
-is what a horizon belongs to, and they take turns, so that a busy machine slows all of them.
+The same number of jobs runs with the xmin horizon free, with it pinned, and with it pinned while
+the claim index's epochs advance. A horizon is per database, so each variant has its own. The
+variants take turns, so that a busy machine slows all of them equally.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ BACKLOG: Final = 5_000
 
 _STEPS: Final = 10
 
-#: As the maintainer does.
+#: The same interval as the maintenance process.
 _KEEPER_BATCH: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
 class Variant:
-    """One way for the jobs to go through."""
+    """One variant of the benchmark."""
 
     name: str
     is_pinned: bool
@@ -60,14 +60,14 @@ VARIANTS: Final = tuple(
 
 @dataclass(slots=True, kw_only=True)
 class Lane:
-    """One variant under way.
+    """The state of a running variant.
 
     Attributes:
         variant: what it is.
-        url: of its database.
+        url: the database URL.
         connection: to it.
         pending: jobs enqueued and not completed.
-        rates: jobs a second of each step so far.
+        rates: jobs per second of each step so far.
     """
 
     variant: Variant
@@ -78,7 +78,7 @@ class Lane:
     rates: list[float] = field(default_factory=list)
 
     def step(self, jobs: int, *, at_most: float) -> None:
-        """Put ``jobs`` through, unless it takes more than ``at_most`` seconds."""
+        """Process ``jobs`` jobs, stopping early after ``at_most`` seconds."""
         pause = self.keeper.interval.total_seconds()
         keeping = repeating(self.keep_epochs, self.url, pause=pause)
         with (
@@ -114,7 +114,7 @@ def run(context: Context) -> None:
     with ExitStack() as stack:
         lanes = [_begin(stack, context, variant, total) for variant in VARIANTS]
         for number in range(_STEPS):
-            # In turn first, so that no lane always comes after the same one.
+            # Rotate the order, so that no lane always follows the same one.
             for lane in lanes[number % len(lanes) :] + lanes[: number % len(lanes)]:
                 lane.step(total // _STEPS, at_most=context.pick(60.0, 20.0))
             print(f"  step {number + 1} of {_STEPS}", flush=True)
@@ -146,7 +146,7 @@ def _begin(stack: ExitStack, context: Context, variant: Variant, total: int) -> 
     connection = stack.enter_context(connect("default", "benchmark"))
     connection.execute("SET statement_timeout = 0")
     lane = Lane(variant=variant, url=url, connection=connection)
-    # Consumers stop a little late, so the whole is a little more.
+    # Consumers stop slightly late, so the total is slightly higher.
     lane.enqueue(total * 11 // 10 if variant.is_whole else 2 * BACKLOG)
     analyze(connection)
     if variant.is_pinned:

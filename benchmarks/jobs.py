@@ -17,7 +17,7 @@ def nothing() -> None:
     """Do nothing."""
 
 
-# In a queue of its own: a queue is claimed from while every pool of its jobs has room.
+# Needs its own queue: a worker claims from a queue only while all its jobs' pools have room.
 @job(queue="async")
 async def nothing_async() -> None:
     """Do nothing, in the event loop."""
@@ -25,7 +25,7 @@ async def nothing_async() -> None:
 
 @job
 def refuse() -> None:
-    """End without success, and without a traceback in the log."""
+    """Finish unsuccessfully, without a traceback in the log."""
     raise Cancel("As the benchmark wants.")
 
 
@@ -58,7 +58,7 @@ def hold(context: JobContext) -> None:
 
 @job
 def pause(*, seconds: float) -> None:
-    """Wait, as for another machine.
+    """Sleep, to simulate waiting for another machine.
 
     Args:
         seconds: how long.
@@ -77,7 +77,7 @@ def numbered(*, number: int) -> None:
 
 @job
 def carry(context: JobContext, *, text: str, failures: int) -> None:
-    """Do nothing with a text, after so many attempts have failed."""
+    """Fail the given number of attempts, then do nothing with a string."""
     if context.attempt <= failures:
         raise ConnectionError("The other side does not answer.")
 

@@ -1,8 +1,8 @@
 """``listeners``: cost of LISTEN/NOTIFY for producers when many workers listen.
 
-The same enqueue, by several producers at once, with notifications and without, in turns.
+Several producers enqueue concurrently, alternating between notifications on and off.
 NOTIFY makes commits wait for each other, so one producer alone would not show its cost. The
-workers are busy, each with a job that does not end, or idle, and then run the enqueued jobs.
+workers are either busy with a job that never finishes, or idle and run the enqueued jobs.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _TIMEOUT: Final = 120.0
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the rates beside busy workers, and beside idle ones."""
+    """Measure, print and record the rates with busy workers and with idle ones."""
     with (
         our_database(context.server_url, "listeners"),
         connect("default", "benchmark") as connection,

@@ -14,12 +14,12 @@ from .worker import worker
 #: The module that each worker runs.
 _PROGRAMS: Final = {"without": "benchmarks.unmeasured", "with": "django"}
 
-#: Turns of one pair of workers. In more, their tables grow apart and that decides.
+#: Turns per pair of workers. With more, differences between their tables dominate the result.
 _TURNS: Final = 40
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep jobs/s, the two in turns."""
+    """Measure, print and record jobs/s, the two in turns."""
     rates: dict[str, list[float]] = {name: [] for name in _PROGRAMS}
     for _ in range(context.pick(15, 1)):
         for name, values in _take_turns(context).items():

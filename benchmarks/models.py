@@ -6,7 +6,7 @@ from django.db import models
 
 
 class Order(models.Model):
-    """A row of a project's own."""
+    """A row in a project's own table."""
 
     total = models.IntegerField(default=0)
 

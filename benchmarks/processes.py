@@ -1,4 +1,4 @@
-"""Child processes: run a program during a block, and end it by its process id."""
+"""Child processes: run a program during a block, and stop it by its process ID."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from typing import IO, Final
 
 CHECKOUT: Final = Path(__file__).resolve().parent.parent
 
-#: Seconds a child gets to end by itself.
+#: Seconds that a child gets to exit gracefully.
 _GRACE: Final = 20
 
 
@@ -25,13 +25,13 @@ def running(
     output: IO[str] | int | None = None,
     checkout: Path = CHECKOUT,
 ) -> Iterator[subprocess.Popen[str]]:
-    """Run a program as long as the block lasts, then end it.
+    """Run a program during the block, then stop it.
 
     Args:
         command: the program and its arguments.
         environment: added to that of this process.
         output: file for its output and errors; by default those of this process.
-        checkout: in which it runs.
+        checkout: its working directory.
     """
     child = subprocess.Popen(
         command,
@@ -50,7 +50,7 @@ def running(
 
 
 def ask(child: subprocess.Popen[str], line: str) -> float:
-    """Send a line to a child; return the number that it answers."""
+    """Send a line to a child, and return the number that it responds with."""
     assert child.stdout is not None
     print(line, file=child.stdin)
     return float(child.stdout.readline())
@@ -63,7 +63,7 @@ def python(*arguments: str) -> list[str]:
 
 def _end(child: subprocess.Popen[str]) -> None:
     child.terminate()
-    # It may be waiting for its turn.
+    # It may be suspended, waiting for its turn.
     child.send_signal(signal.SIGCONT)
     try:
         child.wait(_GRACE)

@@ -2,7 +2,7 @@
 
     python -m benchmarks.producer
 
-Prints ``ready``. For each line of its input, ``true 1.5``, it enqueues for so many seconds, with
+Prints ``ready``. For each input line, such as ``true 1.5``, it enqueues for that many seconds with
 ``PGJOBS["LISTEN"]`` true or false, and prints the number of jobs.
 """
 
@@ -28,7 +28,7 @@ def main() -> None:
 
 
 def _enqueue(seconds: float) -> int:
-    # Once django.setup() has been called.
+    # Import after django.setup().
     from .jobs import nothing  # noqa: PLC0415
 
     until, count = perf_counter() + seconds, 0

@@ -128,7 +128,7 @@ SELECT {_COLUMNS}, now(), 'completed' FROM finished
 RETURNING id
 """
 
-#: What a new row has.
+#: The values of a new row.
 _PENDING: Final = """
     id, epoch, tenant_id, created_at, scheduled_at, status, job_name, queue_name, payload
 """
@@ -140,7 +140,7 @@ Batch = Callable[[int, Progress], int]
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the ratios."""
+    """Measure, print and record the ratios."""
     slices, jobs = context.pick(30, 8), context.pick(3_000, 2_000)
     with our_database(context.server_url, "raw"), connect("default", "benchmark") as connection:
         for bare in _BARE:
@@ -163,7 +163,7 @@ class Walking:
     """Claims of each tenant in turn, found by probes of the index.
 
     Args:
-        tenants: how many there are: so many jobs of each as it takes to fill a claim.
+        tenants: how many there are, which determines each tenant's share of a claim.
     """
 
     name: Final = "walking"

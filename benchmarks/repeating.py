@@ -18,7 +18,7 @@ def repeating(step: Step, url: str, *, pause: float) -> Iterator[None]:
 
     Args:
         step: called with the connection.
-        url: of the database.
+        url: the database URL.
         pause: seconds between two steps.
     """
     stopping = threading.Event()

@@ -42,7 +42,7 @@ class Side:
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the ratios."""
+    """Measure, print and record the ratios."""
     with ExitStack() as stack:
         old = _check_out(context.revision, Path(stack.enter_context(TemporaryDirectory())))
         sides = {

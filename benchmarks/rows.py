@@ -25,12 +25,12 @@ FROM jobs_epoch,
 
 
 def fill(connection: psycopg.Connection[Any], count: int, *, tenants: int = 1) -> None:
-    """Add pending jobs, as many to each tenant.
+    """Add pending jobs, divided evenly among the tenants.
 
     Args:
         connection: where the tables are.
         count: how many.
-        tenants: how many share them; their ids begin with 0.
+        tenants: how many share them. Their IDs start at 0.
     """
     params = {"count": count, "tenants": tenants, "due_in": timedelta(0), "status": "pending"}
     connection.execute(_FILL, params)

@@ -18,12 +18,12 @@ from .rows import analyze, clear, fill, fill_future
 GOAL_MS: Final = 50
 BATCH: Final = 100
 
-#: Seconds after which no further cell is begun.
+#: Don't start another cell after this many seconds.
 _AT_MOST: Final = 13 * 60.0
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep every cell of the grid."""
+    """Measure, print and record every cell of the grid."""
     many = context.pick(1_000_000, 100_000)
     until = monotonic() + _AT_MOST
     with (

@@ -20,7 +20,7 @@ INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
 
 PGJOBS = env.json("BENCHMARK_PGJOBS", default={})
 
-# As the other queues are compared: a line for each job costs as much as the job.
+# Like the other queues, don't log each job: the log line costs as much as the job.
 LOGGING = {
     "version": 1,
     "loggers": {"django_pgjobs": {"level": env("BENCHMARK_LOG_LEVEL", default="WARNING")}},

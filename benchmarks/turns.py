@@ -1,4 +1,4 @@
-"""Paired measurements: rivals take short turns, so that the machine's drift slows all alike."""
+"""Paired measurements: variants take short turns, so that drift affects them equally."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FROM jobs_epoch, generate_series(1, %s::integer)
 
 
 def take_turns(ways: Mapping[str, Callable[[], float]], turns: int) -> dict[str, list[float]]:
-    """Return the figures of each way, turn by turn. None is always the first."""
+    """Return each variant's figures, turn by turn. The variants rotate in going first."""
     figures: dict[str, list[float]] = {name: [] for name in ways}
     order = deque(ways)
     for _ in range(turns + 1):
@@ -53,7 +53,7 @@ def time_sliced(worker: subprocess.Popen[str], url: str) -> Iterator[Callable[[]
 
     Args:
         worker: its process, which has just been started.
-        url: of its database.
+        url: the database URL.
     """
     with psycopg.connect(url, autocommit=True) as connection:
         clear(connection)

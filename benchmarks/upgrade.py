@@ -60,7 +60,7 @@ _UNFINISHED: Final = """
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep the time of each migration."""
+    """Measure, print and record the time of each migration."""
     history, unfinished = context.pick((1_000_000, 100_000), (100_000, 10_000))
     with our_database(context.server_url, "upgrade") as url:
         call_command("migrate", "django_pgjobs", "zero", verbosity=0)

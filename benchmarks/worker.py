@@ -26,7 +26,7 @@ from .report import percentile
 from .rows import analyze, clear, fill
 
 #: Options of the command, and keys of PGJOBS that differ from their defaults. Where the name
-#: begins with "async", jobs are coroutine functions.
+#: starts with "async", jobs are coroutine functions.
 VARIANTS: Final[Sequence[tuple[str, Sequence[str], dict[str, Any]]]] = (
     ("defaults", (), {}),
     ("1 thread", ("--concurrency=1",), {}),
@@ -39,7 +39,7 @@ VARIANTS: Final[Sequence[tuple[str, Sequence[str], dict[str, Any]]]] = (
 
 
 def run(context: Context) -> None:
-    """Measure, print and keep throughput and latency."""
+    """Measure, print and record throughput and latency."""
     with (
         our_database(context.server_url, "worker") as url,
         connect("default", "benchmark") as connection,
@@ -131,7 +131,7 @@ def worker(
 
 
 def finished_rate(connection: psycopg.Connection[Any], jobs: int, *, at_most: float) -> float:
-    """Return the jobs a second of a worker, from its first to its last completion.
+    """Return the jobs per second of a worker, from its first to its last completion.
 
     Args:
         connection: where history is.
@@ -173,7 +173,7 @@ def _measure_latency(context: Context) -> Iterator[dict[str, Any]]:
                 sleep(random.uniform(0.2, 0.6))
             sleep(2)
         found = read_waits(waits)
-    # Each has begun long before the next is sent, so they are noted in the same order.
+    # Each job starts long before the next is sent, so they are recorded in the same order.
     committed = [wait - took for wait, took in zip(found, enqueueing, strict=True)]
     for since, seconds in (
         ("the call of enqueue", found),

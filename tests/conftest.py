@@ -20,7 +20,7 @@ MOST_WORKERS = 8
 
 @pytest.hookimpl(wrapper=True, optionalhook=True)
 def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
-    """Return two workers for each core: much of what tests do is to wait for processes."""
+    """Return two workers per core, because many tests mostly wait for processes."""
     cores = yield
     if "PYTEST_XDIST_AUTO_NUM_WORKERS" in os.environ:
         return cores
@@ -29,7 +29,7 @@ def pytest_xdist_auto_num_workers() -> Generator[None, int, int]:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Let each worker of pytest-xdist begin with its share of the tests of processes.
+    """Start each pytest-xdist worker with its share of the process tests.
 
     They take seconds, and the others can be stolen when a worker has nothing left.
     """
@@ -45,6 +45,6 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 
 def pytest_collection_finish() -> None:
-    """Spare the garbage collector the modules and the thousands of tests, which all stay."""
+    """Exempt the modules and the thousands of collected tests from garbage collection."""
     gc.collect()
     gc.freeze()

@@ -55,7 +55,7 @@ def newest_epoch(status: JobStatus) -> int:
 
 
 class ActiveJobFactory(factory.django.DjangoModelFactory):
-    """An unfinished job: pending and of no tenant by default."""
+    """An unfinished job: pending and without a tenant by default."""
 
     class Meta:
         model = ActiveJob
@@ -150,7 +150,7 @@ class BreakerFactory(factory.django.DjangoModelFactory):
 
 
 class LimitFactory(factory.django.DjangoModelFactory):
-    """A limit of one at a time."""
+    """A limit with a concurrency of one."""
 
     class Meta:
         model = Limit
@@ -160,7 +160,7 @@ class LimitFactory(factory.django.DjangoModelFactory):
 
 
 class AuditEntryFactory(factory.django.DjangoModelFactory):
-    """An act of an operator."""
+    """An audit log entry."""
 
     class Meta:
         model = AuditEntry
@@ -195,7 +195,7 @@ class JobBatchFactory(factory.django.DjangoModelFactory):
 
 
 class CronScheduleFactory(factory.django.DjangoModelFactory):
-    """A schedule of every minute that has never run."""
+    """A schedule for every minute that has never run."""
 
     class Meta:
         model = CronSchedule
@@ -249,7 +249,7 @@ def running_job(
         worker: its owner.
         attempt: also the number of its claims; the ones before failed.
         lease_expires_in: from now.
-        lease_expired_by: for how long the lease has been over.
+        lease_expired_by: how long ago the lease expired.
         **fields: of the row.
     """
     now = server_now()
@@ -280,7 +280,7 @@ def completed_job(**fields) -> CompletedJob:
 
 
 def dead_job(*, attempt: int = 3, **fields) -> CompletedJob:
-    """Return a job that failed ``attempt`` times, for good."""
+    """Return a dead job that failed ``attempt`` times."""
     job = CompletedJobFactory(
         **{
             "status": JobStatus.DEAD,

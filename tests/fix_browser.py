@@ -19,7 +19,7 @@ from playwright.sync_api import Browser, BrowserContext, Page, sync_playwright
 
 from tests.programs import require_program
 
-#: Django's own: a search field whose label is a picture, links without an underline.
+#: Findings in Django's own markup: a search field labeled by an image, links without underlines.
 NOT_OURS = [["#searchbar"], [".breadcrumbs"]]
 
 
@@ -44,7 +44,7 @@ class Visitor:
         """Return the page at ``path``, in a session of its own.
 
         Args:
-            path: with its slash at the beginning.
+            path: starts with a slash.
             user: who is logged in; a new superuser if None.
             width: of the window; 390 is a phone's.
             dark: whether the reader prefers dark pages.
@@ -112,7 +112,7 @@ def check_accessibility(page: Page) -> None:
     Raises:
         AssertionError: with its findings.
     """
-    # What a theme draws around our pages is its own matter.
+    # Markup that a theme adds around our pages is not ours to check.
     ours = "#pgjobs" if apps.is_installed("unfold") else "html"
     # To preload imported style sheets, axe-core would itself break the policy with inline ones.
     options = {"resultTypes": ["violations"], "preload": False}

@@ -21,7 +21,7 @@ from psycopg import sql
 
 Connect = Callable[..., "psycopg.Connection[Any]"]
 
-#: No test waits longer for another connection.
+#: The longest that a test waits for another connection.
 TIMEOUT = 10.0
 
 _TABLES = (
@@ -89,7 +89,7 @@ def _empty(conninfo: str) -> Iterator[Callable[[], None]]:
         try:
             _empty_on(kept[0])
         except psycopg.OperationalError:
-            # Some tests end all sessions of their database.
+            # Some tests terminate all sessions of their database.
             kept.pop().close()
             kept.append(psycopg.connect(conninfo, autocommit=True))
             _empty_on(kept[0])
@@ -126,7 +126,7 @@ def connection(connect: Connect) -> psycopg.Connection[Any]:
 
 @pytest.fixture
 def without_defaults(connection: psycopg.Connection[Any]) -> Iterator[None]:
-    """Take the DEFAULT partitions of the history away from a test."""
+    """Remove the history's DEFAULT partitions during a test."""
     from django_pgjobs.store.maintenance import partitions
 
     for table in partitions.PARTITIONED:
@@ -141,7 +141,7 @@ def without_defaults(connection: psycopg.Connection[Any]) -> Iterator[None]:
 
 @pytest.fixture
 def role(connection: psycopg.Connection[Any]) -> Iterator[str]:
-    """Return a role that may do all that a worker does. Limits do not hold for superusers."""
+    """Return a role with a worker's privileges. Limits don't apply to superusers."""
     name = f"worker_of_{connection.info.dbname}"
     create = sql.SQL("CREATE ROLE {} LOGIN PASSWORD {}")
     connection.execute(create.format(sql.Identifier(name), connection.info.password))
@@ -173,7 +173,7 @@ def conninfo_of(alias: str) -> str:
 def url_of(
     connection: psycopg.Connection[Any], *, port: int | None = None, role: str | None = None
 ) -> str:
-    """Return the address of a connection's database, also through a proxy or for another role."""
+    """Return a connection's database URL, optionally through a proxy or for another role."""
     info = connection.info
     user = f"{role or info.user}:{info.password}"
     return f"postgres://{user}@{info.host}:{port or info.port}/{info.dbname}"
@@ -195,7 +195,7 @@ def _empty_on(connection: psycopg.Connection[Any]) -> None:
 def empty_rows(connection: psycopg.Connection[Any]) -> None:
     """Delete all rows, and reset the epochs."""
     connection.execute("; ".join(f"DELETE FROM {table}" for table in _TABLES))
-    # Its rows cannot be deleted, and to truncate it takes long.
+    # Its rows cannot be deleted, and truncating it is slow.
     if connection.execute("SELECT FROM admin_audit_log LIMIT 1").fetchone() is not None:
         connection.execute("TRUNCATE admin_audit_log")
     connection.execute(FIRST_EPOCHS)
@@ -211,7 +211,7 @@ def _extra_partitions(connection: psycopg.Connection[Any]) -> list[str]:
 
 @contextmanager
 def database(conninfo: str, name: str, *, empty: bool = False) -> Iterator[str]:
-    """Make a database with our tables, or an empty one; yield its connection string."""
+    """Create a database with our tables, or an empty one; yield its connection string."""
     from django_pgjobs.migrations._sql import read_migrations
 
     with psycopg.connect(conninfo, autocommit=True) as connection:

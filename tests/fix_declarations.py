@@ -10,7 +10,7 @@ from django_pgjobs.definitions.registry import registry
 
 @pytest.fixture
 def declare(monkeypatch):
-    """Return ``@job``, whose declarations are forgotten after the test."""
+    """Return ``@job``. Its declarations are removed after the test."""
     monkeypatch.setattr(registry, "_definitions", dict(registry._definitions))
     monkeypatch.setattr(registry, "_schedules", dict(registry._schedules))
     return job

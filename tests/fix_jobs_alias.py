@@ -20,7 +20,7 @@ def jobs_alias(
     monkeypatch: pytest.MonkeyPatch,
     django_db_blocker: Any,
 ) -> Iterator[str]:
-    """Return an alias that is not ``default``, has the tables, and is that of the jobs."""
+    """Return a non-default alias that has the tables and is configured as the job database."""
     # Django blocks aliases that a test has not requested, and none can request this one.
     with database(conninfo, "jobs") as address, django_db_blocker.unblock():
         name = conninfos.conninfo_to_dict(address)["dbname"]

@@ -46,7 +46,7 @@ def pooler(pgbouncer: None, connection: psycopg.Connection) -> Pooler:
 
 @pytest.fixture
 def pooled_url(pooler: Pooler, connection: psycopg.Connection) -> Iterator[str]:
-    """Return the address of the test database through a pool of one server connection.
+    """Return the URL of the test database through a pool of one server connection.
 
     All clients share its session: each sees the state that another leaves, and none can keep it.
     """

@@ -57,7 +57,7 @@ def _invariant(prelude: str, block: str) -> Invariant:
 
 
 def make_ledger(connection: psycopg.Connection[Any]) -> None:
-    """Make the tables of the ledger, empty."""
+    """Create the tables of the ledger, empty."""
     connection.execute(LEDGER)
 
 
@@ -74,7 +74,7 @@ def check_invariants(
     Args:
         connection: to the test database.
         ledger: producers and handlers kept a ledger, see ``make_ledger``.
-        quiet: everything should have ended by now.
+        quiet: every job should have finished by now.
         clock: the server's clock has only gone forwards.
         only: check those with this text in their names, such as ``(gates)``.
     """

@@ -1,12 +1,12 @@
-"""Ledger: a file outside of the database in which processes record events, to check the tables.
+"""Ledger: a file outside the database in which processes record events, to check the tables.
 
 A line is appended with a single ``write``, so that it is complete or missing, even if the process
 is killed.
 
 ::
 
-    start 17 2 4711        a handler began the second claim of job 17, in process 4711
-    end 17 2 4711          and has ended
+    start 17 2 4711        a handler started the second claim of job 17, in process 4711
+    end 17 2 4711          and finished
     begun 5f0c             a transaction began to enqueue under a token
     intended 5f0c 17,18    it is about to commit two jobs
     committed 5f0c 17,18   it has; or rolled_back
@@ -58,10 +58,10 @@ class Gates:
     """What a job has to wait for.
 
     Attributes:
-        seats: how much it needs of each limit or group, and how much there is.
-        line: its group, if it must come after the jobs that were noted for that before.
-        parents: jobs that must have ended.
-        wants_success: and succeeded.
+        seats: how many permits it needs from each limit or group, and how many there are.
+        line: its group, if it must run after the jobs recorded earlier for that group.
+        parents: jobs that must have finished.
+        wants_success: the parents must also have succeeded.
     """
 
     seats: dict[str, tuple[int, int]] = field(default_factory=dict)

@@ -1,4 +1,4 @@
-"""PostgreSQL server of a test's own, for tests that stop or crash it."""
+"""A dedicated PostgreSQL server, for tests that stop or crash it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from tools.postgres import PostgresServer, Setting
 def migrated_server(**settings: Setting) -> Iterator[PostgresServer]:
     """Run a server whose database ``postgres`` has our tables.
 
-    Its data survives its own crash, but not one of the machine.
+    Its data survives a server crash, but not a machine crash.
     """
     settings = {"fsync": False, "full_page_writes": False, **settings}
     with PostgresServer.ephemeral(settings=settings) as server:

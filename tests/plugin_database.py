@@ -17,12 +17,12 @@ import pytest
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import DEFAULT_VERSION
 
-# Nothing here must survive a crash of the machine. No snapshot but those of a test holds back
-# the horizon that it looks at.
+# The data doesn't need to survive a machine crash. Only a test's own snapshots may hold back
+# the xmin horizon that it checks.
 SETTINGS = {"fsync": False, "full_page_writes": False, "autovacuum": False}
 
 
-# A wrapper goes before all other hooks, so before that of pytest-django.
+# A wrapper runs before all other hooks, including pytest-django's.
 @pytest.hookimpl(wrapper=True)
 def pytest_load_initial_conftests(early_config: pytest.Config) -> Generator[None]:
     """Start the server; stop it when pytest ends, however it ends."""
@@ -43,5 +43,5 @@ def pytest_report_header() -> str:
 
 
 def _maintenance_url() -> str:
-    """Return the address of a database that every server has: the one to test may be missing."""
+    """Return the URL of a database that every server has. The test database may not exist yet."""
     return urlsplit(os.environ["DATABASE_URL"])._replace(path="/postgres").geturl()

@@ -9,7 +9,7 @@ import pytest
 
 
 def require_program(*names: str) -> str:
-    """Return the path of the first program that there is, of several that would do."""
+    """Return the path of the first of several alternative programs that is installed."""
     path = next(filter(None, map(shutil.which, names)), None)
     if path is None:
         reason = f"There is none of {', '.join(names)}."

@@ -16,7 +16,7 @@ def violated(connection, **options):
     return [violation.name.split()[0] for violation in check_invariants(connection, **options)]
 
 
-def test_every_situation_of_a_job_is_lawful(connection):
+def test_every_job_state_satisfies_the_invariants(connection):
     factories.pending_job()
     factories.scheduled_job()
     factories.failed_job(attempt=2)

@@ -1,1 +1,1 @@
-"""Tooling of the checkout: nothing here is part of the package."""
+"""Development tools. Nothing here is part of the package."""

@@ -3,7 +3,7 @@
 
     make audit
 
-Fails for a vulnerability, and not for a machine that cannot reach the database of them.
+Fails if it finds a vulnerability, but not if the vulnerability database is unreachable.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run pip-audit on a virtual environment.
 
     Args:
-        arguments: its folder; those of the process when ``None``.
+        arguments: the environment's folder. Defaults to the command line arguments.
 
     Returns:
         1 if a package is vulnerable.

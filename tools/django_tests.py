@@ -1,7 +1,7 @@
-"""Django's own tests of its tasks framework, for ours to inherit.
+"""Fetch Django's own tests of its Tasks framework, which our tests inherit from.
 
 They are in Django's source distribution only. They are fetched once for each version, and kept
-beside the fetched servers, outside of git.
+beside the fetched servers, outside git.
 """
 
 from __future__ import annotations
@@ -43,7 +43,7 @@ def _fetch(target: Path) -> None:
             members = [member for member in tar if "/tests/tasks/" in member.name]
             tar.extractall(work, members, filter="data")
         (tasks,) = Path(work).glob("*/tests/tasks")
-        # One step, so that a fetch that is interrupted leaves nothing behind.
+        # A single step, so that an interrupted download leaves nothing behind.
         tasks.parent.rename(target)
 
 

@@ -26,7 +26,7 @@ import psycopg
 if __package__ in {None, ""}:
     sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
-# The installed one: tests of the wheel have no other.
+# Use the installed package: the wheel's tests have no source tree.
 PACKAGE: Final = Path(str(files("django_pgjobs")))
 TARGET: Final = PACKAGE / "management" / "grants.sql"
 
@@ -43,11 +43,11 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     ),
 }
 
-#: Unblocking is a hint that producers leave to workers and maintenance: it ends jobs.
+#: Producers leave unblocking to workers and maintenance, because it can finish jobs.
 #: A tenant is moved by the owner of the tables.
 LEFT_OUT: Final = {"admin": {"tenant_moves.py"}, "producer": {"dependents.py", "unblocking.py"}}
 
-#: Privileges that are given on single columns; others on whole tables.
+#: Privileges that are granted per column. All others are granted per table.
 BY_COLUMN: Final = {"producer": {"SELECT", "INSERT", "UPDATE"}, "worker": {"UPDATE"}}
 
 #: Calls that run every statement of the functions written in PL/pgSQL, in a transaction that is
@@ -84,7 +84,7 @@ TRIGGERS: Final[Mapping[str, tuple[str, ...]]] = {
     ),
 }
 
-#: Columns that only those see who may see the arguments of jobs.
+#: Columns that are visible only to roles that may see job arguments.
 PRIVATE: Final = frozenset(
     {
         "cancel_reason",
@@ -121,7 +121,7 @@ _COLUMNS: Final = {"SELECT": 0, "INSERT": 1, "UPDATE": 2}
 #: System columns come before the first of a table in the planner's sets.
 _OFFSET: Final = 7
 
-#: For a lock or a count, the right to any column will do.
+#: For a lock or a count, a privilege on any column is enough.
 _ANY: Final = ""
 
 _PERMISSIONS: Final = re.compile(
@@ -140,7 +140,7 @@ class Rights:
     sequences: defaultdict[str, set[str]] = field(default_factory=lambda: defaultdict(set))
 
     def update(self, other: Rights) -> None:
-        """Add the rights of another."""
+        """Add the privileges of another instance."""
         for key, columns in other.columns.items():
             self.columns[key] |= columns
         for name, privileges in other.sequences.items():
@@ -160,7 +160,7 @@ def statements_of(role: str) -> set[str]:
 
 
 def _statements_by_function() -> dict[str, set[str]]:
-    """Return for each function of the store what it executes, also through others."""
+    """Return the statements that each store function executes, directly or indirectly."""
     from django_pgjobs.sql import statement_names  # noqa: PLC0415
 
     names = set(statement_names())
@@ -195,10 +195,10 @@ def _imports_of_store(path: Path) -> Iterator[str]:
 
 
 class Planner:
-    """Asks the planner which rights a statement needs.
+    """Asks the planner which privileges a statement needs.
 
     Args:
-        connection: of the owner of the tables; autocommit.
+        connection: an autocommit connection as the owner of the tables.
     """
 
     def __init__(self, connection: psycopg.Connection[Any]) -> None:
@@ -229,7 +229,7 @@ class Planner:
         self._triggers = {name: self._run(calls) for name, calls in TRIGGERS.items()}
 
     def explain(self, text: str) -> Rights:
-        """Return the rights that a statement needs, with those of the functions it calls."""
+        """Return the privileges that a statement and the functions that it calls need."""
         rights = self._collect([f"EXPLAIN (GENERIC_PLAN) {text}"])
         for name, needed in self._functions.items():
             if f"{name}(" in text:
@@ -305,7 +305,7 @@ def derive(connection: psycopg.Connection[Any]) -> str:
         if role == "admin":
             _add_pages(rights)
         if role != "producer":
-            # They look whether the tables are up to date.
+            # They check whether the migrations have been applied.
             rights.columns[_MIGRATIONS, "SELECT"].add(_ANY)
         parts.append(f"\n-- {role}: {purpose}.\n" + "".join(_lines(role, rights, planner)))
     parts.append("\n-- reader: dashboards, without the arguments, results and errors of jobs.\n")
@@ -359,7 +359,7 @@ def _add_pages(rights: Rights) -> None:
             for privilege in privileges:
                 columns = {str(one.column) for one in model._meta.concrete_fields}
                 rights.columns[model._meta.db_table, privilege] |= columns
-    # The log, bulk acts, the pause of a queue, the drain of a worker, and pgjobs_encrypt.
+    # The audit log, bulk actions, pausing a queue, draining a worker, and pgjobs_encrypt.
     for key in (
         ("admin_audit_log", "INSERT"),
         ("bulk_acts", "SELECT"),

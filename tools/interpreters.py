@@ -1,4 +1,4 @@
-"""Find another interpreter of Python, on the path or in pyenv."""
+"""Find another Python interpreter, on the path or in pyenv."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def find_python(versions: Iterable[str]) -> str | None:
 
 
 def _runs(interpreter: Path) -> bool:
-    """Return whether it is one: pyenv has a shim on the path for versions that are not active."""
+    """Return whether the program runs: pyenv has shims on the path for inactive versions."""
     if not interpreter.exists():
         return False
     return (

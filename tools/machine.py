@@ -23,7 +23,7 @@ def is_free(port: int) -> bool:
         port: its number.
     """
     with socket.socket() as probe:
-        # As servers do: connections that linger after a stop do not take the port.
+        # Set this as servers do, so that lingering connections don't keep the port in use.
         probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
             probe.bind((LOOPBACK, port))
@@ -46,7 +46,7 @@ def free_port() -> int:
     """Return a port of loopback that nothing listens on, chosen at random.
 
     Raises:
-        OSError: when there seems to be none.
+        OSError: no free port was found.
     """
     for port in random.sample(PORTS, 100):
         if is_free(port):
@@ -55,10 +55,10 @@ def free_port() -> int:
 
 
 def command_line(pid: int) -> str:
-    """Return the command line of a process; empty when there is none, or it has ended.
+    """Return the command line of a process, or an empty one if the process is not running.
 
     Args:
-        pid: the number of the process.
+        pid: the process ID.
     """
     if Path("/proc/self").exists():
         try:

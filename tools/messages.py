@@ -1,4 +1,4 @@
-"""Translations: extract the texts of the package, update the catalogs, and compile them.
+"""Translations: extract the package's strings, update the catalogs, and compile them.
 
     python -m tools.messages
 
@@ -20,7 +20,7 @@ from babel.messages.mofile import write_mo
 from babel.messages.pofile import read_po, write_po
 from django.utils.translation.template import templatize
 
-# The installed one: tests of the wheel have no other.
+# Use the installed package: the wheel's tests have no source tree.
 PACKAGE: Final = Path(str(files("django_pgjobs")))
 
 _KEYWORDS: Final = DEFAULT_KEYWORDS | {
@@ -66,7 +66,7 @@ def compiled(catalog: Catalog) -> bytes:
 
 
 def untranslated_in(catalog: Catalog) -> list[str]:
-    """Return the texts without a translation, or with one that has other placeholders."""
+    """Return the strings whose translation is missing or has different placeholders."""
     return [
         str(message.id)
         for message in catalog
@@ -75,7 +75,7 @@ def untranslated_in(catalog: Catalog) -> list[str]:
 
 
 def extract_messages() -> Catalog:
-    """Return every text of the package that can be translated."""
+    """Return every translatable string in the package."""
     catalog = Catalog(charset="utf-8")
     for path in sorted(PACKAGE.rglob("*")):
         for line, message, comments, context in _messages_of(path):
@@ -88,7 +88,7 @@ def _messages_of(path: Path) -> Iterator[tuple[int, str | tuple[str, ...], list[
         return
     text = path.read_text(encoding="utf-8")
     if path.suffix == ".html":
-        # As Django does: what is left looks like Python, but for its indentation.
+        # As in Django: what is left looks like Python, except for its indentation.
         text = "\n".join(line.strip() for line in templatize(text).splitlines())
     yield from extract("python", io.BytesIO(text.encode()), _KEYWORDS)
 

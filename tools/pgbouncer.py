@@ -3,7 +3,7 @@
 The program is the one on the path, or else Debian's package, unpacked beside the fetched servers
 and not installed: nothing on the machine changes, and no service starts.
 
-PgBouncer refuses to run as root. There it becomes ``nobody`` once it has read its files. Its
+PgBouncer refuses to run as root, so it switches to ``nobody`` after reading its files. Its
 clients need the password of the server, as it does itself.
 """
 
@@ -45,10 +45,10 @@ class PgBouncerError(Exception):
 
 
 class PgBouncer:
-    """A pooler in front of one PostgreSQL server, while its context lasts.
+    """A pooler in front of one PostgreSQL server. Use it as a context manager.
 
     Args:
-        url: address of a database of the server; any other database is pooled too.
+        url: the URL of any database on the server. All its databases are pooled.
         settings: lines of the configuration that differ from ``DEFAULTS``.
     """
 
@@ -58,7 +58,7 @@ class PgBouncer:
         self.port = free_port()
 
     def url(self, database: str) -> str:
-        """Return the address of a database through the pooler."""
+        """Return the URL of a database through the pooler."""
         user = f"{self._server.username}:{self._server.password}"
         return self._server._replace(
             netloc=f"{user}@{LOOPBACK}:{self.port}", path=f"/{database}"
@@ -66,7 +66,7 @@ class PgBouncer:
 
     @contextmanager
     def running(self) -> Iterator[PgBouncer]:
-        """Run the pooler; it ends with the block, and when this process is killed.
+        """Run the pooler. It stops when the block exits or this process is killed.
 
         Raises:
             PgBouncerError: it does not start, with its log.
@@ -101,7 +101,7 @@ class PgBouncer:
 
 @contextmanager
 def _watched(configuration: Path, output: int) -> Iterator[subprocess.Popen[bytes]]:
-    """Run PgBouncer under a shell that ends it when this process does."""
+    """Run PgBouncer under a shell that stops it when this process exits."""
     program, environment = find_pgbouncer()
     # Reads end-of-file when the last writer is gone, which is this process.
     script = 'exec 3<&0; "$0" "$1" 3<&- & pid=$!; { cat <&3; kill $pid; } & wait $pid'
@@ -121,7 +121,7 @@ def _watched(configuration: Path, output: int) -> Iterator[subprocess.Popen[byte
 
 
 def find_pgbouncer() -> tuple[str, dict[str, str]]:
-    """Return the program and the environment it runs in, fetching it if need be.
+    """Return the program and the environment it runs in, fetching it if needed.
 
     Raises:
         PgBouncerError: it cannot be fetched or does not run.
@@ -166,7 +166,7 @@ def _fetch(target: Path) -> None:
         tree = Path(work) / "tree"
         for package in Path(work).glob("*.deb"):
             _run("dpkg-deb", "--extract", str(package), str(tree))
-        # One step, so that a fetch that is interrupted leaves nothing behind.
+        # A single step, so that an interrupted download leaves nothing behind.
         tree.rename(target)
 
 

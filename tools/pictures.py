@@ -4,9 +4,9 @@
     python -m tools.pictures http://127.0.0.1:8000 PASSWORD         # writes docs/images
     python -m tools.pictures http://127.0.0.1:8000 PASSWORD --all shots
 
-With ``--all``, every page that the tabs of the admin lead to is drawn for a screen, for a phone
-and in the dark, to be looked at after a change of templates or styles. Pictures for the
-documentation are made smaller by pngquant, if that is installed.
+With ``--all``, it captures every page that the admin's tabs lead to, for desktop, for phones and
+in dark mode, so that you can review a change to templates or styles. Screenshots for the
+documentation are compressed with pngquant, if it is installed.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 if TYPE_CHECKING:
     from playwright.sync_api import Browser, Page
 
-#: Address below the admin's own of each page, or words that select its link on another one.
+#: Each page's URL relative to the admin, or text that selects its link on another page.
 PAGES: Final = {
     "overview": ("",),
     "queues": ("queueconfig/",),
@@ -70,14 +70,14 @@ VIEWS: Final[dict[str, Any]] = {
     "-dark": {"viewport": {"width": 1280, "height": 800}, "color_scheme": "dark"},
 }
 
-#: Pixels of a page; of a long list, the rest looks alike.
+#: The most pixels to capture of a page. The rest of a long list looks the same.
 LONGEST: Final = 1_500
 
 IMAGES: Final = Path(__file__).parent.parent / "docs" / "images"
 
 
 def main(arguments: list[str] | None = None) -> int:
-    """Draw the pages; return 1 if one could not be drawn or has to be scrolled sideways."""
+    """Take the screenshots. Return 1 if a page failed to load or scrolls horizontally."""
     from playwright.sync_api import sync_playwright  # noqa: PLC0415 - an extra of the tests
 
     given = _parse(arguments)
@@ -117,7 +117,7 @@ def _log_in(browser: Browser, site: str, password: str, view: dict[str, Any]) ->
 
 
 def _draw(page: Page, name: str, file: Path) -> bool:
-    """Write a picture of a page; return whether there is one, and it fits the window."""
+    """Save a screenshot of a page. Return whether that worked and the page fits the window."""
     address, *links = PAGES[name]
     response = page.goto(f"/admin/django_pgjobs/{address}")
     for link in links:

@@ -2,8 +2,8 @@
 """A private PostgreSQL for development, tests and benchmarks.
 
 The server listens on loopback only, keeps its port across restarts, and stops fast or as if it
-had crashed. It has a random password, in a file that only its owner can read, since other people
-of the machine can reach loopback too, and a superuser of PostgreSQL may run programs.
+had crashed. It has a random password, in a file that only its owner can read, because other users
+of the machine can reach loopback too, and a PostgreSQL superuser can run programs.
 
     python tools/postgres.py start|stop|restart|status|url|remove [--version 15]
     python tools/postgres.py run -- command that finds the server in DATABASE_URL
@@ -26,7 +26,7 @@ from pathlib import Path
 from typing import Final, Literal
 
 if __package__ in {None, ""}:
-    # Run as a script: what Python put on the path is this directory, not the checkout.
+    # Run as a script: Python put this directory on the path instead of the repository root.
     sys.path[0] = str(Path(__file__).resolve().parent.parent)
 
 from tools.machine import LOOPBACK, command_line, free_port, is_free
@@ -69,14 +69,14 @@ class PostgresServer:
     processes: the second start finds it running.
 
     Args:
-        base_dir: where data and log are kept; made if missing.
+        base_dir: where the data and log are kept. Created if missing.
         version: major version, such as ``"15"``.
         port: port on loopback; ``None`` for a free one, chosen at the first start and kept.
         settings: lines of postgresql.conf that differ from ``DEFAULTS``; a server that is
             running already keeps those it has.
 
     Raises:
-        PostgresError: when no binaries are to be had.
+        PostgresError: no binaries are available.
     """
 
     def __init__(
@@ -105,7 +105,7 @@ class PostgresServer:
     ) -> Iterator[PostgresServer]:
         """Run a server in a temporary directory; stop and delete it at the end.
 
-        The server also ends when this process is killed.
+        The server also stops when this process is killed.
 
         Args:
             version: as for the class.
@@ -133,7 +133,7 @@ class PostgresServer:
             return None
         if first_line.isdigit() and command_line(int(first_line)).endswith(str(self.data_dir)):
             return int(first_line)
-        # A stale file: after a reboot its number can belong to any other process.
+        # A stale file: after a reboot, its process ID can belong to any other process.
         return None
 
     @property
@@ -153,7 +153,7 @@ class PostgresServer:
         return int(found[1])
 
     def url(self, database: str = "postgres") -> str:
-        """Return the address of a database of this server.
+        """Return the URL of a database on this server.
 
         Args:
             database: its name; it need not exist.
@@ -167,7 +167,7 @@ class PostgresServer:
     def start(self) -> None:
         """Start the server and wait until it accepts connections. Does nothing if it does.
 
-        A kept port that something else has taken meanwhile is replaced by a free one.
+        If another process has taken the saved port, a free port replaces it.
 
         Raises:
             PostgresError: when the server does not start, with the end of its log.
@@ -190,7 +190,7 @@ class PostgresServer:
         """Stop the server and wait until it is gone. Does nothing if it does not run.
 
         Args:
-            mode: ``fast`` ends the connections and writes a checkpoint; ``immediate`` ends at
+            mode: ``fast`` closes the connections and writes a checkpoint. ``immediate`` exits at
                 once, as a crash does, and the next start recovers.
 
         Raises:
@@ -242,7 +242,7 @@ class PostgresServer:
             yield
 
     def _initialise(self) -> None:
-        # Under another name until it is complete: this may be killed half way.
+        # Use a temporary name until it is complete, because this process may be killed halfway.
         directory = self.data_dir.with_name(f"{self.data_dir.name}.new")
         shutil.rmtree(directory, ignore_errors=True)
         directory.mkdir(mode=0o700)
@@ -289,7 +289,7 @@ class PostgresServer:
         self._control("start")
 
     def _configure(self, port: int) -> None:
-        """Replace postgresql.conf, so that all that differs from the defaults is on one page."""
+        """Replace postgresql.conf, so that it lists only the settings that we change."""
         settings = {"port": port, **self.settings}
         new = self.data_dir / "postgresql.conf.new"
         new.unlink(missing_ok=True)
@@ -321,7 +321,7 @@ class PostgresServer:
 
 
 def _private(path: str, flags: int) -> int:
-    """Open a file that nobody else may read, if it is made now."""
+    """Open a file. If it is created now, only its owner can read it."""
     return os.open(path, flags, 0o600)
 
 
@@ -332,7 +332,7 @@ def _quoted(value: Setting) -> str:
 
 @contextmanager
 def _watched(server: PostgresServer) -> Iterator[None]:
-    """Remove the server at the end, also when this process dies before."""
+    """Remove the server afterward, even if this process dies first."""
     script = 'cat; kill -QUIT "$(head -n 1 "$1/postmaster.pid")"; rm -rf "${1%/*}" "$2"'
     watcher = subprocess.Popen(
         ["sh", "-c", script, "watch", str(server.data_dir), str(server.base_dir)],
@@ -359,7 +359,7 @@ ACTIONS: Final = {
     "status": "print the process id and the address",
     "url": "print the address",
     "remove": "stop and delete the data",
-    "binaries": "fetch the programs, if need be, and print where they are",
+    "binaries": "fetch the programs, if needed, and print where they are",
     "run": "run a command with a temporary server, unless DATABASE_URL names one",
 }
 
@@ -368,7 +368,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     """Run the command line.
 
     Args:
-        arguments: those of the process when ``None``.
+        arguments: defaults to the command line arguments.
 
     Returns:
         The exit status: 1 after an error, 3 when ``status`` finds no server running.

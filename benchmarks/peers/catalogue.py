@@ -1,4 +1,4 @@
-"""Catalogue of the compared queues: packages, adapters and settings."""
+"""The compared queues: packages, adapters and settings."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def _ours(name: str, settings: str, variables: Mapping[str, str]) -> Peer:
 
 _FAST: Final = {"BENCHMARK_PGJOBS": '{"CLAIM_BATCH_SIZE": 500, "CONCURRENCY": 1}'}
 
-#: By its defaults first.
+#: Default settings come first.
 OURS: Final = (
     _ours("django-pgjobs", "defaults, sync jobs in 10 threads", {}),
     _ours("django-pgjobs, fast", "sync jobs in 1 thread, batch 500", _FAST),

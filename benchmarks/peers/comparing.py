@@ -26,14 +26,14 @@ from .catalogue import OURS, PEERS, Peer
 from .environments import Unavailable, environment, newest_python, reason, version
 from .probe import VARIABLE, read_waits
 
-#: Longest time for one action of a queue that is not measured, in seconds.
+#: Timeout for a queue's unmeasured actions, in seconds.
 _TIMEOUT: Final = 120
 
 #: Seconds between two counts of the unfinished jobs.
 _SHORTEST_PAUSE: Final = 0.025
 _LONGEST_PAUSE: Final = 1.0
 
-#: No round is begun that would end later than so many seconds after the start of the first one.
+#: Don't start a round that would end more than this many seconds after the first one started.
 _AT_MOST: Final = 12 * 60.0
 
 
@@ -245,7 +245,7 @@ def _throughput(context: Context, program: Program) -> dict[str, float]:
         connection.execute("VACUUM ANALYZE")
         with _worker(program) as child:
             rate = _rate(connection, program.peer.left, child, at_most=context.pick(30.0, 12.0))
-        # What is left would delay the jobs whose latency is measured.
+        # Leftover jobs would delay the jobs whose latency is measured.
         _discard(connection)
     return {"jobs/s": rate, "bulk enqueues/s": filled}
 
@@ -263,7 +263,7 @@ def _rate(
     *,
     at_most: float,
 ) -> float:
-    """Return the jobs a second from the first seen finished to the last."""
+    """Return jobs per second, from the first observed completion to the last."""
     first = left = _count(connection, left_sql)
     total, started_at, until = left, None, monotonic() + at_most
     now, pause = monotonic(), _SHORTEST_PAUSE
@@ -275,7 +275,7 @@ def _rate(
         if started_at is None and left < total:
             started_at, first = now, left
         elif started_at is not None and left < first:
-            # Counting costs as much as hundreds of jobs: as rarely as possible.
+            # Counting costs as much as hundreds of jobs, so count as rarely as possible.
             remaining = left * (now - started_at) / (first - left)
             pause = min(max(_SHORTEST_PAUSE, remaining / 2), _LONGEST_PAUSE)
     if started_at is None:

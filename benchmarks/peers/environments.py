@@ -41,7 +41,7 @@ def environment(peer: Peer, python: str) -> Path:
     interpreter = directory / "bin" / "python"
     if not (directory / ".ready").exists():
         shutil.rmtree(directory, ignore_errors=True)
-        # Without pip, which not every interpreter brings along; ours fills it.
+        # Not every interpreter ships with pip, so our own pip installs the packages.
         _run([python, "-m", "venv", "--without-pip", str(directory)])
         pip = [sys.executable, "-m", "pip", "--disable-pip-version-check", "--quiet"]
         _run([*pip, "--python", str(interpreter), "install", *peer.requirements])

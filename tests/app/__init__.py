@@ -1,1 +1,1 @@
-"""The app of the tests: its jobs and models stand for those of a project."""
+"""The test app. Its jobs and models stand in for a project's."""

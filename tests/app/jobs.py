@@ -86,19 +86,19 @@ def snooze(seconds: int = 60) -> None:
 
 @job(name="tests.cancel")
 def cancel(reason: str = "Not needed.") -> None:
-    """End as cancelled."""
+    """Cancel itself."""
     raise Cancel(reason)
 
 
 @job(name="tests.send", queue="mail", priority=5, max_attempts=7, payload_version=2)
 def send(address: str, *, subject: str = "") -> str:
-    """Have every option of a declaration."""
+    """Use every option of ``@job``."""
     return f"{address}: {subject}"
 
 
 @job(name="tests.refuse", max_attempts=1)
 def refuse(value: Any = None) -> None:
-    """Raise, without a word about its argument."""
+    """Raise an error that does not mention its argument."""
     raise Broken("Refused.")
 
 
@@ -112,7 +112,7 @@ def pay(employee: int, iban: str = "") -> str:
 
 @job(name="tests.look_around", max_attempts=2, encrypt="secret")
 def look_around(value: str, secret: str) -> None:
-    """Write down all statements and processes that others can list; fail until a file exists."""
+    """Record all statements and processes that others can list. Fail until a file exists."""
     folder = Path(os.environ["PGJOBS_TEST_FOLDER"])
     with connection.cursor() as cursor:
         cursor.execute("SELECT query FROM pg_stat_activity")

@@ -11,7 +11,7 @@ POLICY = "default-src 'self'; img-src 'self' data:; frame-ancestors 'none'"
 
 
 def strict_policy(get_response: Callable[[HttpRequest], HttpResponse]) -> Callable[..., Any]:
-    """Forbid inline scripts and styles, as careful sites do."""
+    """Forbid inline scripts and styles with a strict Content Security Policy."""
 
     def respond(request: HttpRequest) -> HttpResponse:
         response = get_response(request)

@@ -29,7 +29,7 @@ def echo(*args: Any, **kwargs: Any) -> list[Any]:
 
 @import_module("django_tasks").task
 def echo_of_backport(*args: Any, **kwargs: Any) -> list[Any]:
-    """Be declared by the backport, whatever Django this is, as Wagtail's tasks are."""
+    """Use the backport's decorator on every Django version, as Wagtail's tasks do."""
     return [args, kwargs]
 
 
@@ -41,7 +41,7 @@ async def echo_async(*args: Any, **kwargs: Any) -> list[Any]:
 
 @task(takes_context=True)
 def describe(context: Any, *, succeeds_at: int = 1) -> list[Any]:
-    """Return what it knows about itself, when it has been tried so often."""
+    """Return its context once it has been attempted the given number of times."""
     if context.attempt < succeeds_at:
         raise Broken(f"attempt {context.attempt}")
     result = context.task_result
@@ -68,19 +68,19 @@ async def fail_async() -> None:
 
 @task
 def cancel() -> None:
-    """End as a job can."""
+    """Cancel itself, as a job can."""
     raise Cancel("not needed")
 
 
 @task
 def leave() -> None:
-    """End the program, as it believes."""
+    """Try to exit the program."""
     raise SystemExit("bye")
 
 
 @task
 def give(name: str) -> Any:
-    """Return one of the values that no result can be."""
+    """Return a value that can't be stored as a result."""
     return {"function": give, "nan": float("nan"), "large": "x" * 100_000}[name]
 
 
@@ -92,26 +92,26 @@ def identify() -> int:
 
 @task
 def crash() -> None:
-    """End the process without a word."""
+    """Exit the process without raising."""
     os._exit(7)
 
 
 @task
 def hang() -> None:
-    """Never end."""
+    """Never return."""
     while True:
         sleep(0.01)
 
 
 @task
 async def hang_async() -> None:
-    """Never end, in an event loop."""
+    """Never return, in an event loop."""
     await asyncio.Event().wait()
 
 
 @task
 def add_group(name: str, then: str = "") -> None:
-    """Write to the database, and then fail if there is something to say."""
+    """Write to the database, then fail if an error message was given."""
     Group.objects.create(name=name)
     if then:
         raise Broken(then)
@@ -123,7 +123,7 @@ def stay() -> None:
 
 
 def plain() -> None:
-    """Be no task."""
+    """Do nothing. This is a plain function, not a task."""
 
 
 #: Its path leads to a function.

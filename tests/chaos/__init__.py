@@ -1,4 +1,4 @@
-"""Chaos tests: kill, stop and cut off real processes and their server, and check for lost jobs.
+"""Chaos tests: kill, suspend and disconnect processes and their server, and check for lost jobs.
 
 ::
 
@@ -6,5 +6,5 @@
     make kills JOBS=100000 SECONDS=60    one of four workers killed every second
 
 ``faults`` plans the faults, ``acts`` injects them, ``site`` has the processes, ``verdict``
-compares the tables with the ledger that the processes kept outside of the database.
+compares the tables with the ledger that the processes kept outside the database.
 """

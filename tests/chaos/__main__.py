@@ -27,7 +27,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         "--upgrade-from", default="", metavar="REVISION", help="with a rolling upgrade"
     )
     options = parser.parse_args(arguments)
-    # At the full pace workers mostly start or stand still, and get few jobs done.
+    # At the full fault rate, workers are mostly starting or stalled, and finish few jobs.
     slower = 4 if options.flood else 1
     faults = [
         replace(fault, at=fault.at * slower)
@@ -36,7 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if options.show:
         print(*faults, sep="\n")
         return 0
-    # So that what was started is ended.
+    # Exit through the cleanup that stops the child processes.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     folder = Path(tempfile.mkdtemp(prefix="pgjobs-chaos-"))
     if options.kill:

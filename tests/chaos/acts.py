@@ -1,4 +1,4 @@
-"""Fault injection: one method for each kind. A thread of its own ends a fault that lasts."""
+"""Fault injection: one method per kind. A background thread ends each lasting fault."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
 from tests.fix_workers import PATIENCE, ROOT, Process
 
-#: Jobs of one operation of an operator, or of a lock storm.
+#: How many jobs one operator action or lock storm affects.
 SOME = 5
 MANY = 50
 
@@ -50,7 +50,7 @@ class Chaos:
         thread.start()
 
     def heal(self) -> None:
-        """End every fault, and continue every suspended process."""
+        """End every fault, and resume every suspended process."""
         self._healing.set()
         for thread in self._threads:
             thread.join(PATIENCE)
@@ -97,7 +97,7 @@ class Chaos:
         """Kill a worker of a supervisor, or a process in which a handler runs."""
         children = self._site.children()
         if children:
-            # It may have ended by now.
+            # It may have exited by now.
             with suppress(ProcessLookupError):
                 os.kill(children[fault.place % len(children)], signal.SIGKILL)
 
@@ -120,7 +120,7 @@ class Chaos:
         process.send(signal.SIGCONT)
 
     def end_worker(self, fault: Fault) -> None:
-        """Deploy: another one starts at once, while the old one still drains."""
+        """Deploy: start the replacement immediately, while the old process is still draining."""
         self._site.replace(self._place("worker", fault))
 
     def end_worker_twice(self, fault: Fault) -> None:
@@ -130,7 +130,7 @@ class Chaos:
         process.send(signal.SIGTERM)
 
     def upgrade(self, fault: Fault) -> None:
-        """Replace a process of the previous code by one of this."""
+        """Replace a process that runs the previous code with one that runs the current code."""
         place = self._site.places[fault.place]
         place.code = ROOT
         self._site.replace(place)
@@ -228,8 +228,8 @@ class Chaos:
         ids = [job_id for (job_id,) in rows]
         self.touched.update(ids)
         if ids:
-            # The whole operation, which also brings back places in groups, and dependents. It
-            # fails where another fault is faster.
+            # Use the full operation, which also restores group positions and dependents. It
+            # fails if another fault interferes.
             self._site.manage("pgjobs_redrive", *map(str, ids))
 
     def pause_queue(self, fault: Fault) -> None:

@@ -12,7 +12,7 @@ class Fault:
     """One fault.
 
     Attributes:
-        at: seconds from the beginning.
+        at: seconds from the start of the run.
         kind: key of ``KINDS``.
         place: which of the processes or proxies, modulo their number.
         lasts: seconds, for faults that last.
@@ -64,7 +64,7 @@ KINDS = {
     "pause a queue": Kind(1, 0.5, 2.0),
 }
 
-#: Not dealt with the others: it happens once to each process.
+#: Not shuffled with the others: it happens once to each process.
 UPGRADE = "upgrade a process"
 
 #: Seconds between two faults.
@@ -98,7 +98,7 @@ def schedule(seed: int, seconds: float, kinds: dict[str, Kind] | None = None) ->
 
 
 def rolling_upgrade(seed: int, seconds: float, places: int) -> list[Fault]:
-    """Return an upgrade of each of so many processes, in the middle half of a run."""
+    """Return one upgrade per process, spread over the middle half of a run."""
     order = Random(seed).sample(range(places), places)
     return [
         Fault(seconds * (0.25 + 0.5 * turn / places), UPGRADE, place, 0.0)

@@ -1,4 +1,4 @@
-"""Fork server: management commands in real processes, without the second that imports take.
+"""Fork server: run management commands in real processes without the import time.
 
 There is one server for the whole program, and it has the environment of the first command.
 """
@@ -20,7 +20,7 @@ class Forked:
     """A running command, with as much of ``subprocess.Popen`` as a site needs."""
 
     def __init__(self, command: Sequence[str], environment: Mapping[str, str], log: Path) -> None:
-        # Not the mark by which a site finds its processes: the server outlives them.
+        # Omit the marker by which a site finds its processes, because the server outlives them.
         os.environ.update({name: environment[name] for name in environment.keys() - {VARIABLE}})
         log.touch()
         context = multiprocessing.get_context("forkserver")
@@ -35,7 +35,7 @@ class Forked:
         return self.wait(0)
 
     def wait(self, timeout: float) -> int | None:
-        """Wait for its end; return the exit code."""
+        """Wait for it to exit, and return the exit code."""
         if self.returncode is None:
             self._process.join(timeout)
             self.returncode = self._process.exitcode
@@ -44,7 +44,7 @@ class Forked:
         return self.returncode
 
     def send_signal(self, number: signal.Signals) -> None:
-        """Send a signal, unless it has ended."""
+        """Send a signal, unless it has exited."""
         if self.poll() is None:
             os.kill(self.pid, number)
 

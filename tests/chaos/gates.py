@@ -1,10 +1,10 @@
-"""Judge of gates: find broken limits, orders and dependencies in the ledger, without the tables.
+"""Find violated limits, group orders and dependencies from the ledger alone.
 
 The lines of a ledger are in the order in which they were written, whichever process wrote them.
 
-A zombie goes on when its gates have rightly let in others, so not every overlap is a fault. But
-the last attempt of a job that has come to its end, and that no operator has touched, is the one
-that succeeded: it had its lease from start to end. These attempts are the *witnesses*.
+A zombie keeps running after its gates have correctly admitted others, so not every overlap is a
+bug. But for a finished job that no operator has touched, the last attempt is the one that
+succeeded, so it held its lease throughout. These attempts are the *witnesses*.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ class GateJudge:
     """Compares what handlers did with the gates that producers gave to their jobs.
 
     Args:
-        ledger: of a run in which every job has ended.
+        ledger: from a run in which every job has finished.
         committed: tokens of the enqueues that count. After a crash, ids of others are used again.
         touched: jobs that an operator may have cancelled or redriven.
 

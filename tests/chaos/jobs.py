@@ -1,7 +1,7 @@
 """Jobs of the chaos tests: quick, slow, failing, hanging, crashing, and with effects.
 
 Whether one of them misbehaves depends on its claim, not on chance: a first claim does, a later
-one mostly does not, so that jobs come to an end.
+one mostly does not, so that jobs eventually finish.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ SHARED = Limit("shared", at_a_time=8, cost="cost")
 KEYED = Limit("keyed", at_a_time=2, by="key")
 RATE = Limit("rate", per_second=100)
 
-#: Polls for the next claim, until which a process is suspended; there are four in a second.
+#: The most polls for the next claim while a process is suspended, at four per second.
 LOOKS_AT_MOST = int(os.environ.get("PGJOBS_CHAOS_LOOKS", "32"))
 
 #: Suspends process $1 until the line $2 is in the ledger $3, or until it has polled $4 times.
@@ -50,7 +50,7 @@ class Broken(Exception):
 
 @job(max_attempts=6)
 def quick(context: JobContext, token: str) -> str:
-    """Do nothing much."""
+    """Do almost nothing."""
     note(context, "start")
     note(context, "end")
     return token
@@ -58,14 +58,14 @@ def quick(context: JobContext, token: str) -> str:
 
 @job(max_attempts=6, queue="bulk")
 def drop(context: JobContext, token: str) -> None:
-    """Do nothing much, in a queue whose claims the pool of one process does not keep small."""
+    """Do almost nothing, in a queue whose claims are not limited by the process pool's size."""
     note(context, "start")
     note(context, "end")
 
 
 @job(max_attempts=6)
 async def quick_async(context: JobContext, token: str) -> None:
-    """Do nothing much, in a coroutine."""
+    """Do almost nothing, in a coroutine."""
     note(context, "start")
     await asyncio.sleep(0.01)
     note(context, "end")
@@ -73,7 +73,7 @@ async def quick_async(context: JobContext, token: str) -> None:
 
 @job(max_attempts=6)
 async def slow_async(context: JobContext, token: str) -> None:
-    """Take long in a coroutine, beside others."""
+    """Run for a long time in a coroutine, concurrently with others."""
     note(context, "start")
     await asyncio.sleep(1.0)
     note(context, "end")
@@ -81,7 +81,7 @@ async def slow_async(context: JobContext, token: str) -> None:
 
 @job(max_attempts=6, pool="processes")
 def computed(context: JobContext, token: str) -> str:
-    """Do nothing much, in a process of its own."""
+    """Do almost nothing, in a process of its own."""
     note(context, "start")
     note(context, "end")
     return token
@@ -108,7 +108,7 @@ def hangs_alone(context: JobContext, token: str) -> None:
 
 @job(max_attempts=6, pool="processes", atomic=True)
 def transfer_alone(context: JobContext, token: str) -> None:
-    """Have an effect, once, in a process of its own that dies at first."""
+    """Have an effect exactly once, in a child process that dies on the first attempt."""
     note(context, "start")
     have_effect(context, token)
     if context.claims == 1:
@@ -232,7 +232,7 @@ def transfer_badly(context: JobContext, token: str) -> None:
 
 @job(max_attempts=6, atomic=True)
 def transfer_as_zombie(context: JobContext, token: str) -> None:
-    """Have an effect, once, though the first owner comes back when it has lost the lease."""
+    """Have an effect exactly once, although the first owner resumes after losing the lease."""
     note(context, "start")
     have_effect(context, token)
     if context.claims == 1:
@@ -250,7 +250,7 @@ def paced(context: JobContext, milliseconds: int) -> None:
 
 @job(max_attempts=100)
 def step(context: JobContext, token: str, failures: int) -> None:
-    """Take a moment in a group, a batch or a graph; fail so many times before."""
+    """Run briefly in a group, a batch or a graph, after failing the given number of times."""
     note(context, "start")
     threading.Event().wait(0.02)
     if context.claims <= failures:
@@ -260,13 +260,13 @@ def step(context: JobContext, token: str, failures: int) -> None:
 
 @job(max_attempts=100, limits=[SHARED, KEYED, RATE])
 def metered(context: JobContext, token: str, failures: int, key: int, cost: int) -> None:
-    """Do as ``step``, within three limits."""
+    """Like ``step``, but under three limits."""
     step.definition.function(context, token, failures)
 
 
 @job(max_attempts=100, limits=[Limit("limited", at_a_time=AT_A_TIME, by="key")])
 def limited(context: JobContext, key: int, milliseconds: int) -> None:
-    """Take a given time, of which a limit allows a few at once."""
+    """Run for the given time, under a concurrency limit."""
     note(context, "start")
     with a_place(context, key):
         threading.Event().wait(milliseconds / 1000)
@@ -275,7 +275,7 @@ def limited(context: JobContext, key: int, milliseconds: int) -> None:
 
 @job(max_attempts=100)
 def ordered(context: JobContext, key: int, number: int) -> None:
-    """Be the next of a group."""
+    """Run as the next job of a group."""
     note(context, "start")
     with connection.cursor() as cursor:
         # An attempt that died after this runs again.
@@ -306,7 +306,7 @@ def a_place(context: JobContext, key: int) -> Iterator[None]:
 
 
 def complain(context: JobContext, what: str) -> None:
-    """Write down a promise that was broken."""
+    """Record a broken guarantee."""
     with connection.cursor() as cursor:
         cursor.execute(
             "INSERT INTO chaos_complaints (job_id, what) VALUES (%s, %s)", [context.id, what]
@@ -315,13 +315,13 @@ def complain(context: JobContext, what: str) -> None:
 
 @job(max_attempts=6)
 def tick(context: JobContext) -> None:
-    """Be fired by a schedule."""
+    """Run from a schedule."""
     note(context, "start")
     note(context, "end")
 
 
 def work(context: JobContext, seconds: float) -> None:
-    """Return after so many seconds, or raise when the job is cancelled or lost."""
+    """Sleep for the given time, or raise if the job is cancelled or lost."""
     ends_at = monotonic() + seconds
     while monotonic() < ends_at:
         if context.is_cancelled:

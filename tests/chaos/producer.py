@@ -26,7 +26,7 @@ from tests.ledger import Gates, note_enqueue, note_gates
 #: Seconds between two transactions, on average.
 PAUSE = 0.05
 
-#: So many go by COPY.
+#: A bulk insert of this size uses COPY.
 BULK = 600
 
 #: The share of transactions whose jobs have gates; how many groups and keys of limits there are.
@@ -36,11 +36,11 @@ KEYS = 5
 #: Class of the locks that put the commits of a group in order.
 COMMITTING = 7_202
 
-#: A flood keeps so many jobs waiting, of tenants that have no others.
+#: A flood keeps this many jobs waiting, in tenants that have no other jobs.
 BACKLOG = 20_000
 FLOODED = range(10, 30)
 
-#: How often each thing is enqueued, of a thousand.
+#: How often each kind is enqueued, per thousand.
 KINDS = {
     "quick": 400,
     "quick_async": 80,
@@ -75,7 +75,7 @@ Gated = tuple[EnqueuedJob, Gates]
 
 
 class RolledBack(Exception):
-    """The transaction is not wanted."""
+    """Raised to roll back the transaction."""
 
 
 class Producer:
@@ -93,11 +93,11 @@ class Producer:
         self._stopping = threading.Event()
 
     def stop(self) -> None:
-        """End ``run``."""
+        """Stop ``run``."""
         self._stopping.set()
 
     def run(self, *opening: str) -> None:
-        """Enqueue a job of each kind that is given, then whatever chance wants."""
+        """Enqueue one job of each given kind, then random ones."""
         self.run_plainly(opening)
         while not self._stopping.is_set():
             write = self._gated_jobs if self._random.random() < GATED else self._some_jobs
@@ -187,7 +187,7 @@ class Producer:
     def _group(self, token: str) -> list[Gated]:
         key = self._random.randrange(KEYS)
         made = [self._step(token, group=f"group {key}") for _ in range(3)]
-        # Only now: so the ledger has the order of the commits, which need not be that of the ids.
+        # Record this only now: the ledger needs commit order, which may differ from ID order.
         with connection.cursor() as cursor:
             cursor.execute("SELECT pg_advisory_xact_lock(%s, %s)", [COMMITTING, key])
         return made
@@ -225,7 +225,7 @@ class Producer:
             }
         gates = Gates(
             seats=seats,
-            # A group goes on without a job that waits for its parents.
+            # A group continues without a job that is waiting for its parents.
             line=group if group and not parents else "",
             parents=list(parents),
             wants_success="after" in options,
@@ -282,7 +282,7 @@ def main(name: str, seed: str, kind: str = "", count: str = "0") -> None:
         producer.run_plainly([kind] * int(count))
         producer.wait()
     else:
-        # Once in a run, not whenever it is started again.
+        # Once per run, not on every restart.
         producer.run(*(KINDS if name == FIRST else ()))
 
 

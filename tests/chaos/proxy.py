@@ -43,7 +43,7 @@ class Link:
         return port
 
     def reset(self) -> None:
-        """End both halves, as a firewall does that has lost its state."""
+        """Close both halves, like a firewall that has lost its state."""
         for writer in (self.client, self.server):
             if writer is not None:
                 with suppress(OSError):
@@ -94,7 +94,7 @@ class Proxy:
         self._do(self._reset)
 
     def delay(self, seconds: float) -> None:
-        """Delay all data by so many seconds, in both directions."""
+        """Delay all data by the given number of seconds, in both directions."""
         self._do(lambda: setattr(self, "_latency", seconds))
 
     def darken(self) -> None:
@@ -111,7 +111,7 @@ class Proxy:
         self._do(lambda: self._mute(port))
 
     def unmute(self) -> None:
-        """Lose no more responses. Connections that were mute are reset: they may lack one."""
+        """Stop dropping responses. Reset the muted connections, which may have missed one."""
         self._do(self._unmute)
 
     def heal(self) -> None:
@@ -189,7 +189,7 @@ class Proxy:
         *,
         is_answer: bool,
     ) -> None:
-        """Pass on one direction until it ends; then end the link."""
+        """Forward one direction until it closes, then close the link."""
         try:
             while data := await reader.read(_CHUNK):
                 if self._latency:

@@ -23,14 +23,14 @@ from tools.machine import command_line
 #: Seconds for all jobs to finish after the faults: far more than it takes on an idle machine.
 DRAIN = 300.0
 
-#: Seconds over which idle workers must be idle, and how much of a processor that is at most.
+#: How long to watch idle workers, in seconds, and the most CPU that they may use.
 REST = 1.0
 REST_AT_MOST = 0.5
 
-#: Seconds in which the children of a process that was killed must have ended.
+#: Seconds within which the children of a killed process must exit.
 SURVIVE = 20.0
 
-#: One fires every second and catches up with what it missed, one only while its job has ended.
+#: One runs every second and catches up on missed runs. The other skips overlapping runs.
 SCHEDULES = """
 INSERT INTO cron_schedules (name, job_name, cron_expression, catch_up, overlap)
 VALUES ('every second', 'tests.chaos.jobs.tick', '* * * * * *', 'catch_up', 'allow'),
@@ -41,10 +41,10 @@ END_SCHEDULES = "UPDATE cron_schedules SET enabled = false"
 #: Of each worker, as in tests.chaos.settings.
 CONCURRENCY = 8
 
-#: In longer runs of kills workers are forked: to start one every second takes a whole processor.
+#: In longer kill runs, workers are forked: starting one every second takes a whole CPU.
 FORKS_BEYOND = 120
 
-#: Attempts enough for whom the killer finds again and again.
+#: Enough attempts for a job whose worker is killed again and again.
 PACED = """
 INSERT INTO jobs_active
     (epoch, created_at, scheduled_at, status, job_name, max_attempts, payload)
@@ -54,8 +54,8 @@ FROM jobs_epoch, generate_series(1, %s)
 RETURNING id
 """
 
-#: Jobs for each key of the limit, and for each ten groups. A killed worker holds up its gates for
-#: a lease, so with few of them a long run would mostly stand still.
+#: Jobs per limit key, and per ten groups. A killed worker blocks its gates until its lease
+#: expires, so with too few gates a long run would mostly stall.
 JOBS_A_KEY = 1_000
 
 #: Jobs at gates: a third has a limit, the others are in groups.
@@ -88,7 +88,7 @@ CREATE TABLE chaos_lines (key integer PRIMARY KEY, number integer)
 """
 LINES = "INSERT INTO chaos_lines SELECT key, 0 FROM generate_series(0, %s) AS key"
 
-#: A killed leader would hold up the drain for the rest of its term.
+#: A killed leader would delay the drain for the rest of its term.
 FREE_LEADERSHIP = "UPDATE maintenance_leader SET expires_at = now()"
 
 
@@ -104,12 +104,12 @@ def run_chaos(
     """Inject all ``faults``, then check that no promise was broken.
 
     Args:
-        folder: for logs and the ledger; empty.
+        folder: an empty directory for the logs and the ledger.
         faults: to inject.
         seed: of the producers.
         seconds: from the first job to the end of the faults.
         flood: producers enqueue as many jobs as the workers can do, and none that harms them.
-        upgrade_from: a revision of git. All processes begin with its package, on today's schema,
+        upgrade_from: a git revision. All processes start with its package, on the current schema,
             and are replaced one by one.
     """
     producer = ("{name}", str(seed), "flood" if flood else "")
@@ -140,7 +140,7 @@ def run_zombies(folder: Path, *, mutant: str = "") -> Verdict:
     Each of two jobs suspends the first worker that runs it, until another one does: the third.
 
     Args:
-        folder: for logs and the ledger; empty.
+        folder: an empty directory for the logs and the ledger.
         mutant: of the workers, see tests.chaos.mutants.
     """
     with site(folder, workers=3, producer=("{name}", "1", "zombie", "1"), mutant=mutant) as made:
@@ -156,9 +156,9 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
     """Kill one of four workers every second while they have jobs to do.
 
     Args:
-        folder: for logs and the ledger; empty.
-        jobs: as slow as it takes the workers to be busy for as long as the killing lasts.
-        kills: and so the seconds; fewer if no job is left.
+        folder: an empty directory for the logs and the ledger.
+        jobs: how many. They are slow enough to keep the workers busy until the last kill.
+        kills: how many, one per second. Fewer if no job is left.
         gated: the jobs have a limit or belong to groups.
     """
     with site(folder, workers=4, maintenance=1, has_network=False) as made:
@@ -170,7 +170,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
             if gated:
                 keys = max(1, jobs // JOBS_A_KEY)
                 connection.execute(LINES, [10 * keys])
-                # A third of them takes time, and three at a time where there is one key.
+                # A third of the jobs are slow, and run three at once per limit key.
                 sizes = {
                     "keys": keys,
                     "groups": 10 * keys,
@@ -202,7 +202,7 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
 
 
 def _check_out(revision: str, folder: Path) -> Path:
-    """Make a folder with the package as it was in a revision, and with today's tests."""
+    """Create a folder with the package as it was in a revision, and with today's tests."""
     for name in ("tests", "tools"):
         shutil.copytree(ROOT / name, folder / name)
     archive = subprocess.check_output(["git", "archive", revision, "django_pgjobs"], cwd=ROOT)
@@ -214,7 +214,7 @@ def _victim(made: Site, turn: int) -> Place | None:
     """Return the next worker that has jobs: those of a limit may all be with one of them.
 
     Workers with suspects come last: they take longer than a second to start a process for them.
-    None that has nothing but one suspect, which would rightly be taken for a poison pill.
+    Skip a worker whose only job is a suspect, which would correctly be judged a poison pill.
     """
     with made.connect() as connection:
         rows = connection.execute(
@@ -270,7 +270,7 @@ def _rage(made: Site, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> 
 
 
 def _drain(made: Site) -> None:
-    """Run fresh workers until every job has ended; some jobs kill them."""
+    """Run fresh workers until every job has finished. Some jobs kill their worker."""
     with made.connect() as connection:
         connection.execute(END_SCHEDULES)
         connection.execute(FREE_LEADERSHIP)
@@ -288,7 +288,7 @@ def _drain(made: Site) -> None:
 
 
 def _rest(made: Site, verdict: Verdict) -> None:
-    """Check that an idle worker uses hardly any processor time."""
+    """Check that an idle worker uses almost no CPU."""
     before = {place.name: cpu_seconds(place.running.pid) for place in made.named("worker")}
     Event().wait(REST)
     for place in made.named("worker"):
@@ -309,7 +309,7 @@ def _leave(made: Site, verdict: Verdict) -> None:
 
 
 def cpu_seconds(pid: int) -> float:
-    """Return the processor time that a process has used; 0.0 where that cannot be known."""
+    """Return the CPU time that a process has used, or 0.0 if it is unavailable."""
     try:
         fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
     except OSError:

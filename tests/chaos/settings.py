@@ -35,14 +35,14 @@ PGJOBS = {
     "CONCURRENCY": 8,
     "ASYNC_CONCURRENCY": 20,
     "PROCESS_CONCURRENCY": 1,
-    # The tokens of the ledger are none.
+    # The ledger's tokens are not secrets.
     "SECRETS": "allow",
 }
 
 #: The mutant of this process, if any; see tests.chaos.mutants.
 CHAOS_MUTANT = os.environ.get("PGJOBS_CHAOS_MUTANT", "")
 
-# Each record begins with a mark, to distinguish it from the lines of a traceback. Lines about
+# Each record starts with a marker, to distinguish it from the lines of a traceback. Lines about
 # single jobs are left out.
 LOGGING = {
     "version": 1,

@@ -1,4 +1,4 @@
-"""Test site of a chaos run: a server, proxies, workers, maintenance, producers."""
+"""The deployment under test in a chaos run: a server, proxies, workers, maintenance, producers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.ledger import VARIABLE
 from tools.machine import command_line
 from tools.postgres import PostgresServer
 
-#: Nothing here must survive a crash of the machine, only of the server.
+#: The data needs to survive a server crash, but not a machine crash.
 SERVER_SETTINGS: Final = {
     "fsync": False,
     "full_page_writes": False,
@@ -117,7 +117,7 @@ class Site:
                 self.start(place)
 
     def revive(self) -> None:
-        """Restart every process that has ended, as a process manager does."""
+        """Restart every process that has exited, as a process manager does."""
         with self._starting:
             for place in self.places:
                 if not place.is_alive:
@@ -141,7 +141,7 @@ class Site:
         return Process(popen, log)
 
     def stop(self, *names: str) -> None:
-        """Stop the processes of some places gracefully, and wait for their end."""
+        """Stop some processes gracefully, and wait for them to exit."""
         chosen = [place for place in self.places if place.name.startswith(names)]
         for place in chosen:
             place.running.send(signal.SIGTERM)
@@ -149,7 +149,7 @@ class Site:
             place.running.wait(PATIENCE)
 
     def manage(self, *arguments: str) -> subprocess.CompletedProcess[bytes]:
-        """Run a management command, which avoids the proxies."""
+        """Run a management command, bypassing the proxies."""
         with (self.folder / "commands.log").open("ab") as log:
             return subprocess.run(
                 [sys.executable, "-m", "django", *arguments],
@@ -161,7 +161,7 @@ class Site:
             )
 
     def connect(self, **options: Any) -> psycopg.Connection[Any]:
-        """Return a connection that avoids the proxies.
+        """Return a connection that bypasses the proxies.
 
         Raises:
             psycopg.OperationalError: the server is down.
@@ -173,7 +173,7 @@ class Site:
         mark = f"{VARIABLE}={self.ledger}\0".encode()
         found = []
         for path in Path("/proc").glob("[0-9]*/environ"):
-            # It may end while it is looked at.
+            # It may exit while we inspect it.
             with suppress(OSError):
                 if mark in path.read_bytes():
                     found.append(int(path.parent.name))
@@ -185,7 +185,7 @@ class Site:
         return sorted(pid for pid in others if "python" in command_line(pid))
 
     def processes(self) -> Iterator[Process]:
-        """Return every process there has been."""
+        """Return all current and past processes."""
         yield from self.ended
         for place in self.places:
             if place.process is not None:
@@ -203,7 +203,7 @@ def site(
     has_network: bool = True,
     mutant: str = "",
 ) -> Iterator[Site]:
-    """Make a site whose processes have not been started. Nothing of it is left at the end.
+    """Create a site without starting its processes, and remove all of it afterward.
 
     Args:
         folder: for logs and the ledger.

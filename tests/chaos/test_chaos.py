@@ -13,17 +13,17 @@ SECONDS = 10.0
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.timeout(600)]
 
 
-def test_nothing_is_broken(tmp_path):
+def test_no_guarantee_is_broken(tmp_path):
     verdict = run_chaos(tmp_path, schedule(1, SECONDS), seed=1, seconds=SECONDS)
 
     print(verdict.figures)
     assert verdict.problems == []
-    # Otherwise it would say nothing about fences.
+    # Otherwise the run would not test fencing.
     assert verdict.figures["jobs whose handlers came to their end more than once"] > 0
 
 
 @pytest.mark.thorough
-def test_workers_without_a_fence_are_noticed(tmp_path):
+def test_workers_without_a_fencing_check_are_detected(tmp_path):
     verdict = run_zombies(tmp_path, mutant="unfenced")
 
     broken = {problem.split()[0] for problem in verdict.problems}

@@ -1,4 +1,4 @@
-"""The judge of gates finds what is broken, and excuses zombies."""
+"""The gate checker finds violations, and excuses zombies."""
 
 from __future__ import annotations
 

@@ -31,11 +31,11 @@ def own_port(through):
         return own.getsockname()[1]
 
 
-def test_it_passes_on_what_is_said(through):
+def test_it_forwards_data(through):
     assert through.execute("SELECT repeat('x', 1000000)").fetchone() == ("x" * 1_000_000,)
 
 
-def test_a_reset_breaks_connections_and_takes_new_ones(proxy, through, connection):
+def test_a_reset_breaks_connections_and_accepts_new_ones(proxy, through, connection):
     proxy.reset()
 
     with pytest.raises(psycopg.OperationalError):
@@ -44,7 +44,7 @@ def test_a_reset_breaks_connections_and_takes_new_ones(proxy, through, connectio
         assert other.execute("SELECT 1").fetchone() == (1,)
 
 
-def test_an_answer_can_get_lost_after_the_commit(proxy, through, connection, background):
+def test_a_response_can_be_lost_after_the_commit(proxy, through, connection, background):
     through.execute("CREATE TEMPORARY TABLE heard (id int)")
     proxy.mute(own_port(through))
 
@@ -58,11 +58,11 @@ def test_an_answer_can_get_lost_after_the_commit(proxy, through, connection, bac
         asked.result(20)
 
 
-def test_in_the_dark_nothing_passes_and_nothing_ends(proxy, through, connection, background):
+def test_a_black_hole_drops_data_silently(proxy, through, connection, background):
     proxy.darken()
 
     asked = background(through.execute, "INSERT INTO queue_config (queue_name) VALUES ('dark')")
-    # Whatever it was that could get through would have got through in this time.
+    # Any data that could get through would have arrived by now.
     for _ in range(50):
         connection.execute("SELECT pg_sleep(0.002)")
     assert not asked.done()
@@ -79,7 +79,7 @@ def test_latency_only_makes_it_slower(proxy, through):
     assert through.execute("SELECT 1").fetchone() == (1,)
 
 
-def test_healed_it_takes_connections(proxy, connection):
+def test_it_accepts_connections_after_healing(proxy, connection):
     for misbehave in (proxy.darken, proxy.mute):
         misbehave()
         proxy.heal()

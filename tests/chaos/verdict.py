@@ -18,21 +18,21 @@ from tests.fix_workers import Process
 from tests.invariants import check_invariants, make_ledger
 from tests.ledger import Ledger, fill_enqueued, fill_executed, read_ledger
 
-#: Records that a process may write for each second of its life, and besides.
+#: How many log records a process may write per second of its life, plus a fixed allowance.
 RECORDS_A_SECOND = 8
 RECORDS_BESIDES = 100
 
-#: How processes end: in good order, isolated, by a job of theirs, by a second signal, killed.
+#: Expected exits: graceful, isolated, crashed by a job, second signal, killed.
 EXIT_CODES = {0, 1, 3, 128 + signal.SIGTERM, -signal.SIGKILL}
 
-#: Why a worker ends with 1; a supervisor does when one of its workers was killed.
+#: Why a worker exits with 1. A supervisor does so when one of its workers was killed.
 ISOLATED = re.compile("reason=isolated|supervisor stopped: exit_code=1")
 
 #: Signs of an error that nobody caught, and of one that was.
 UNCAUGHT = re.compile("Traceback|CommandError|Exception in thread")
 CAUGHT = re.compile(r"@ \S+ \S+ (ERROR|WARNING) (?!.*Exception in thread)", re.DOTALL)
 
-#: While they have not begun, or when they have ended and Python has not, they have no handler.
+#: Processes have no signal handler before they log "started" or after they log "stopped".
 RUNNING = re.compile(r"(worker|maintenance|producer) started(?!.* stopped)", re.DOTALL)
 
 #: Effects of an atomic job: the row that its success has left, and nothing else.
@@ -48,7 +48,7 @@ WHERE effects.claims IS DISTINCT FROM
     CASE WHEN finished.status = 'completed' THEN ARRAY[finished.claims] END
 """
 
-#: Slots of the schedule that catches up; there is one every second.
+#: Gaps between scheduled times of the catch-up schedule, which runs every second.
 GAPS = """
 SELECT slots.before, slots.slot_at
 FROM (
@@ -76,7 +76,7 @@ class Verdict:
 def judge(
     site: Site, *, cancelled: Iterable[tuple[int, int]] = (), touched: Collection[int] = ()
 ) -> Verdict:
-    """Check every promise on a site where everything should have ended.
+    """Check every guarantee after all jobs should have finished.
 
     Args:
         site: its workers may still run.
@@ -116,7 +116,7 @@ def judge_kills(site: Site, enqueued: list[int]) -> Verdict:
         _judge_rows(verdict, connection, ledger)
         if verdict.figures["finished"] != {"completed": len(enqueued)}:
             verdict.problems.append(f"not all were completed once: {verdict.figures['finished']}")
-        # Released is one that could neither begin nor wait, because its row was locked.
+        # A job is released if it could neither start nor wait, because its row was locked.
         ended = verdict.figures["attempts that did not succeed"]
         others = ended.get("lost", 0) + ended.get("released", 0)
         (claims,) = connection.execute("SELECT sum(claims) FROM jobs_completed").fetchone() or (0,)
@@ -150,7 +150,7 @@ def _judge_enqueues(
             state = "committed" if token in orders else "rolled_back"
             verdicts[f"unknown, {state}"] += 1
         else:
-            # A transaction that had only begun cannot have committed.
+            # A transaction that had only started cannot have committed.
             verdicts[state] += 1
         if state == "committed":
             committed += enqueue.jobs
@@ -216,7 +216,7 @@ def _judge_process(verdict: Verdict, process: Process) -> None:
     if code == 1 and not ISOLATED.search(log):
         verdict.problems.append(f"{name} failed: {log[-2000:]}")
     for record in re.split(r"(?m)^(?=@ )", log):
-        # What is caught is told as an error or a warning; anything else was not caught.
+        # Caught exceptions are logged as errors or warnings. Any other traceback was uncaught.
         if UNCAUGHT.search(record) and not CAUGHT.match(record):
             verdict.problems.append(f"{name}: {record[-3000:]}")
     records = len(re.findall(r"(?m)^@ ", log))

@@ -37,7 +37,7 @@ def test_django_reads_the_present_translations(path):
     assert path.with_suffix(".mo").read_bytes() == compiled(read_catalog(path))
 
 
-def test_no_text_stands_in_an_f_string():
+def test_no_translatable_text_is_inside_an_f_string():
     """Babel does not find it there on each version of Python."""
     parts = (
         (path.name, ast.unparse(part))

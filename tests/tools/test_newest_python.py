@@ -23,11 +23,11 @@ def pyenv(tmp_path, monkeypatch):
     return tmp_path
 
 
-def test_the_shim_of_a_version_that_is_not_active_is_passed_over(pyenv):
+def test_the_shim_of_an_inactive_version_is_skipped(pyenv):
     assert newest_python() == sys.executable
 
 
-def test_a_version_that_is_not_active_is_found_all_the_same(pyenv):
+def test_an_inactive_version_is_still_found(pyenv):
     interpreter = pyenv / "versions" / "3.14.0" / "bin" / "python3.14"
     interpreter.parent.mkdir(parents=True)
     interpreter.write_text("#!/bin/sh\nexit 0\n")

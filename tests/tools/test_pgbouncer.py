@@ -49,7 +49,7 @@ def test_it_does_not_run_as_root(pooled_url, connection):
     assert len(users) == 1
 
 
-def test_it_goes_when_its_user_is_killed(pgbouncer, connection):
+def test_it_exits_when_its_parent_is_killed(pgbouncer, connection):
     url = url_of(connection)
     process = subprocess.Popen(
         [sys.executable, "-c", HOLD, url],

@@ -1,4 +1,4 @@
-"""The private server: addresses, restarts, crashes, and places that its account cannot enter."""
+"""The private server: URLs, restarts, crashes, and directories its account cannot enter."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def query(server, statement, database="postgres"):
         return cursor.fetchone() if cursor.description else None
 
 
-def test_a_started_server_answers_at_its_url(server):
+def test_a_started_server_responds_at_its_url(server):
     assert query(server, "SELECT current_user, current_database()") == ("postgres", "postgres")
 
 
@@ -77,7 +77,7 @@ def test_the_server_listens_on_loopback_only_and_on_no_socket_file(server):
     assert (listens, sockets) == ("127.0.0.1", "")
 
 
-def test_other_people_of_the_machine_can_neither_connect_nor_read(server):
+def test_other_users_of_the_machine_can_neither_connect_nor_read(server):
     address = server.url().replace(f":{urlsplit(server.url()).password}@", "@")
 
     with pytest.raises(psycopg.OperationalError, match="no password supplied"):
@@ -153,7 +153,7 @@ def test_a_second_handle_finds_the_running_server(server, make_server):
 @pytest.mark.thorough
 def test_a_stale_process_id_is_not_taken_for_the_server(server):
     server.stop()
-    # That of a process which certainly exists, and is not a server.
+    # The ID of a process that certainly exists and is not a server.
     (server.data_dir / "postmaster.pid").write_text(f"{os.getpid()}\n")
 
     assert server.pid is None
@@ -194,7 +194,7 @@ def test_a_setting_that_does_not_exist_is_an_error_that_shows_the_log(make_serve
 
 
 @pytest.mark.thorough
-def test_a_start_that_was_killed_half_way_is_begun_again(make_server):
+def test_a_start_that_was_killed_halfway_is_started_again(make_server):
     server = make_server()
     unfinished = server.data_dir.with_name(f"{server.data_dir.name}.new")
     unfinished.mkdir()
@@ -213,7 +213,7 @@ def test_a_server_that_was_never_started_has_no_url(make_server):
         server.url()
 
 
-def test_an_unknown_version_is_refused(tmp_path):
+def test_an_unknown_version_is_rejected(tmp_path):
     with pytest.raises(PostgresError, match=r"no PostgreSQL '9.6'. Known: 15, 16"):
         PostgresServer(tmp_path, version="9.6")
 
@@ -235,7 +235,7 @@ def test_an_ephemeral_server_leaves_nothing(version):
     assert not base_dir.exists()
 
 
-def test_an_ephemeral_server_goes_with_the_process_that_was_killed(version):
+def test_an_ephemeral_server_stops_when_its_parent_is_killed(version):
     program = (
         "import os, sys; from tools.postgres import PostgresServer\n"
         f"with PostgresServer.ephemeral(version={version!r}, settings={SETTINGS!r}) as server:\n"
@@ -343,7 +343,7 @@ def test_where_there_is_no_conda_pip_fetches_one_version(programs, tmp_path):
 
 @as_root
 @pytest.mark.parametrize("kind", ["link", "somebody's", "writable"])
-def test_a_directory_that_is_not_ours_is_refused(tmp_path, kind):
+def test_a_directory_that_is_not_ours_is_rejected(tmp_path, kind):
     path = tmp_path / "pgjobs-0123456789abcdef"
     if kind == "link":
         path.symlink_to(tmp_path, target_is_directory=True)

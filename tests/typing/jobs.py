@@ -1,6 +1,6 @@
 """What type checkers say about jobs. `make types` runs mypy and pyright on it.
 
-A line with a comment to ignore an error has to have that error: else the comment is one.
+A line with an ignore comment must have that error, because an unused ignore is an error too.
 """
 
 from __future__ import annotations

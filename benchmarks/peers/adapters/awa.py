@@ -17,7 +17,7 @@ from .driving import drive_async, url
 
 BATCH = 1_000
 
-#: Finished jobs go when a ring of 16 partitions has come round: after 16 seconds by default.
+#: Finished jobs are deleted when a ring of 16 partitions wraps around: 16 seconds by default.
 ROTATE_EVERY_MS = 3_600_000
 
 
@@ -34,7 +34,7 @@ class Stamp:
 
 
 class Awa:
-    """Bulks by its own client; single jobs by its bridge for psycopg, which is faster."""
+    """Bulk inserts use its own client. Single jobs use its psycopg bridge, which is faster."""
 
     connection: psycopg.AsyncConnection
 
@@ -49,7 +49,7 @@ class Awa:
             yield
 
     async def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
         client = AsyncClient(url())
         await client.migrate()
         await client.install_queue_storage()

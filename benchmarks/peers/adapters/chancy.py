@@ -37,7 +37,7 @@ class Chancy:
         return application
 
     async def setup(self) -> None:
-        """Make the tables and the queue."""
+        """Create the tables and the queue."""
         await application.migrate()
         await application.declare(queue, upsert=True)
 

@@ -14,5 +14,5 @@ async def nothing() -> None:
 
 @job()
 async def stamp(*, sent_at: float) -> None:
-    """Note how long the job waited."""
+    """Record how long the job waited."""
     note_start(sent_at)

@@ -30,7 +30,7 @@ class DjangoTasks:
         self._bulk = BULKS[peer]
 
     def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
         call_command("migrate", verbosity=0)
 
     def fill(self, count: int) -> None:
@@ -40,7 +40,7 @@ class DjangoTasks:
                 self._bulk(min(BATCH, count - start))
 
     def work(self) -> None:
-        """Become the worker."""
+        """Replace this process with the worker."""
         command = [sys.executable, "-m", "django", *self._worker]
         os.execv(sys.executable, command)  # noqa: S606
 

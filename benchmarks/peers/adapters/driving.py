@@ -19,7 +19,7 @@ from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Protocol
 
-#: Seconds between two jobs sent to an idle worker: at random, so that they meet no rhythm.
+#: Seconds between jobs sent to an idle worker. Random, so that they don't align with polling.
 _PAUSE = (0.2, 0.6)
 
 #: Jobs enqueued before the rate counts.
@@ -30,7 +30,7 @@ class Adapter(Protocol):
     """A queue with a synchronous interface."""
 
     def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
 
     def fill(self, count: int) -> None:
         """Enqueue jobs that do nothing, in bulk."""
@@ -64,7 +64,7 @@ class AsyncAdapter(Protocol):
 
 
 def url() -> str:
-    """Return the address of the database, in the form that all drivers know."""
+    """Return the database URL, in a form that every driver accepts."""
     return os.environ["DATABASE_URL"].replace("postgres://", "postgresql://", 1)
 
 
@@ -129,7 +129,7 @@ async def _single_async(adapter: AsyncAdapter, seconds: float) -> float:
 
 def _send(adapter: Adapter, count: int) -> None:
     random = Random(1)
-    # As in a process that serves requests, which has long been connected.
+    # Warm up, like a web process that connected long ago.
     adapter.nothing()
     time.sleep(max(_PAUSE))
     for _ in range(count):

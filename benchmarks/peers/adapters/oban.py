@@ -1,4 +1,4 @@
-"""Oban for Python: uvloop as its command uses, 100 jobs at a time, completed jobs kept."""
+"""Oban for Python: uvloop like its own command, concurrency 100, completed jobs kept."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ class Oban:
         await self.pool.close()
 
     async def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
         await install(self.pool)
 
     async def fill(self, count: int) -> None:

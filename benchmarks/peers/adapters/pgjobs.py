@@ -26,7 +26,7 @@ class PgJobs:
         self._stamp = jobs.stamp_async if is_async else jobs.stamp
 
     def setup(self) -> None:
-        """Make the tables and today's partitions."""
+        """Create the tables and today's partitions."""
         call_command("migrate", verbosity=0)
         with connect("default", "benchmark") as connection:
             Partitioner(days_ahead=1, retention=None).run_once(connection, batch_size=10)
@@ -36,7 +36,7 @@ class PgJobs:
         enqueue_many(self._nothing.prepare() for _ in range(count))
 
     def work(self) -> None:
-        """Become the worker."""
+        """Replace this process with the worker."""
         os.execv(sys.executable, [sys.executable, "-m", "django", "pgjobs_worker"])  # noqa: S606
 
     def nothing(self) -> None:

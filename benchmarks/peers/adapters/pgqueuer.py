@@ -16,7 +16,7 @@ from pgqueuer.queries import Queries
 from ..probe import note_start
 from .driving import drive_async, url
 
-# Of 100 and 500, the faster by a tenth.
+# 500 is a tenth faster than 100.
 BATCH = 500
 
 
@@ -37,7 +37,7 @@ class PgQueuer:
         await connection.close()
 
     async def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
         await self.queries.install()
 
     async def fill(self, count: int) -> None:

@@ -1,4 +1,4 @@
-"""procrastinate: asynchronous jobs, several at a time, LISTEN, history kept."""
+"""procrastinate: concurrent async jobs, LISTEN, history kept."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ async def nothing() -> None:
 
 @app.task(name="stamp")
 async def stamp(sent_at: float) -> None:
-    """Note how long the job waited."""
+    """Record how long the job waited."""
     note_start(sent_at)
 
 
@@ -35,7 +35,7 @@ class Procrastinate:
         return app.open_async()
 
     async def setup(self) -> None:
-        """Make the tables."""
+        """Create the tables."""
         await app.schema_manager.apply_schema_async()
 
     async def fill(self, count: int) -> None:

@@ -14,5 +14,5 @@ def nothing() -> None:
 
 @task
 def stamp(sent_at: float) -> None:
-    """Note how long the job waited."""
+    """Record how long the job waited."""
     note_start(sent_at)

@@ -1,7 +1,7 @@
-"""Django's ``flush``, by which pytest-django ends each test that commits, without its waste.
+"""A faster ``flush``, which pytest-django runs after each test that commits.
 
-That truncates every table, and makes all content types and permissions anew. A test has
-written to few tables, and those two are as ``migrate`` left them: no test changes them.
+Django's truncates every table and recreates all content types and permissions. But a test writes
+to only a few tables, and no test changes the content types or permissions.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from django.db import connections
 
 KEPT = ["django_content_type", "auth_permission"]
 
-#: Also a table whose rows were all deleted has pages, until it is truncated.
+#: A table whose rows were all deleted still has pages until it is truncated.
 WRITTEN = """
     SELECT quote_ident(name) FROM unnest(%s::text[]) AS name
     WHERE pg_relation_size(quote_ident(name)) > 0 OR EXISTS (
