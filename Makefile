@@ -25,7 +25,7 @@ EVENTS ?= 10000
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations brokers bench docs messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -100,6 +100,9 @@ bench: $(READY) ## measure
 
 docs: $(READY_FOR_DOCS) ## build the documentation; a warning is an error
 	$(BIN)/python -m sphinx -W --keep-going -b html docs docs/_build/html
+
+reference: $(READY) ## generate the API, settings and signals pages from the source
+	$(BIN)/python -m tools.reference
 
 messages: $(READY) ## bring the translations up to date with the texts
 	$(BIN)/python -m tools.messages

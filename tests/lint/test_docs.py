@@ -19,12 +19,14 @@ from django.core.management.base import BaseCommand
 from django.dispatch import Signal
 
 import django_pgjobs
-from django_pgjobs import signals, testing
+from django_pgjobs import signals
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.exceptions import PgJobsError
 from django_pgjobs.producer.options import EnqueueOptions, EnqueueValues
 from django_pgjobs.states import TRANSITIONS, JobStatus, Outcome
 from tests.docs.blocks import DOCS, blocks_of, rows
+from tools.reference import PAGES as GENERATED
+from tools.reference import render
 
 PACKAGE = Path(django_pgjobs.__file__).parent
 PAGES = sorted(page for page in DOCS.rglob("*.md") if "_build" not in page.parts)
@@ -65,6 +67,7 @@ def test_each_setting_is_described_with_its_default(field):
     row = rows(reference("settings"))[field.name.upper()]
 
     assert eval(row[1], {"timedelta": timedelta}) == field.default  # noqa: S307 - our own page
+    assert row[2]
 
 
 def test_each_option_of_a_declaration_is_described_with_its_default():
@@ -137,18 +140,15 @@ def test_each_permission_is_described():
     assert {name for name in described if name.startswith("django_pgjobs.")} == permissions
 
 
+@pytest.mark.parametrize("page", GENERATED, ids=lambda page: page.stem)
+def test_the_generated_pages_are_up_to_date(page):
+    assert page.read_text(encoding="utf-8") == render(page), "Run make reference."
+
+
 def test_each_signal_is_described():
-    # The page is made of the module's docstring.
-    names = [name for name, value in vars(signals).items() if isinstance(value, Signal)]
+    names = {name for name, value in vars(signals).items() if isinstance(value, Signal)}
 
-    assert [name for name in names if f"``{name}(" not in signals.__doc__] == []
-
-
-def test_each_statement_is_described():
-    # The page is made of the headers of the folders that it names.
-    folders = {path.parent.name for path in (PACKAGE / "sql").rglob("*.sql")}
-
-    assert set(re.findall(r"^```\{statements\} (\w+)$", reference("sql"), re.M)) == folders
+    assert set(re.findall(r"^## `(\w+)`$", reference("signals"), re.M)) == names
 
 
 def test_each_table_is_described():
@@ -177,20 +177,14 @@ def test_each_outcome_is_described():
     assert set(Outcome.values) <= set(rows(reference("states")))
 
 
-def test_each_public_name_is_described():
+@pytest.mark.parametrize(
+    "prefix", ["", "celery.", "models.", "monitoring.", "operations.", "outbox.", "testing."]
+)
+def test_each_public_name_is_described(prefix):
+    exported = import_module(f"django_pgjobs.{prefix}".rstrip(".")).__all__
     page = reference("api")
 
-    assert [name for name in django_pgjobs.__all__ if not re.search(rf":: {name}\b", page)] == []
-
-
-def test_each_name_of_the_testing_kit_is_described():
-    page = reference("api")
-    listed = re.search(r"automodule:: django_pgjobs\.testing\n +:members: (.+)", page)[1].split(
-        ", "
-    )
-    classes = re.findall(r"autoclass:: django_pgjobs\.testing\.(\w+)", page)
-
-    assert sorted([*listed, *classes]) == sorted(testing.__all__)
+    assert [name for name in exported if f"\n### `{prefix}{name}`\n" not in page] == []
 
 
 def python_sources():
@@ -236,6 +230,13 @@ def test_the_files_that_a_page_refers_to_exist(page):
     targets = re.findall(r"\]\((?!https?:)([^)#\s]+)[^)]*\)", text)
 
     assert [target for target in targets if not (page.parent / target).exists()] == []
+
+
+def test_pages_are_plain_markdown():
+    """A code host doesn't render Sphinx directives and roles. The index needs its toctrees."""
+    markup = re.compile(r"^```\{(?!toctree).*|^:::.*|\{[a-z]+\}`[^`\s]+`", re.M)
+
+    assert [(p.name, one) for p in PAGES for one in markup.findall(p.read_text("utf-8"))] == []
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.stem)

@@ -22,12 +22,21 @@ from django.dispatch import Signal
 PACKAGE = "django_pgjobs"
 
 #: Modules whose ``__all__`` is public, or else all of their classes and signals.
-PUBLIC_MODULES = ("", ".exceptions", ".models", ".monitoring", ".operations", ".signals", ".states")
+PUBLIC_MODULES = (
+    "",
+    ".exceptions",
+    ".models",
+    ".monitoring",
+    ".operations",
+    ".signals",
+    ".states",
+)
 
 #: Dataclasses that programs receive and do not make. The reference shows only their fields.
 FIELDS_ONLY = {"EnqueueOptions", "ErrorGroup", "JobDefinition", "PreparedJob", "ScheduleOptions"}
 
 _DIRECTIVE = re.compile(r"^\.\. (\w+):: ([\w.]+).*(?:\n +:members: (.+))?", re.MULTILINE)
+_HEADING = re.compile(r"^### `([\w.]+)`$", re.MULTILINE)
 _IMPORT = re.compile(rf"from ({PACKAGE}[\w.]*) import (\([^)]+\)|[\w, ]+)")
 _DOTTED = re.compile(rf'("?)\b({PACKAGE}(?:\.\w+)+)')
 _MISSING = object()
@@ -40,6 +49,8 @@ def documented_paths(checkout):
     for file in [checkout / "README.md", *pages, *(checkout / "example_project").rglob("*.py")]:
         text = file.read_text(encoding="utf-8")
         paths.update(_autodoc_paths(text), _imported_paths(text), _mentioned_paths(text))
+        if file.name == "api.md":
+            paths.update(_heading_paths(text))
     return paths
 
 
@@ -87,7 +98,12 @@ def _exports(name):
     return [f"{name}.{key}" for key in names if not key.startswith("_")]
 
 
+def _heading_paths(text):
+    return [f"{PACKAGE}.{path}" for path in _HEADING.findall(text)]
+
+
 def _autodoc_paths(text):
+    """Yield the paths in Sphinx directives, which the docs of older releases use."""
     current = PACKAGE
     for directive, target, members in _DIRECTIVE.findall(text):
         if directive in {"module", "currentmodule"}:
