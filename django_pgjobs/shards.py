@@ -81,7 +81,7 @@ def shards_in_reach() -> list[str]:
 def ask_each(ask: Callable[[], T], aliases: Iterable[str] | None = None) -> dict[str, T]:
     """Call ``ask`` on each shard and return the results by alias.
 
-    ``aliases`` defaults to ``shards_in_reach()``.
+    ``aliases`` defaults to all shards, or to the chosen one inside ``on_shard()``.
 
     Raises:
         ShardUnavailable: some shards are unreachable. ``ask`` has run on all the others.

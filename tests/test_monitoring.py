@@ -59,6 +59,11 @@ def test_errors_are_grouped_for_one_declared_job(db, declare):
     def pay(): ...
 
     for job_id, name in enumerate(("payroll.pay", "payroll.report"), 1):
-        factories.JobAttemptFactory(job_id=job_id, job_name=name)
+        factories.JobAttemptFactory(
+            job_id=job_id,
+            job_name=name,
+            error_class="KeyError",
+            fingerprint="3f9c0b7d1e2a4c58",
+        )
 
     assert [group.count for group in monitoring.error_groups(timedelta(days=1), job=pay)] == [1]

@@ -18,9 +18,7 @@ OWN_SCHEMA, MOVE_FORMAT_1 = (
     if "= pgjobs, public" in block.code or "SET SCHEMA" in block.code
 )
 (RENAME,) = (
-    block.code
-    for block in blocks_of(DOCS / "operate/databases.md")
-    if "ALTER INDEX" in block.code
+    block.code for block in blocks_of(DOCS / "operate/databases.md") if "ALTER INDEX" in block.code
 )
 THEIRS = "CREATE TABLE limits (amount integer); CREATE TABLE job_status (name text)"
 

@@ -26,8 +26,6 @@ PUBLIC_MODULES = (
     "",
     ".exceptions",
     ".models",
-    ".monitoring",
-    ".operations",
     ".signals",
     ".states",
 )
