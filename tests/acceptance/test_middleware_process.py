@@ -40,4 +40,5 @@ def test_a_worker_does_not_start_with_invalid_middleware(processes):
     worker = processes.start("pgjobs_worker")
 
     assert worker.wait() == 1
-    assert "PGJOBS['MIDDLEWARE'] names 'tests.acceptance.middleware.absent'" in worker.output()
+    assert "pgjobs.E004" in worker.output()
+    assert "'tests.acceptance.middleware.absent'" in worker.output()
