@@ -58,6 +58,19 @@ def test_more_than_fits_into_the_buffers_of_a_socket(session):
     assert [len(text) for ((text,),) in execute_together(session, [large] * 2)] == [10_000_000] * 2
 
 
+def test_a_libpq_without_pipelines_uses_a_transaction(session, monkeypatch):
+    monkeypatch.setattr(psycopg.capabilities, "has_pipeline", lambda: False)
+    insert = ("INSERT INTO kept VALUES (1) RETURNING n", {})
+
+    assert execute_together(session, [insert, (ECHO, {"value": 2})]) == [[(1,)], [(2,)]]
+    with pytest.raises(psycopg.DataError) as raised:
+        execute_together(session, [insert, ("SELECT %(value)s::jsonb", {"value": "{secret"})])
+
+    assert "secret" not in str(raised.value)
+    assert session.execute("SELECT * FROM kept").fetchall() == [(1,)]
+    assert not session.pipelined
+
+
 def test_a_session_that_ends_in_between_is_closed(session):
     with pytest.raises(psycopg.OperationalError):
         execute_together(session, [("SELECT pg_terminate_backend(pg_backend_pid())", {}), NEXT])

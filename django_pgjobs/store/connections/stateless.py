@@ -25,7 +25,7 @@ import psycopg
 from psycopg.pq import TransactionStatus
 
 from .bounded import BoundedConnection
-from .hidden_values import HideErrorDetails
+from .hidden_values import HideErrorDetails, details_hidden
 from .pipelines import Statement, execute_pipelined
 
 Params = Mapping[str, Any] | Sequence[Any] | None
@@ -80,7 +80,7 @@ def execute_together(
     """Execute statements in one transaction; return the rows of each.
 
     Each takes its own snapshot after the previous one has finished. They are sent in one write,
-    unless the caller has opened the transaction.
+    unless the caller has opened the transaction, or libpq is older than 14 and has no pipelines.
 
     Args:
         connection: in autocommit mode, or in a transaction.
@@ -90,13 +90,23 @@ def execute_together(
         psycopg.Error: one failed; all are rolled back.
     """
     if connection.info.transaction_status == TransactionStatus.INTRANS:
-        return [connection.cursor().execute(*command).fetchall() for command in statements]
+        return _execute_each(connection, statements)
     if isinstance(connection, StatelessConnection):
         cursor = cast(StatelessCursor, connection.cursor())
         cursor.execute_together(statements)
         indexes = range(_FIRST, _FIRST + len(statements))
         return [cursor.set_result(index).fetchall() for index in indexes]
-    return execute_pipelined(connection, statements)
+    if psycopg.capabilities.has_pipeline():
+        return execute_pipelined(connection, statements)
+    # If the client freezes in between, idle_in_transaction_session_timeout releases its locks.
+    with details_hidden(), connection.transaction():
+        return _execute_each(connection, statements)
+
+
+def _execute_each(
+    connection: psycopg.Connection[Any], statements: Sequence[Statement]
+) -> list[list[tuple[Any, ...]]]:
+    return [connection.cursor().execute(*command).fetchall() for command in statements]
 
 
 def settings_statement(settings: Mapping[str, str], *, is_local: bool) -> tuple[bytes, Params]:
