@@ -16,7 +16,9 @@ from psycopg import errors
 from psycopg.pq import TransactionStatus
 
 from ...conf import PgJobsSettings
+from .backends import open_through_backend
 from .bounded import BoundedConnection
+from .inherited import track
 from .stateless import StatelessConnection, StatelessCursor, settings_statement
 
 #: Parameters of libpq: detect a dead peer within about 20 s instead of hours. The project's
@@ -115,6 +117,7 @@ class Session:
         """
         if self._connection is None or self._connection.closed:
             self._connection = connect(self.alias, self._purpose, self._options)
+            track(self._connection)
         return self._connection
 
     def note_error(self, error: psycopg.Error) -> None:
@@ -140,33 +143,32 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     Raises:
         psycopg.OperationalError: the server cannot be reached.
     """
-    params = _params(alias, purpose)
-    role = connections[alias].settings_dict["OPTIONS"].get("assume_role")
+    given = connections[alias].settings_dict["OPTIONS"]
+    role = given.get("assume_role")
     milliseconds = int(options.statement_timeout / timedelta(milliseconds=1))
     settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
-    if options.keeps_state:
-        return _connect_stateful(params, settings, role, options.response_timeout.total_seconds())
-    params["prepare_threshold"] = None
-    connection = StatelessConnection.connect(
-        **params, autocommit=True, cursor_factory=StatelessCursor
-    )
+    libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
+    connection = BoundedConnection(libpq) if options.keeps_state else StatelessConnection(libpq)
     connection.response_timeout = options.response_timeout.total_seconds()
+    connection.autocommit = True
     connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
-    connection.settings = ({"role": role} if role else {}) | settings
+    if isinstance(connection, StatelessConnection):
+        connection.prepare_threshold = None
+        connection.cursor_factory = StatelessCursor
+        connection.settings = ({"role": role} if role else {}) | settings
+    else:
+        # Each statement is executed many times: prepare it at once. Django's default is never.
+        connection.prepare_threshold = given.get("prepare_threshold") or 1
+        _configure_session(connection, settings, role)
     return connection
 
 
-def _connect_stateful(
-    params: dict[str, Any], settings: Mapping[str, str], role: str | None, response_timeout: float
-) -> BoundedConnection:
-    # Each statement is executed many times: prepare it at once. Django's default is never.
-    params["prepare_threshold"] = params.get("prepare_threshold") or 1
-    connection = BoundedConnection.connect(**params, autocommit=True)
-    connection.response_timeout = response_timeout
+def _configure_session(
+    connection: BoundedConnection, settings: Mapping[str, str], role: str | None
+) -> None:
     try:
         if role:
             connection.execute(psycopg.sql.SQL("SET ROLE {}").format(psycopg.sql.Identifier(role)))
-        connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
         connection.execute(
             "SET SESSION CHARACTERISTICS AS TRANSACTION ISOLATION LEVEL READ COMMITTED"
         )
@@ -174,13 +176,3 @@ def _connect_stateful(
     except BaseException:
         connection.close()
         raise
-    return connection
-
-
-def _params(alias: str, purpose: str) -> dict[str, Any]:
-    params: dict[str, Any] = {**_LIVENESS, **connections[alias].get_connection_params()}
-    # These only suit Django's cursors, which load jsonb as text and bind on the client.
-    for name in ("cursor_factory", "context"):
-        params.pop(name, None)
-    params["application_name"] = purpose[:63]
-    return params
