@@ -23,6 +23,20 @@ worker_logger = logging.getLogger("django_pgjobs.worker")
 maintenance_logger = logging.getLogger("django_pgjobs.maintenance")
 
 
+def _enable_loggers() -> None:
+    """Undo ``disable_existing_loggers``, which is on by default, for our loggers.
+
+    They exist before Django configures logging if the settings or wsgi.py import this package.
+    The app config imports this module right after that.
+    """
+    for name, one in list(logging.root.manager.loggerDict.items()):
+        if name.partition(".")[0] == logger.name and isinstance(one, logging.Logger):
+            one.disabled = False
+
+
+_enable_loggers()
+
+
 class _Report(Protocol):
     """The parts of a maintenance report that are logged."""
 
