@@ -40,10 +40,17 @@ groups:
           summary: Queue {{ $labels.queue }} has no workers, and {{ $value }} jobs are pending.
 
       - alert: JobsDie
-        # A series first appears with its first dead job, which increase() does not count.
+        # increase() misses a job that dies while the instance changes or scrapes fail, and the first dead job, with
+        # which a series appears. A series is only new if the database was being scraped before and didn't have it.
         expr: >
           increase(pgjobs_dead_jobs_total[15m]) > 0
-          or (pgjobs_dead_jobs_total unless pgjobs_dead_jobs_total offset 15m)
+          or pgjobs_dead_jobs_total > on (job, shard, queue, job_name) group_left ()
+            max by (job, shard, queue, job_name) (last_over_time(pgjobs_dead_jobs_total[1d] offset 15m))
+          or (
+            pgjobs_dead_jobs_total
+            unless on (job, shard, queue, job_name) last_over_time(pgjobs_dead_jobs_total[1d] offset 15m)
+            and on (job, shard) max_over_time(pgjobs_up[1d] offset 15m) == 1
+          )
         labels:
           severity: page
         annotations:
@@ -61,7 +68,9 @@ groups:
           summary: In queue {{ $labels.queue }}, {{ $value | humanizePercentage }} of jobs waited longer than five minutes.
 
       - alert: WorkersDie
-        expr: sum by (queue) (increase(pgjobs_lost_attempts_total[10m])) > 10
+        # Every instance reports the same totals, so they must not be added up.
+        expr: >
+          sum by (queue) (max by (job, shard, queue, job_name) (increase(pgjobs_lost_attempts_total[10m]))) > 10
         labels:
           severity: ticket
         annotations:
@@ -87,7 +96,7 @@ groups:
         # The join adds the reason as a label.
         expr: >
           (pgjobs_breaker_state{state!="closed"} == 1)
-          * on (instance, breaker) group_left (reason) pgjobs_breaker_info
+          * on (job, instance, shard, breaker) group_left (reason) pgjobs_breaker_info
         labels:
           severity: ticket
         annotations:

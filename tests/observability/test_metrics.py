@@ -9,6 +9,7 @@ import subprocess
 import sys
 from datetime import timedelta
 from math import inf
+from pathlib import Path
 
 import pytest
 from django.db import connections
@@ -34,41 +35,6 @@ from .test_health import add_leader, add_worker
 PAGE = DOCS / "operate" / "monitoring.md"
 
 PROBLEMS = ("pgjobs_problems", ("severity", "error"))
-
-
-#: Ten minutes in which the first job of a kind dies, and a queue misses its target.
-CASES = """
-rule_files: ["%s"]
-evaluation_interval: 1m
-tests:
-  - interval: 1m
-    input_series:
-      - series: pgjobs_up
-        values: 1x30
-      - series: pgjobs_dead_jobs_total{queue="default", job_name="shop.pay"}
-        values: _x20 1x10
-      - series: pgjobs_queue_oldest_pending_seconds{queue="email"}
-        values: 0+60x30
-      - series: pgjobs_queue_target_seconds{queue="email"}
-        values: 600x30
-      - series: pgjobs_queue_paused{queue="email"}
-        values: 1x30
-    alert_rule_test:
-      - {eval_time: 5m, alertname: JobsDie, exp_alerts: []}
-      - eval_time: 25m
-        alertname: JobsDie
-        exp_alerts:
-          - exp_labels: {severity: page, queue: default, job_name: shop.pay}
-            exp_annotations:
-              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
-      - {eval_time: 10m, alertname: PausedQueueForgotten, exp_alerts: []}
-      - eval_time: 15m
-        alertname: PausedQueueForgotten
-        exp_alerts:
-          - exp_labels: {severity: page, queue: email}
-            exp_annotations:
-              summary: Queue email is paused, and its oldest job has been waiting for 15m 0s.
-"""
 
 
 def parse(text):
@@ -341,7 +307,7 @@ def test_alerts_and_dashboard_ask_for_metrics_and_labels_that_exist(file):
         for part in (("_bucket", "_count") if metric.kind is Kind.HISTOGRAM else ("",))
     }
     labels = {label for metric in METRICS.values() for label in metric.labels}
-    given = {"le", "instance"}
+    given = {"le", "instance", "job", "shard"}
 
     assert set(re.findall(r"\bpgjobs_\w+", text)) <= series | {"pgjobs_health"}
     groups = re.findall(r"\b(?:by|on|group_left) \(([\w, ]+)\)", text)
@@ -351,12 +317,11 @@ def test_alerts_and_dashboard_ask_for_metrics_and_labels_that_exist(file):
 
 
 @pytest.mark.thorough
-def test_prometheus_accepts_the_alerts(tmp_path):
+def test_the_alerts_fire_when_they_should():
     # It comes with Debian's package prometheus.
     promtool = require_program("promtool")
     rules = DOCS / "monitoring" / "pgjobs-alerts.yml"
-    cases = tmp_path / "cases.yml"
-    cases.write_text(CASES % rules)
+    cases = Path(__file__).with_name("alert_cases.yml")
 
     subprocess.run([promtool, "check", "rules", rules], check=True)
     subprocess.run([promtool, "test", "rules", cases], check=True)

@@ -1,0 +1,144 @@
+# Unit tests of the alert rules, for promtool.
+rule_files: [../../docs/monitoring/pgjobs-alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: the first dead job, and a paused queue
+    interval: 1m
+    input_series:
+      - series: pgjobs_up
+        values: 1x30
+      - series: pgjobs_dead_jobs_total{queue="default", job_name="shop.pay"}
+        values: _x20 1x10
+      - series: pgjobs_queue_oldest_pending_seconds{queue="email"}
+        values: 0+60x30
+      - series: pgjobs_queue_target_seconds{queue="email"}
+        values: 600x30
+      - series: pgjobs_queue_paused{queue="email"}
+        values: 1x30
+    alert_rule_test:
+      - {eval_time: 5m, alertname: JobsDie, exp_alerts: []}
+      - eval_time: 25m
+        alertname: JobsDie
+        exp_alerts:
+          - exp_labels: {severity: page, queue: default, job_name: shop.pay}
+            exp_annotations:
+              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
+      - {eval_time: 10m, alertname: PausedQueueForgotten, exp_alerts: []}
+      - eval_time: 15m
+        alertname: PausedQueueForgotten
+        exp_alerts:
+          - exp_labels: {severity: page, queue: email}
+            exp_annotations:
+              summary: Queue email is paused, and its oldest job has been waiting for 15m 0s.
+  - name: a failed scrape is not a dead job
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", instance="a"}
+        values: 1x19 stale 1x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: 3x19 stale 3x30
+    alert_rule_test:
+      - {eval_time: 21m, alertname: JobsDie, exp_alerts: []}
+      - {eval_time: 35m, alertname: JobsDie, exp_alerts: []}
+      - {eval_time: 36m, alertname: JobsDie, exp_alerts: []}
+  - name: a new instance is not a dead job
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", instance="a"}
+        values: 1x19 stale
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: 3x19 stale
+      - series: pgjobs_up{job="shop", instance="b"}
+        values: _x20 1x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="b"}
+        values: _x20 3x30
+    alert_rule_test:
+      - {eval_time: 21m, alertname: JobsDie, exp_alerts: []}
+      - {eval_time: 34m, alertname: JobsDie, exp_alerts: []}
+  - name: the first scrape is not a dead job
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", instance="a"}
+        values: _x20 1x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: _x20 3x30
+    alert_rule_test:
+      - {eval_time: 21m, alertname: JobsDie, exp_alerts: []}
+      - {eval_time: 34m, alertname: JobsDie, exp_alerts: []}
+  - name: a job dies, and the alert ends 15 minutes later
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", instance="a"}
+        values: 1x50
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: 3x19 4x30
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: JobsDie
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop, instance: a, queue: default, job_name: shop.pay}
+            exp_annotations:
+              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
+      - {eval_time: 37m, alertname: JobsDie, exp_alerts: []}
+  - name: a job dies while the instance changes
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", instance="a"}
+        values: 1x19 stale
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: 3x19 stale
+      - series: pgjobs_up{job="shop", instance="b"}
+        values: _x20 1x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", instance="b"}
+        values: _x20 4x30
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: JobsDie
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop, instance: b, queue: default, job_name: shop.pay}
+            exp_annotations:
+              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
+      - {eval_time: 37m, alertname: JobsDie, exp_alerts: []}
+  - name: the first dead job of another shard
+    interval: 1m
+    input_series:
+      - series: pgjobs_up{job="shop", shard="one"}
+        values: 1x30
+      - series: pgjobs_up{job="shop", shard="two"}
+        values: 1x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", shard="one"}
+        values: 3x30
+      - series: pgjobs_dead_jobs_total{job="shop", queue="default", job_name="shop.pay", shard="two"}
+        values: _x20 1x10
+    alert_rule_test:
+      - eval_time: 21m
+        alertname: JobsDie
+        exp_alerts:
+          - exp_labels: {severity: page, job: shop, shard: two, queue: default, job_name: shop.pay}
+            exp_annotations:
+              summary: One or more shop.pay jobs failed permanently in the last 15 minutes.
+  - name: lost attempts count once, however many instances report them
+    interval: 1m
+    input_series:
+      - series: pgjobs_lost_attempts_total{job="shop", queue="default", job_name="shop.pay", instance="a"}
+        values: 0x9 6x10
+      - series: pgjobs_lost_attempts_total{job="shop", queue="default", job_name="shop.pay", instance="b"}
+        values: 0x9 6x10
+    alert_rule_test:
+      - {eval_time: 12m, alertname: WorkersDie, exp_alerts: []}
+  - name: a breaker that is open on one of two shards
+    interval: 1m
+    input_series:
+      - series: pgjobs_breaker_state{shard="one", breaker="bank", state="open"}
+        values: 1x5
+      - series: pgjobs_breaker_info{shard="one", breaker="bank", reason="errors"}
+        values: 1x5
+      - series: pgjobs_breaker_info{shard="two", breaker="bank", reason="recovered"}
+        values: 1x5
+    alert_rule_test:
+      - eval_time: 2m
+        alertname: BreakerNotClosed
+        exp_alerts:
+          - exp_labels: {severity: ticket, shard: one, breaker: bank, state: open, reason: errors}
+            exp_annotations:
+              summary: "Circuit breaker bank is open: errors"
