@@ -19,8 +19,6 @@ from .service import Report
 #: has just died still looks idle. A few suffice, because a worker that fills up wakes the next.
 _WORKERS_TO_WAKE: Final = 3
 
-_MAX_QUEUES: Final = 1_000
-
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Stager:
@@ -37,7 +35,7 @@ class Stager:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Stage one batch, then wake workers for all queues with pending jobs."""
         staged = stage_jobs(connection, limit=batch_size)
-        if self.listen and (queues := list_queues(connection, limit=_MAX_QUEUES)):
+        if self.listen and (queues := list_queues(connection)):
             wake_idle_workers(connection, queues, count=_WORKERS_TO_WAKE)
         return Report(
             notes={"staged": staged.staged} if staged.staged else None,

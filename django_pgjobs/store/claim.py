@@ -10,9 +10,6 @@ from typing import Any, Final
 
 from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values, run
 
-#: Maximum number of queues that a worker lists at once.
-MAX_QUEUES: Final = 1_000
-
 
 @dataclass(slots=True)
 class ClaimedJob:
@@ -222,7 +219,7 @@ def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
     return bool(is_left)
 
 
-def list_queues(connection: Executor, *, limit: int) -> list[str]:
+def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:
     """Return the queues that have pending jobs. See sql/claim/list_queues.sql."""
     return fetch_values(connection, "claim/list_queues", {"limit": limit})
 

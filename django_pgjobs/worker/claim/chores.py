@@ -9,7 +9,7 @@ from math import inf
 from time import monotonic
 from typing import Final
 
-from ...store.claim import MAX_QUEUES, find_work_left, list_queues, stage_jobs
+from ...store.claim import find_work_left, list_queues, stage_jobs
 from ..finish.tally import Tally
 from .admission import Admission
 from .context import ClaimContext
@@ -93,7 +93,7 @@ class WorkFinder:
             return False
         order = self.context.order
         known = len(order.names)
-        order.add(list_queues(self.context.session.connection, limit=MAX_QUEUES))
+        order.add(list_queues(self.context.session.connection))
         self.discover_at = monotonic() + DISCOVER_EVERY
         return len(order.names) > known
 

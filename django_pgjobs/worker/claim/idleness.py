@@ -24,7 +24,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
-from ...store.claim import MAX_QUEUES, list_queues, mark_idle, wake_idle_workers
+from ...store.claim import list_queues, mark_idle, wake_idle_workers
 from ...store.connections.sessions import Session
 from ..service_thread import ServiceThread
 from .context import ClaimContext
@@ -183,7 +183,7 @@ class Sleeper(IdleBackoff):
         if self.is_marked:
             self._mark(keep)
             connection = self._context.session.connection
-            if queues := list_queues(connection, limit=MAX_QUEUES):
+            if queues := list_queues(connection):
                 wake_idle_workers(connection, queues, count=1)
 
     def _mark(self, queues: frozenset[str]) -> None:
