@@ -1,4 +1,4 @@
-"""App configuration: registers checks, imports each app's ``jobs`` module, syncs schedules."""
+"""App configuration: registers checks, imports the job modules, syncs schedules."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
 from django.db import connections, router
 from django.db.models.signals import post_migrate, pre_migrate
-from django.utils.module_loading import autodiscover_modules
 from django.utils.translation import gettext_lazy as _
 
 from . import compat
+from .conf import PgJobsSettings, get_settings, get_shards
 
 
 class PgJobsConfig(AppConfig):
@@ -27,27 +27,29 @@ class PgJobsConfig(AppConfig):
     def ready(self) -> None:
         # These need the app registry.
         from . import checks, deserialization  # noqa: F401, PLC0415
+        from .definitions import discovery  # noqa: PLC0415
+        from .definitions.registry import registry  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
 
         if compat.HAS_TASKS:
             # Importing it tells workers how to find django.tasks tasks.
             from . import backend  # noqa: F401, PLC0415
 
-        autodiscover_modules("jobs")
-        if _has_outbox():
+        settings = _settings_or_defaults()
+        registry.discoverer = discovery.import_other_modules
+        discovery.import_job_modules(settings.job_modules)
+        if settings.outbox:
             from .outbox import jobs  # noqa: F401, PLC0415
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
 
 
-def _has_outbox() -> bool:
-    from .conf import get_settings  # noqa: PLC0415
-
+def _settings_or_defaults() -> PgJobsSettings:
     try:
-        return bool(get_settings().outbox)
+        return get_settings()
     except ImproperlyConfigured:
         # The system checks report this.
-        return False
+        return PgJobsSettings()
 
 
 def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> None:
@@ -79,7 +81,6 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     """
     # These need the app registry.
     from .administration.declared_schedules import synchronize  # noqa: PLC0415
-    from .conf import get_settings, get_shards  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.schema import list_unapplied  # noqa: PLC0415

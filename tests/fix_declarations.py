@@ -8,6 +8,12 @@ from django_pgjobs import job
 from django_pgjobs.definitions.registry import registry
 
 
+@pytest.fixture(scope="session", autouse=True)
+def _discovered():
+    """Discover first, or it could happen in a test that has replaced the registry's contents."""
+    registry.discover()
+
+
 @pytest.fixture
 def declare(monkeypatch):
     """Return ``@job``. Its declarations are removed after the test."""

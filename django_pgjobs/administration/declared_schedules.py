@@ -6,7 +6,7 @@ may be running without the project's code, or with an older release.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+import sys
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -37,6 +37,8 @@ class Changes:
         changed: schedules whose declaration has changed.
         restored: schedules that had been removed from the code and are declared again.
         removed: schedules that are no longer declared.
+        kept: schedules that were not removed, because a module that may declare them could not be
+            imported.
         taken: schedules that were skipped because one created elsewhere has the same name.
     """
 
@@ -45,9 +47,12 @@ class Changes:
     restored: list[str] = field(default_factory=list)
     removed: list[str] = field(default_factory=list)
     taken: list[str] = field(default_factory=list)
+    kept: list[str] = field(default_factory=list)
 
     def __bool__(self) -> bool:
-        return any((self.created, self.changed, self.restored, self.removed, self.taken))
+        return any(
+            (self.created, self.changed, self.restored, self.removed, self.taken, self.kept)
+        )
 
     def __str__(self) -> str:
         parts = [
@@ -56,6 +61,7 @@ class Changes:
             ("restored", self.restored),
             ("removed", self.removed),
             ("skipped (name already used by a schedule created elsewhere)", self.taken),
+            ("kept (a module that may declare them cannot be imported)", self.kept),
         ]
         return "; ".join(f"{word}: {', '.join(names)}" for word, names in parts if names) or "-"
 
@@ -73,23 +79,28 @@ def synchronize(registry: Registry) -> Changes:
         InvalidSchedule: a schedule's arguments are too large. Nothing is written.
     """
     alias = get_settings().database
+    synchronization = _Synchronization(registry, alias)
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-        return _Synchronization(registry.schedules, alias).run()
+        return synchronization.run()
 
 
 @on_all_shards
 def compare(registry: Registry) -> Changes:
     """Return the changes that ``synchronize`` would make, without making them."""
     alias = get_settings().database
+    synchronization = _Synchronization(registry, alias)
     with transaction.atomic(using=alias), bound_on_server(connections[alias]):
-        changes = _Synchronization(registry.schedules, alias).run()
+        changes = synchronization.run()
         transaction.set_rollback(True, using=alias)
     return changes
 
 
 class _Synchronization:
-    def __init__(self, schedules: Iterable[Schedule], alias: str) -> None:
-        self._declared = {schedule.key: schedule for schedule in schedules}
+    """Create it outside the transaction, which a module that the registry imports could break."""
+
+    def __init__(self, registry: Registry, alias: str) -> None:
+        self._registry = registry
+        self._declared = {schedule.key: schedule for schedule in registry.schedules}
         self._held = list_held_tenants(connections[alias]) if get_settings().shards else {}
         self._rows = CronSchedule.objects.using(alias)
         self._alias = alias
@@ -105,7 +116,9 @@ class _Synchronization:
         here = {key: one for key, one in self._declared.items() if self._belongs_here(one)}
         for key, schedule in sorted(here.items()):
             columns = _columns(schedule)
-            if key not in rows:
+            if key not in rows and (former := self._find_former(schedule, rows)):
+                self._update(rows.pop(former), columns | {"name": schedule.name})
+            elif key not in rows:
                 self._create(key, columns)
             elif rows[key].owner != self._owner:
                 self._changes.taken.append(schedule.name)
@@ -113,8 +126,36 @@ class _Synchronization:
                 self._update(rows[key], columns)
         for key, row in rows.items():
             if key not in here and row.owner == self._owner and row.removed_at is None:
-                self._remove(row)
+                if key not in self._declared and self._may_be_declared(row):
+                    self._changes.kept.append(row.name)
+                else:
+                    self._remove(row)
         return self._changes
+
+    def _find_former(
+        self, schedule: Schedule, rows: dict[tuple[str, int], CronSchedule]
+    ) -> tuple[str, int] | None:
+        """Return the key that a schedule had before its job, which it is named after, was renamed.
+
+        A new row would lose the pause and the last tick.
+        """
+        job = self._registry.find(schedule.job_name)
+        for name in job.former_names if job and job.name == schedule.name else ():
+            key = name, schedule.options.tenant
+            if key in rows and key not in self._declared and rows[key].owner == self._owner:
+                return key
+        return None
+
+    def _may_be_declared(self, row: CronSchedule) -> bool:
+        """Return whether a module that could not be imported may declare a schedule.
+
+        Another queue's ``tasks`` module may never be importable, and must not prevent removals.
+        """
+        failures = self._registry.failed_imports
+        is_visible = (
+            row.job_name in self._registry or row.job_name.rpartition(".")[0] in sys.modules
+        )
+        return any(one.may_declare or not is_visible for one in failures)
 
     def _belongs_here(self, schedule: Schedule) -> bool:
         tenant, queue = schedule.options.tenant, schedule.options.queue

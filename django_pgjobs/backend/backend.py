@@ -56,8 +56,8 @@ class PgJobsBackend(BaseTaskBackend):
         super().validate_task(task)
         self.define(task)
 
-    def define(self, task: Task[..., Any]) -> JobDefinition:
-        """Return the job definition for ``task``.
+    def define(self, task: Task[..., Any], name: str | None = None) -> JobDefinition:
+        """Return the job definition for ``task``, under ``name`` or else its current job name.
 
         Raises:
             InvalidTask: An option of the task or the backend is invalid.
@@ -65,7 +65,7 @@ class PgJobsBackend(BaseTaskBackend):
         for problem in self._problems:
             raise InvalidTask(problem)
         try:
-            return define_job(task, self.options)
+            return define_job(task, self.options, name)
         except DeclarationError as error:
             raise InvalidTask(str(error)) from error
 
@@ -176,7 +176,8 @@ def find_definition(job_name: str) -> JobDefinition | None:
     """Return the definition for a task's job name, importing the task if necessary."""
     task = find_task(job_name)
     if task is not None and isinstance(backend := task.get_backend(), PgJobsBackend):
-        backend.define(task)
+        # If the task has moved and its old module imports it, this is not its current name.
+        backend.define(task, job_name)
     return registry.find(job_name)
 
 

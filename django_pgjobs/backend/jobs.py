@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
@@ -38,20 +39,33 @@ from .tasks import POLICIES, job_name_of
 #: The TaskResult of each attempt running in this process, for the task's context and signals.
 _results: Final[WeakKeyDictionary[JobContext, TaskResult[..., Any]]] = WeakKeyDictionary()
 
+#: The definitions that the signal receivers are connected to, by name.
+_connected: Final[dict[str, JobDefinition]] = {}
+
 _defining: Final = threading.Lock()
+if hasattr(os, "register_at_fork"):
+    # A handler's fork could otherwise copy the lock while another thread holds it.
+    os.register_at_fork(
+        before=_defining.acquire,
+        after_in_parent=_defining.release,
+        after_in_child=_defining.release,
+    )
 
 
-def define_job(task: Task[..., Any], options: Mapping[str, Any]) -> JobDefinition:
+def define_job(
+    task: Task[..., Any], options: Mapping[str, Any], name: str | None = None
+) -> JobDefinition:
     """Return the job definition for ``task``, registering it if it is new.
 
-    The task's own options override ``options``, which come from its backend.
+    The task's own options override ``options``, which come from its backend. ``name`` is the
+    job name, and defaults to the one that the task's new jobs get.
 
     Raises:
         DeclarationError: An option is invalid, or another job has the same name.
     """
-    name = job_name_of(task)
+    name = name or job_name_of(task)
     with _defining:
-        known = registry.find(name)
+        known = registry.peek(name)
         if known is not None and _is_task(known):
             return known
         own = {policy: getattr(task, policy, None) for policy in POLICIES}
@@ -63,6 +77,9 @@ def define_job(task: Task[..., Any], options: Mapping[str, Any]) -> JobDefinitio
             **{**options, **{policy: value for policy, value in own.items() if value is not None}},
         )
         registry.add(definition)
+        # A failed import unregisters its tasks, and the next try declares them again.
+        _disconnect(name)
+        _connected[name] = definition
         signals.job_started.connect(send_started, sender=definition)
         signals.job_finished.connect(send_finished, sender=definition)
         return definition
@@ -174,10 +191,16 @@ def _send(signal: Signal, result: TaskResult[..., Any]) -> None:
 def _unregister_definitions(*, setting: str, **kwargs: Any) -> None:
     """Unregister the tasks' jobs when ``TASKS`` changes, because Django recreates the backends."""
     if setting == "TASKS":
-        for definition in [each for each in registry if _is_task(each)]:
-            registry.remove(definition)
-            signals.job_started.disconnect(send_started, sender=definition)
-            signals.job_finished.disconnect(send_finished, sender=definition)
+        for name, definition in _connected.copy().items():
+            if registry.peek(name) is definition:
+                registry.remove(definition)
+            _disconnect(name)
+
+
+def _disconnect(name: str) -> None:
+    if (definition := _connected.pop(name, None)) is not None:
+        signals.job_started.disconnect(send_started, sender=definition)
+        signals.job_finished.disconnect(send_finished, sender=definition)
 
 
 signals.attempt_lost.connect(send_lost, dispatch_uid="django_pgjobs.backend")

@@ -14,13 +14,13 @@ import sys
 from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from datetime import timedelta
-from importlib import import_module
 from types import ModuleType
 from typing import Any, Final
 
 from django.apps import apps
 
 from ..compat import Task, task_backends
+from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 
 logger = logging.getLogger("django_pgjobs.backend")
@@ -83,7 +83,7 @@ def _find_module(name: str) -> ModuleType | None:
         return None
     try:
         # Import it even if it is in sys.modules: another thread may still be importing it.
-        return import_module(name)
+        return registry.import_module(name)
     except (Exception, SystemExit):
         # Whatever a module does on import, it must not bring down a worker or a view.
         logger.warning("Could not import the module of a task: %s", name, exc_info=True)

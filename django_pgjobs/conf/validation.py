@@ -70,6 +70,7 @@ def check_fields(values: PgJobsSettings) -> None:
 
 def check_values(values: PgJobsSettings) -> None:
     """Check everything else: collections, choices, names, and settings that go together."""
+    _check_list("job_modules", values.job_modules, of="dotted paths")
     _check_list("middleware", values.middleware, of="dotted paths")
     _check_list("meta_processors", values.meta_processors, of="dotted paths")
     _check_list("celery_queues", values.celery_queues, of="queue names")
@@ -127,6 +128,8 @@ def _check_retentions(setting: str, retentions: object, overall: timedelta | Non
 
 
 def _check_strings(values: PgJobsSettings) -> None:
+    if not all(part for path in values.job_modules for part in path.split(".")):
+        raise _invalid("job_modules", "a list of absolute dotted paths", list(values.job_modules))
     if values.secrets not in {"warn", "refuse", "allow"}:
         raise _invalid("secrets", "'warn', 'refuse' or 'allow'", values.secrets)
     if values.tracing not in {None, "parent", "link"}:

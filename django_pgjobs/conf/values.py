@@ -46,6 +46,9 @@ class PgJobsSettings:
     shards: Mapping[str, Mapping[str, Any]] | None = None
     #: Dotted path of a function that returns the alias of a tenant's shard.
     shard_of_tenant: str | None = None
+    #: Dotted paths of modules that declare jobs, besides each app's ``jobs`` and ``tasks``. Every
+    #: process imports them at startup.
+    job_modules: tuple[str, ...] = ()
     #: Queue for jobs that do not declare one.
     default_queue: str = "default"
     #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
@@ -195,9 +198,9 @@ class PgJobsSettings:
                     f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
                 )
         values: dict[str, Any] = {known[key]: value for key, value in mapping.items()}
-        for name in ("middleware", "meta_processors", "encryption_keys", "celery_queues"):
-            if isinstance(values.get(name), list):
-                values[name] = tuple(values[name])
+        for field in dataclasses.fields(cls):
+            if field.default == () and isinstance(values.get(field.name), list):
+                values[field.name] = tuple(values[field.name])
         return cls(**values)
 
 

@@ -99,6 +99,7 @@ class JobDefinition:
     keep_logs: str | None = None
     pool: str | None = None
     encrypt: bool | str | Sequence[str] | None = None
+    former_names: Sequence[str] = ()
     context_parameter: str | None = dataclasses.field(init=False)
     is_async: bool = dataclasses.field(init=False)
     signature: inspect.Signature = dataclasses.field(init=False)
@@ -108,6 +109,7 @@ class JobDefinition:
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "name", plain(self.name))
+        object.__setattr__(self, "former_names", _plain_names(self.former_names))
         object.__setattr__(self, "queue", plain(self.queue))
         check_function(self.name, self.function)
         signature, context_parameter = _signature_of(self)
@@ -130,6 +132,11 @@ class JobDefinition:
         object.__setattr__(self, "_keywords", keywords_of(signature))
         object.__setattr__(self, "context_parameter", context_parameter)
         object.__setattr__(self, "is_async", inspect.iscoroutinefunction(self.function))
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        """Every name that its jobs may be stored under, the current one first."""
+        return (self.name, *self.former_names)
 
     @property
     def takes_context(self) -> bool:
@@ -249,6 +256,11 @@ class JobDefinition:
                 f"The schema of {self.name} returned fields that do not match "
                 f"{self.name}{self.signature}: {error}."
             ) from None
+
+
+def _plain_names(value: Any) -> Any:
+    names = names_of(value)
+    return tuple(map(plain, names)) if isinstance(names, tuple) else names
 
 
 def _signature_of(definition: JobDefinition) -> tuple[inspect.Signature, str | None]:

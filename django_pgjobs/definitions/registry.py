@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+import inspect
+import sys
 from collections import defaultdict
 from collections.abc import Callable, Iterator
+from importlib import import_module
+from threading import get_ident
+from types import ModuleType
+from typing import Final, NamedTuple
 
 from ..exceptions import DuplicateJobName, InvalidHandler, InvalidSchedule, UnknownJob
 from ..store.breakers import DeclaredBreaker
@@ -14,11 +20,22 @@ from .definition import JobDefinition
 from .gates.breakers import Breaker, names_clash
 from .schedules.declaration import Schedule
 
+_RENAME: Final = "Rename one of them with @job(name=…)."
+
+
+class FailedImport(NamedTuple):
+    """A module that discovery could not import, and whether it seems to declare jobs."""
+
+    module: str
+    may_declare: bool
+
 
 class Registry:
-    """All job definitions in a process, by name.
+    """All job definitions in a process, by their current and former names.
 
     Attributes:
+        discoverer: imports the remaining modules that may declare jobs, and returns the failures,
+            or None if it is too early. Runs before the first answer that could depend on them.
         finder: returns the definition for an unregistered name, or None. It may import modules.
         version: changes when a definition is added or removed, even while workers are running.
     """
@@ -26,8 +43,52 @@ class Registry:
     def __init__(self) -> None:
         self.version = 0
         self.finder: Callable[[str], JobDefinition | None] | None = None
+        self.discoverer: Callable[[Registry], list[FailedImport] | None] | None = None
         self._definitions: dict[str, JobDefinition] = {}
         self._schedules: dict[tuple[str, int], Schedule] = {}
+        # The module and thread that made each declaration, by job name or schedule key.
+        self._origins: dict[str | tuple[str, int], tuple[str, int]] = {}
+        self._failures: list[FailedImport] | None = None
+        self._discovering: set[int] = set()
+
+    def discover(self) -> None:
+        """Run the discoverer, unless it has run."""
+        thread = get_ident()
+        if self._failures is not None or self.discoverer is None or thread in self._discovering:
+            return
+        # No lock: it could deadlock with Python's import locks, which already make threads wait.
+        self._discovering.add(thread)
+        try:
+            self._failures = self.discoverer(self)
+        finally:
+            self._discovering.remove(thread)
+
+    @property
+    def failed_imports(self) -> list[FailedImport]:
+        """The modules whose jobs and schedules are unknown, because their import failed."""
+        self.discover()
+        return [one for one in self._failures or () if one.module not in sys.modules]
+
+    def import_module(self, name: str) -> ModuleType:
+        """Import a module. If that fails, unregister what the failed modules have declared.
+
+        Modules that were imported on the way keep their declarations: they won't run again.
+        """
+        try:
+            return import_module(name)
+        except BaseException:
+            for key, (module, thread) in self._origins.copy().items():
+                # Another thread's module is briefly missing at the end of a successful import.
+                if thread == get_ident() and module not in sys.modules:
+                    self._forget(key)
+            raise
+
+    def _forget(self, key: str | tuple[str, int]) -> None:
+        self._origins.pop(key, None)
+        if isinstance(key, tuple):
+            self._schedules.pop(key, None)
+        elif self._definitions.pop(key, None) is not None:
+            self.version += 1
 
     def add(self, definition: JobDefinition) -> None:
         """Register ``definition``.
@@ -36,18 +97,22 @@ class Registry:
         a module twice.
 
         Raises:
-            DuplicateJobName: another function has the same name.
+            DuplicateJobName: another function has the same current or former name.
             InvalidHandler: another job declares the same breaker or limit with different values.
         """
         self._check_breaker(definition)
         self._check_limits(definition)
-        known = self._definitions.get(definition.name)
-        if known is not None and not _is_same_again(known, definition):
-            raise DuplicateJobName(
-                f"Two functions are declared as job {definition.name!r}: {_location(known)} and "
-                f"{_location(definition)}. Rename one of them with @job(name=…)."
-            )
-        self._definitions[definition.name] = definition
+        for name in definition.names:
+            known = self._definitions.get(name)
+            if known is not None and not _is_same_again(known, definition):
+                is_current = name == known.name == definition.name
+                raise DuplicateJobName(
+                    f"Two functions are declared as job {name!r}: {_location(known)} and "
+                    f"{_location(definition)}. "
+                    + (_RENAME if is_current else "Remove the name from former_names.")
+                )
+        self._definitions.update(dict.fromkeys(definition.names, definition))
+        self._origins.update(dict.fromkeys(definition.names, _origin()))
         self.version += 1
 
     def add_schedule(self, schedule: Schedule) -> None:
@@ -59,17 +124,19 @@ class Registry:
                 f"{schedule.job_name}. Rename one of them with schedule(…, name=…)."
             )
         self._schedules[schedule.key] = schedule
+        self._origins[schedule.key] = _origin()
 
     @property
     def schedules(self) -> list[Schedule]:
         """Every schedule that is declared in code."""
+        self.discover()
         return list(self._schedules.values())
 
     def _check_breaker(self, definition: JobDefinition) -> None:
         breaker = definition.breaker
         if breaker is None:
             return
-        for other in self:
+        for other in self._declared():
             known = other.breaker if other.name != definition.name else None
             if known is not None and known.name == breaker.name and known != breaker:
                 raise InvalidHandler(
@@ -85,15 +152,15 @@ class Registry:
 
     def remove(self, definition: JobDefinition) -> None:
         """Unregister ``definition``."""
-        del self._definitions[definition.name]
-        self.version += 1
+        for name in definition.names:
+            self._forget(name)
 
     def _check_limits(self, definition: JobDefinition) -> None:
         if not definition.limits:
             return
         known = {
             limit.name: (limit.declared, other.name)
-            for other in self
+            for other in self._declared()
             for limit in other.limits
             if other.name != definition.name
         }
@@ -106,24 +173,33 @@ class Registry:
                 )
 
     def find(self, name: str) -> JobDefinition | None:
-        """Return the definition called ``name``, or None."""
+        """Return the definition whose current or former name is ``name``, or None."""
+        definition = self._definitions.get(name)
+        if definition is None:
+            self.discover()
+            return self._definitions.get(name)
+        return definition
+
+    def peek(self, name: str) -> JobDefinition | None:
+        """Like ``find``, but never import anything. For code that runs during an import."""
         return self._definitions.get(name)
 
     def load(self, name: str) -> JobDefinition | None:
         """Like ``find``, but fall back to the finder, which may import a module."""
-        definition = self._definitions.get(name)
+        definition = self._definitions.get(name) or self.find(name)
         if definition is None and self.finder is not None:
             return self.finder(name)
         return definition
 
     @property
     def names(self) -> list[str]:
-        """Names of all definitions."""
+        """The current and former names of all definitions."""
+        self.discover()
         return list(self._definitions)
 
     def get(self, name: str) -> JobDefinition:
         """Return the definition called ``name``, or raise UnknownJob."""
-        definition = self._definitions.get(name)
+        definition = self._definitions.get(name) or self.find(name)
         if definition is None:
             raise UnknownJob(self.explain_missing(name))
         return definition
@@ -133,7 +209,7 @@ class Registry:
         jobs: defaultdict[Breaker, list[str]] = defaultdict(list)
         for definition in self:
             if definition.breaker is not None:
-                jobs[definition.breaker].append(definition.name)
+                jobs[definition.breaker] += definition.names
         return [
             DeclaredBreaker(
                 name=breaker.name,
@@ -154,10 +230,10 @@ class Registry:
     def hooks(self, *, queue: str, max_attempts: int) -> list[DeclaredHook]:
         """Return each job's ``on_failure`` hook, with the given defaults for unset options."""
         return [
-            DeclaredHook(job_name=job.name)
+            DeclaredHook(job_name=name)
             if job.on_failure is None
             else DeclaredHook(
-                job_name=job.name,
+                job_name=name,
                 hook_name=job.on_failure.name,
                 arguments=job.on_failure.parameters,
                 queue=job.on_failure.queue or queue,
@@ -166,6 +242,7 @@ class Registry:
                 version=job.on_failure.payload_version,
             )
             for job in self
+            for name in job.names
         ]
 
     def explain_missing(self, name: str) -> str:
@@ -173,21 +250,38 @@ class Registry:
         close = nearest(str(name), self._definitions)
         guess = f" Did you mean {close!r}?" if close else ""
         known = ", ".join(sorted(self._definitions)) or "none"
+        failed = "".join(f" {one.module} could not be imported." for one in self.failed_imports)
         return (
-            f"No job named {name!r} is registered.{guess} Check that its app is in INSTALLED_APPS "
-            "for this process, and that it is declared in jobs.py (django.tasks tasks can be in "
-            f"any module). Known: {known}."
+            f"No job named {name!r} is registered.{guess}{failed} Check that its app is in "
+            "INSTALLED_APPS for this process, and that it is declared in jobs.py, tasks.py or one "
+            f"of PGJOBS['JOB_MODULES']. If it was renamed, add former_names. Known: {known}."
         )
 
-    def __iter__(self) -> Iterator[JobDefinition]:
+    def _declared(self) -> list[JobDefinition]:
         # Iterate over a copy, because another thread may import a module that declares jobs.
-        return iter(list(self._definitions.values()))
+        return [one for name, one in self._definitions.copy().items() if name == one.name]
+
+    def __iter__(self) -> Iterator[JobDefinition]:
+        self.discover()
+        return iter(self._declared())
 
     def __len__(self) -> int:
-        return len(self._definitions)
+        self.discover()
+        return len(self._declared())
 
     def __contains__(self, name: object) -> bool:
-        return name in self._definitions
+        return isinstance(name, str) and self.find(name) is not None
+
+
+def _origin() -> tuple[str, int]:
+    """Return the innermost module whose top-level code is running, and the current thread."""
+    frame = inspect.currentframe()
+    while frame is not None:
+        name: str = frame.f_globals.get("__name__", "")
+        if frame.f_code.co_name == "<module>" and name in sys.modules:
+            return name, get_ident()
+        frame = frame.f_back
+    return "__main__", get_ident()
 
 
 def _is_same_again(known: JobDefinition, definition: JobDefinition) -> bool:

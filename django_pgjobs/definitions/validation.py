@@ -34,6 +34,7 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems = []
     if not is_text(definition.name, MAX_NAME_BYTES):
         problems.append(f"name must be a string of 1 to {MAX_NAME_BYTES} bytes without NUL.")
+    problems += _former_name_problems(definition)
     problems += override_problems(definition.queue, None, definition.max_attempts)
     problems += priority_problems(definition.priority)
     problems += _timeout_problems(definition)
@@ -63,6 +64,20 @@ def option_problems(definition: JobDefinition) -> list[str]:
     if schema is not None and not _is_schema(schema):
         problems.append(f"schema must be a pydantic model or a dataclass, not {schema!r}.")
     return problems
+
+
+def _former_name_problems(definition: JobDefinition) -> list[str]:
+    names = definition.former_names
+    if not (isinstance(names, tuple) and all(is_text(name, MAX_NAME_BYTES) for name in names)):
+        return [
+            f"former_names must be a list of strings of 1 to {MAX_NAME_BYTES} bytes without NUL, "
+            f"not {names!r}."
+        ]
+    return [
+        f"former_names repeats the name {name!r}."
+        for name in names
+        if definition.names.count(name) > 1
+    ]
 
 
 def _version_problems(version: object, upcast: object) -> list[str]:

@@ -73,6 +73,7 @@ def job(function: Callable[P, R], /) -> Job[P, R]: ...
 def job(
     *,
     name: str | None = None,
+    former_names: str | Iterable[str] = (),
     queue: str | None = None,
     priority: int = 0,
     max_attempts: int | None = None,
@@ -111,12 +112,13 @@ def job(
 
 
 def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
-    """Declare a function in a ``jobs.py`` as a job: ``@job`` or ``@job(queue="email")``.
+    """Declare a function as a job: ``@job`` or ``@job(queue="email")``.
 
     Args:
         function: the handler, sync or async. Its first parameter may be a JobContext.
-        name: unique in the project. Defaults to the function's import path, so set it before you
-            move or rename a function that has unfinished jobs.
+        name: unique in the project. Defaults to the function's import path.
+        former_names: names that the job had before it was moved or renamed. Workers also run the
+            jobs that are stored under them.
         queue: defaults to ``PGJOBS["DEFAULT_QUEUE"]``.
         priority: among the jobs of one tenant, higher values are claimed first.
         max_attempts: attempts before the job is dead. Defaults to
@@ -183,7 +185,7 @@ def schedule(
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> None:
-    """Declare a cron schedule for a job, in an app's ``jobs.py``. A job may have several.
+    """Declare a cron schedule for a job, next to ``@job`` declarations. A job may have several.
 
     ``manage.py migrate`` writes it to the database.
 

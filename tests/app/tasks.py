@@ -1,4 +1,4 @@
-"""Tasks for tests. No process imports them by itself: workers have to find them."""
+"""Tasks for tests. No module imports them at startup: workers have to discover them."""
 
 from __future__ import annotations
 

@@ -88,11 +88,10 @@ class Admission:
     def _read_registry(self) -> None:
         # Read the version first, so that anything added from now on is picked up next time.
         self._version = self._registry.version
-        self._limited = {one.name: one for one in self._registry if one.limits}
-        self._debounced = {one.name for one in self._registry if one.debounce}
-        self._guarded = {
-            one.name: one for one in self._registry if one.breaker and one.breaker.has_keys
-        }
+        named = [(name, one) for one in self._registry for name in one.names]
+        self._limited = {name: one for name, one in named if one.limits}
+        self._debounced = {name for name, one in named if one.debounce}
+        self._guarded = {name: one for name, one in named if one.breaker and one.breaker.has_keys}
         self._declared = self._limits = self._registry.limits()
         self._hooks = self._read_hooks()
         self._declare_at = 0.0

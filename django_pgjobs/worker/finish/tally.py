@@ -81,9 +81,10 @@ class Tally:
         # Read the version first, so that anything added from now on is picked up next time.
         version = self._registry.version
         self._definitions = {
-            definition.name: definition
+            name: definition
             for definition in self._registry
             if definition.breaker is not None or definition.retry_budget is not None
+            for name in definition.names
         }
         self._periods = dict(_periods(self._definitions.values()))
         self._version = version
@@ -99,10 +100,9 @@ class Tally:
         if job.breaker is not None:
             ending = replace(ending, breaker=job.breaker)
         definition = self._counted().get(job.job_name)
-        budget = definition.retry_budget if definition else None
-        if budget is None or not _is_failure(ending):
+        if definition is None or definition.retry_budget is None or not _is_failure(ending):
             return ending
-        subject = f"job {job.job_name}"
+        budget, subject = definition.retry_budget, f"job {definition.name}"
         with self._lock:
             here = self._counts[subject]
             known = self._totals.get(subject, Outcomes(subject, 0, 0))
@@ -123,7 +123,7 @@ class Tally:
             return
         with self._lock:
             if definition.retry_budget is not None:
-                self._count(f"job {job.job_name}", has_failed=has_failed)
+                self._count(f"job {definition.name}", has_failed=has_failed)
             breaker = definition.breaker
             if breaker is None:
                 return

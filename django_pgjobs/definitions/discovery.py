@@ -1,0 +1,89 @@
+"""Autodiscovery: import the modules that declare jobs, so that all processes know the same ones.
+
+``jobs`` modules and ``PGJOBS["JOB_MODULES"]`` are imported at startup, and an error in them stops
+the process. The URLconf and ``tasks`` modules were not written for us. They may need every app to
+be ready, and a failed import can't always be repeated, so they are imported only after startup,
+when the registry is first asked for a job that it lacks, or for all of them.
+"""
+
+from __future__ import annotations
+
+import logging
+import re
+from collections.abc import Iterable
+from importlib import import_module
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from django.apps import apps
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.utils.module_loading import autodiscover_modules, module_has_submodule
+
+from .registry import FailedImport, Registry
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+_DECLARATION: Final = re.compile(rb"django_pgjobs|\bcron\s*=")
+
+
+def import_job_modules(job_modules: Iterable[str]) -> None:
+    """Import each app's ``jobs`` module, and then ``job_modules``.
+
+    Raises:
+        ImproperlyConfigured: one of ``job_modules`` can't be imported.
+    """
+    autodiscover_modules("jobs")
+    for name in job_modules:
+        try:
+            import_module(name)
+        except ImportError as error:
+            raise ImproperlyConfigured(
+                f"PGJOBS['JOB_MODULES'] lists {name!r}, which cannot be imported: {error}"
+            ) from error
+
+
+def import_other_modules(registry: Registry) -> list[FailedImport] | None:
+    """Import the URLconf and each app's ``tasks`` module. Log and return the failures.
+
+    Returns None, and imports nothing, while Django is starting.
+    """
+    if not apps.ready:
+        return None
+    urlconf = getattr(settings, "ROOT_URLCONF", None)
+    # The URLconf comes first, as in a web process: circular imports may work only in that order.
+    names = [urlconf] if urlconf and isinstance(urlconf, str) else []
+    names += [
+        f"{app.name}.tasks"
+        for app in apps.get_app_configs()
+        if module_has_submodule(app.module, "tasks")
+    ]
+    failures = []
+    for name in names:
+        try:
+            registry.import_module(name)
+        except (Exception, SystemExit) as error:
+            failure = FailedImport(name, name == urlconf or _mentions_jobs(name))
+            failures.append(failure)
+            logger.warning(
+                "Could not import %s, so any jobs and schedules in it are unknown: %r",
+                name,
+                error,
+                # Many packages have a tasks module for a queue that the project doesn't use.
+                exc_info=failure.may_declare,
+            )
+    return failures
+
+
+def _mentions_jobs(name: str) -> bool:
+    """Return whether a module's or package's source looks as if it declares jobs or schedules."""
+    spec = find_spec(name)
+    if spec is None or spec.origin is None:
+        return True
+    folders = spec.submodule_search_locations or ()
+    files = [Path(spec.origin), *(file for one in folders for file in Path(one).rglob("*.py"))]
+    try:
+        return any(_DECLARATION.search(file.read_bytes()) for file in files)
+    except OSError:
+        return True
