@@ -44,6 +44,7 @@ def created_names(*texts: str, kinds: Collection[str] = ("TABLE", "SEQUENCE", "T
 
 def make_tables(connection: BaseDatabaseWrapper) -> None:
     """Create all tables, unless they exist."""
+    _require_postgresql(connection)
     if find_own_schema(connection) is None:
         for text in read_migrations():
             run_script(connection, text)
@@ -56,8 +57,10 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     pause. So it neither stalls the site behind a long transaction nor deadlocks with workers.
 
     Raises:
-        CommandError: a name is taken, or the tables stayed locked. Nothing was changed.
+        CommandError: the database is not PostgreSQL, a name is taken, or the tables stayed locked.
+            Nothing was changed.
     """
+    _require_postgresql(connection)
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(clashes)
     for lock_timeout in LOCK_TIMEOUTS:
@@ -77,6 +80,18 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
         "keeps using them. This migration changed nothing. End that transaction (see "
         "pg_stat_activity), and run migrate again."
     )
+
+
+def _require_postgresql(connection: BaseDatabaseWrapper) -> None:
+    """Repeat the system check, because test runners create their databases before they run it."""
+    if connection.vendor != "postgresql":
+        alias, engine = connection.alias, connection.settings_dict["ENGINE"]
+        raise CommandError(
+            f"django_pgjobs requires PostgreSQL, also in tests, but DATABASES[{alias!r}] uses "
+            f"{engine} (pgjobs.E003). Use PostgreSQL for this database. If "
+            "the jobs belong in another database, set PGJOBS['DATABASE'] to its alias and put "
+            "'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
+        )
 
 
 def _try_script(connection: BaseDatabaseWrapper, text: str, lock_timeout: float) -> None:
