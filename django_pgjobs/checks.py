@@ -17,6 +17,7 @@ from django.utils.module_loading import import_string
 from .conf import find_function, get_settings, get_shards
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
+from .definitions.registry import registry
 from .shards import on_shard
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
@@ -56,7 +57,9 @@ def check_settings(
     problems += _problems_of_storage(settings.payload_storage)
     problems += _problems_of_celery(settings.celery_app)
     problems += _problems_of_shards()
-    return problems or [one for alias in get_shards() for one in _problems_of_routers(alias)]
+    if any(problem.is_serious() for problem in problems):
+        return problems
+    return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
 
 
 def _problems_of_shards() -> list[CheckMessage]:
@@ -66,6 +69,63 @@ def _problems_of_shards() -> list[CheckMessage]:
         if shard.settings.listen_database is not None:
             problems += _problems_of_database("LISTEN_DATABASE", shard.settings.listen_database)
     return problems
+
+
+@register()
+def check_driver(
+    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
+) -> list[CheckMessage]:
+    """Warn if psycopg2 is installed, because Django no longer uses it once psycopg 3 is."""
+    if find_spec("psycopg2") is None:
+        return []
+    return [
+        Warning(
+            "psycopg2 is installed, but Django now uses psycopg 3 for the whole project, because "
+            "django-pgjobs requires it. Code written for psycopg2 can fail: 'IN %s' with a tuple, "
+            "copy_expert(), psycopg2.extras and 'except psycopg2.Error'.",
+            hint="Port that code to psycopg 3, and uninstall psycopg2. If another package needs "
+            "it, add 'pgjobs.W002' to SILENCED_SYSTEM_CHECKS.",
+            id="pgjobs.W002",
+        )
+    ]
+
+
+@register()
+def check_encryption(
+    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
+) -> list[CheckMessage]:
+    """Warn if ``ENCRYPT`` is on without a key. Not an error: a build step may lack the secrets."""
+    if not (_lacks_keys() and get_settings().encrypt):
+        return []
+    return [_warn_of_keys("PGJOBS['ENCRYPT'] is on", "pgjobs.W003")]
+
+
+@register(deploy=True)
+def check_encrypted_jobs(
+    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
+) -> list[CheckMessage]:
+    """Warn if jobs declare ``encrypt`` without a key. A developer may never enqueue them."""
+    names = sorted(definition.name for definition in registry if definition.encrypt)
+    if not (names and _lacks_keys()):
+        return []
+    return [_warn_of_keys(f"The option encrypt is set on {', '.join(names)}", "pgjobs.W004")]
+
+
+def _lacks_keys() -> bool:
+    try:
+        return not get_settings().encryption_keys
+    except ImproperlyConfigured:
+        # check_settings reports this.
+        return False
+
+
+def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
+    return Warning(
+        f"{cause}, but PGJOBS['ENCRYPTION_KEYS'] is empty. Enqueueing a job with encrypted "
+        "arguments will raise ImproperlyConfigured.",
+        hint="Generate a key with manage.py pgjobs_encrypt --new-key.",
+        id=check_id,
+    )
 
 
 @register(Tags.database, deploy=True)
@@ -98,11 +158,11 @@ def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]
     if not targets:
         return problems
     # Imported late, because importing the outbox declares jobs.
-    from .outbox.targets import get_target  # noqa: PLC0415
+    from .outbox.targets import get_target, warnings_of  # noqa: PLC0415
 
     for name in targets:
         try:
-            get_target(name)
+            problems += [Warning(one, id="pgjobs.W011") for one in warnings_of(get_target(name))]
         except ImproperlyConfigured as error:
             problems.append(Error(str(error), id="pgjobs.E009"))
     return problems

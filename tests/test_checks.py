@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from django.core.checks import run_checks
 from django.core.management import CommandError, call_command
 from django.db import connections
 
 from django_pgjobs.checks import check_settings
+from django_pgjobs.definitions.arguments.encryption import new_key
 
 OURS = "django_pgjobs.routers.PgJobsRouter"
 
@@ -141,3 +143,43 @@ def test_an_invalid_dotted_path_is_an_error(settings, key, value, problem):
 
     check = "pgjobs.E004" if value == ["nowhere.at_all"] else "pgjobs.E001"
     assert_reported(check, f"PGJOBS[{key!r}]", problem)
+
+
+def warnings_of(check_id, *, deploy=False):
+    messages = [one for one in run_checks(include_deployment_checks=deploy) if one.id == check_id]
+    assert not any(message.is_serious() for message in messages)
+    return [message.msg for message in messages]
+
+
+def test_psycopg2_beside_psycopg_3_is_a_warning(tmp_path, monkeypatch):
+    assert warnings_of("pgjobs.W002") == []
+    (tmp_path / "psycopg2.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+
+    assert len(warnings_of("pgjobs.W002")) == 1
+
+
+@pytest.mark.parametrize(
+    ("value", "count"),
+    [
+        ({"ENCRYPT": True}, 1),
+        ({"ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}, 0),
+        ({}, 0),
+        ({"ENCRYPT": True, "UNKNOWN": 1}, 0),
+    ],
+    ids=["no key", "key", "off", "invalid"],
+)
+def test_encryption_without_a_key_is_a_warning(settings, value, count):
+    settings.PGJOBS = value
+
+    assert len(warnings_of("pgjobs.W003")) == count
+
+
+def test_a_job_that_encrypts_without_a_key_is_a_warning_before_a_deploy(settings):
+    settings.PGJOBS = {}
+    assert warnings_of("pgjobs.W004") == []
+    (message,) = warnings_of("pgjobs.W004", deploy=True)
+    assert "tests.pay" in message
+
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    assert warnings_of("pgjobs.W004", deploy=True) == []
