@@ -34,13 +34,19 @@ class BulkActor:
         action_ids = list_bulk_actions(connection)
         if not action_ids:
             return Report()
+        wrapper = connections[get_settings().database]
         try:
             touched = [action_id for action_id in action_ids if _work_on(action_id)]
         except DatabaseError as error:
+            # After a failover, the session may be read-only and still pass Django's check. Close
+            # the session itself, or a connection pool would hand it out again.
+            if wrapper.connection is not None:
+                wrapper.connection.close()
+            wrapper.close()
             # Raise the underlying psycopg error, as the other services do.
             raise error.__cause__ or error from None
         finally:
-            connections[get_settings().database].close_if_unusable_or_obsolete()
+            wrapper.close_if_unusable_or_obsolete()
         return Report(touched=touched, is_full=bool(touched))
 
 

@@ -1,4 +1,4 @@
-"""The doctor's live checks: notifications, clock skew, schema drift, sequences, publications."""
+"""The doctor's live checks: notifications, clock skew, schema, sequences, publications, pools."""
 
 from __future__ import annotations
 
@@ -11,6 +11,8 @@ from django.utils.translation import gettext as _
 from psycopg import errors, sql
 
 from ..conf import PgJobsSettings
+from ..definitions.registry import registry
+from ..store.connections.backends import read_pool_sizes
 from ..store.connections.sessions import Session, SessionOptions
 from ..store.maintenance.partitions import list_publications
 from ..store.maintenance.sequences import list_lagging_sequences
@@ -33,6 +35,7 @@ def check_live(connection: psycopg.Connection[Any], settings: PgJobsSettings) ->
         _check_schema(connection),
         _check_sequences(connection),
         _check_publications(connection, settings),
+        _check_pools(settings),
     ]
 
 
@@ -172,4 +175,34 @@ def _check_publications(connection: psycopg.Connection[Any], settings: PgJobsSet
         ", ".join(names) or "0",
         _("one exists and PGJOBS['MAINTENANCE_DDL'] is not set"),
         tuple(findings) if settings.maintenance_ddl is None else (),
+    )
+
+
+def _check_pools(settings: PgJobsSettings) -> Check:
+    """Compare Django's connection pools with a worker that is started without options."""
+    threads = settings.concurrency
+    if any(definition.is_async for definition in registry):
+        threads += settings.async_threads
+    sizes = read_pool_sizes()
+    findings = [
+        Finding(
+            _(
+                "The connection pool of database %(alias)s has %(size)d connections, but a worker "
+                "runs handlers in %(threads)d threads."
+            )
+            % {"alias": alias, "size": size, "threads": threads},
+            _(
+                "Jobs will wait for a connection, and fail if that times out. Raise max_size in "
+                "OPTIONS['pool'], or lower PGJOBS['CONCURRENCY']."
+            ),
+        )
+        for alias, size in sizes.items()
+        if size < threads
+    ]
+    return Check(
+        "pool",
+        _("Django's pool size"),
+        ", ".join(f"{alias}: {size}" for alias, size in sizes.items()) or _("no pool"),
+        _("it is smaller than a worker's number of threads"),
+        tuple(findings),
     )

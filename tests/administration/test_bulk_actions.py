@@ -7,6 +7,7 @@ from datetime import timedelta
 import pytest
 from django.contrib.auth import get_user_model
 from django.db import connections
+from psycopg.errors import ReadOnlySqlTransaction
 
 from django_pgjobs.administration import bulk, filters, operations
 from django_pgjobs.administration.bulk import Pace, pace, work
@@ -217,6 +218,20 @@ def test_a_request_needs_the_permission_of_its_action():
             bulk.ask(user, kind.name, UnfinishedFilter(), total=1)
         assert refused.value.permission == kind.permission
     assert operations.PURGE_JOB in {kind.permission for kind in bulk.KINDS.values()}
+
+
+def test_a_read_only_connection_is_replaced_after_a_failover(connection):
+    factories.dead_job()
+    redrive()
+    persistent = connections["default"]
+    persistent.close_at = None
+    persistent.connection.execute("SET default_transaction_read_only = on")
+
+    with pytest.raises(ReadOnlySqlTransaction):
+        BulkActor().run_once(connection, batch_size=100)
+    BulkActor().run_once(connection, batch_size=100)
+
+    assert ActiveJob.objects.count() == 1
 
 
 def test_a_failing_bulk_action_does_not_block_others(connection):

@@ -1,9 +1,9 @@
-"""Reset a thread's database connections after each handler, so that jobs can't affect each other.
+"""Reset a thread's database connections around each handler, as Django does around a request.
 
-A transaction that the handler left open is rolled back. A connection whose session state was
-changed, for example by ``SET search_path``, is closed instead of reused. ``QueryMonitor`` detects
-such queries. It also prefixes each query with a comment that contains the job's id, which shows up
-in ``pg_stat_activity`` and the server log.
+A transaction that the handler left open is rolled back. A connection that had an error, or whose
+session state was changed, for example by ``SET search_path``, is closed instead of reused.
+``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
+job's id, which shows up in ``pg_stat_activity`` and the server log.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
@@ -13,22 +13,27 @@ from __future__ import annotations
 
 import re
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from time import monotonic
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
-from django.db import connections
+from django.db import Error, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
+from psycopg.errors import ReadOnlySqlTransaction
 
 from ...definitions.attempts.context import running_job
 from ...store.monitoring.jobs import comment_of
 from .reporting import errors_logged
 
-_FAILED: Final = "Could not clean up the database connections after a job"
+_FAILED: Final = "Could not clean up the database connections of a job"
 
-#: A connection's ``close_at`` is set to this when a query has changed its session state.
-_STATE_CHANGED: Final = 0.0
+#: A connection's ``close_at`` is set to this when its session must not serve another job.
+_SPOILED: Final = 0.0
+
+#: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
+_watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
 
 
 class _Thread(threading.local):
@@ -36,6 +41,8 @@ class _Thread(threading.local):
 
     # None until the first check: the thread may have connected before this module was imported.
     is_untouched: bool | None = None
+    #: The connections that stayed open after the last job. None before the first job.
+    kept: Sequence[BaseDatabaseWrapper] | None = None
 
     def note_connection(self, **kwargs: Any) -> None:
         """Receive ``connection_created``, which is sent in the thread that connects."""
@@ -44,6 +51,13 @@ class _Thread(threading.local):
 
 _thread: Final = _Thread()
 connection_created.connect(_thread.note_connection, weak=False)
+
+
+def refresh_connections() -> None:
+    """Close the connections that have become obsolete since this thread's last job."""
+    kept = _thread.kept
+    if kept is None or (kept and any(map(needs_cleaning, kept))):
+        clean_connections()
 
 
 def clean_connections() -> None:
@@ -55,16 +69,22 @@ def clean_connections() -> None:
             _thread.is_untouched = not any(
                 connection.connection for connection in connections.all(initialized_only=True)
             )
+        kept: list[BaseDatabaseWrapper] = []
+        _thread.kept = kept
         # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue
-            _close_if_state_changed(connection)
-            if connection.in_atomic_block or not connection.autocommit:
+            _close_if_spoiled(connection)
+            is_left_open = connection.in_atomic_block or not connection.autocommit
+            # After an error, Django would keep any connection that still answers SELECT 1.
+            if is_left_open or connection.errors_occurred:
                 _drop(connection)
             connection.close_if_unusable_or_obsolete()
+            if connection.connection is not None:
+                kept.append(connection)
 
 
 def close_connections() -> None:
@@ -72,7 +92,7 @@ def close_connections() -> None:
     with errors_logged(_FAILED):
         for connection in connections.all(initialized_only=True):
             if connection.connection is not None:
-                _close_if_state_changed(connection)
+                _close_if_spoiled(connection)
             _drop(connection)
 
 
@@ -88,13 +108,13 @@ def needs_cleaning(connection: BaseDatabaseWrapper) -> bool:
     return is_obsolete or was_checked or is_left_open or connection.errors_occurred
 
 
-def _close_if_state_changed(connection: BaseDatabaseWrapper) -> None:
-    """Close the underlying connection if a query has changed its session state.
+def _close_if_spoiled(connection: BaseDatabaseWrapper) -> None:
+    """Close the underlying connection if its session must not serve another job.
 
     Closing Django's wrapper isn't enough with a connection pool, which would pass the same session
     to the next job.
     """
-    if connection.close_at == _STATE_CHANGED:
+    if connection.close_at == _SPOILED:
         connection.connection.close()
 
 
@@ -102,6 +122,28 @@ def _drop(connection: BaseDatabaseWrapper) -> None:
     # Inside an atomic block, close() would keep the closed connection until the block exits.
     connection.in_atomic_block = connection.closed_in_transaction = False
     connection.close()
+
+
+def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
+    """Make a connection obsolete. ``errors_occurred`` isn't enough: a rollback resets it."""
+    if isinstance(error.__cause__, ReadOnlySqlTransaction):
+        _note_failover(connection)
+    elif connection.errors_occurred and connection.close_at != _SPOILED:
+        connection.close_at = monotonic()
+
+
+def _note_failover(connection: BaseDatabaseWrapper) -> None:
+    """Replace all of this process's connections to a server that is no longer the primary.
+
+    Otherwise each of them would fail one more attempt, however long after the failover.
+    """
+    # valuerefs() is safe while other threads connect.
+    for reference in _watched.valuerefs():
+        if (other := reference()) is not None and other.alias == connection.alias:
+            other.close_at = _SPOILED
+    # psycopg_pool has drain() since 3.3.
+    if drain := getattr(getattr(connection, "pool", None), "drain", None):
+        drain()
 
 
 _SETS_STATE: Final = re.compile(
@@ -139,6 +181,7 @@ class QueryMonitor:
         connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
+        _watched[id(connection)] = connection
         # Insert at the front, because Django pops the last item when execute_wrapper() exits.
         if self.execute not in connection.execute_wrappers:
             connection.execute_wrappers.insert(0, self.execute)
@@ -153,15 +196,20 @@ class QueryMonitor:
     ) -> Any:
         """Execute a query. This is a Django execute wrapper."""
         job = running_job()
-        if job is None or not isinstance(sql, str):
+        if job is None:
             return execute(sql, params, many, context)
         connection: BaseDatabaseWrapper = context["connection"]
-        if leaves_state(sql) and not _sets_schema_itself(connection):
-            # Mark the connection as obsolete, so that it is closed after the job.
-            connection.close_at = _STATE_CHANGED
-        if self._comments and not _prepares_statements(connection):
-            sql = f"{comment_of(job.id)} {sql}"
-        return execute(sql, params, many, context)
+        if isinstance(sql, str):
+            if leaves_state(sql) and not _sets_schema_itself(connection):
+                # Mark the connection as obsolete, so that it is closed after the job.
+                connection.close_at = _SPOILED
+            if self._comments and not _prepares_statements(connection):
+                sql = f"{comment_of(job.id)} {sql}"
+        try:
+            return execute(sql, params, many, context)
+        except Error as error:
+            _note_error(connection, error)
+            raise
 
 
 def _sets_schema_itself(connection: BaseDatabaseWrapper) -> bool:

@@ -2,7 +2,7 @@
 
 A pool calls ``run`` and passes the outcome to the finisher, which records it. The steps are::
 
-    1. look up the job's definition
+    1. look up the job's definition, and close obsolete database connections
     2. decode the arguments and start the timeouts      steps.py
     3. send job_started                                 reporting.py
     4. call the handler through the middleware          handler_call.py, deadlines.py
@@ -12,8 +12,8 @@ A pool calls ``run`` and passes the outcome to the finisher, which records it. T
     7. reset the thread's database connections          connection_cleanup.py
 
 ``Execution`` does this in a thread and ``AsyncExecution`` in an event loop, whose pool takes care
-of step 7. Both also run chunks: several jobs in one handler call. A job with ``atomic=True``
-records its own success, in the handler's transaction (atomic.py).
+of the connections. Both also run chunks: several jobs in one handler call. A job with
+``atomic=True`` records its own success, in the handler's transaction (atomic.py).
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ from ...store.finish import AttemptOutcome, Ending, Recorded, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
 from .atomic import record_success, transaction_of
-from .connection_cleanup import clean_connections
+from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
@@ -115,6 +115,7 @@ class Execution(Steps):
             return self._unknown(attempt)
         if definition.chunk is not None:
             return self.run_chunk(attempt)[0][1]
+        refresh_connections()
         outcome = copy_context().run(self._run, definition, attempt, self._execute)
         clean_connections()
         return outcome
@@ -122,6 +123,7 @@ class Execution(Steps):
     def run_chunk(self, attempt: Attempt) -> list[Ended]:
         """Run the chunk that ``attempt`` leads and return each job's outcome. Never raises."""
         definition = self._registry.get(attempt.job.job_name)
+        refresh_connections()
         outcomes = copy_context().run(self._run, definition, attempt, self._execute_chunk)
         clean_connections()
         return outcomes

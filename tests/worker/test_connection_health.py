@@ -1,0 +1,237 @@
+"""A job's database connection is as healthy as a request's, whatever happened before it."""
+
+from __future__ import annotations
+
+import logging
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, nullcontext, suppress
+from datetime import timedelta
+from time import monotonic
+
+import pytest
+from asgiref.sync import sync_to_async
+from django.contrib.auth.models import Group
+from django.db import DatabaseError, connection, connections, transaction
+from django.db.backends.signals import connection_created
+
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.store.finish import Success
+from django_pgjobs.worker.capacity import RunTime
+from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, close_connections
+from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from django_pgjobs.worker.run.execution import Execution
+from django_pgjobs.worker.run.pool_sizes import warn_of_small_pools
+from tests.observability.test_doctor import findings
+from tests.worker.test_connections_needed import Declared, options
+from tests.worker.test_event_loop import Loop
+from tests.worker.test_execution import attempt_of
+
+
+@pytest.fixture
+def configure(tables, monkeypatch):
+    """Keep and monitor connections. Return a function that changes the database's settings."""
+
+    def configure(**values):
+        for key, value in values.items():
+            monkeypatch.setitem(connection.settings_dict, key, value)
+
+    connection.close()
+    configure(CONN_MAX_AGE=600)
+    monitor = QueryMonitor(comments=False)
+    connection_created.connect(monitor._watch)
+    yield configure
+    connection_created.disconnect(monitor._watch)
+    with suppress(ValueError):
+        connection.execute_wrappers.remove(monitor.execute)
+    connection.close_pool()
+    monkeypatch.undo()
+
+
+def start_thread(stack):
+    watch = DeadlineWatch()
+    stack.callback(watch.stop)
+    executor = stack.enter_context(ThreadPoolExecutor(1))
+    stack.callback(executor.submit, close_connections)
+
+    def run(function):
+        registry = Registry()
+        registry.add(JobDefinition(name="tests.job", function=function))
+        execution = Execution(
+            registry=registry,
+            run_time=RunTime(),
+            watch=watch,
+            grace=timedelta(seconds=10),
+            on_overdue=lambda attempt: None,
+            max_result_bytes=1000,
+            worker_id="worker-a",
+        )
+        return executor.submit(execution.run, attempt_of()).result()
+
+    return run
+
+
+def start_loop(stack):
+    loop, functions = Loop(threads=1), []
+    stack.callback(loop.pool.stop)
+
+    async def handler():
+        return await sync_to_async(functions.pop())()
+
+    def run(function):
+        functions.append(function)
+        return loop.run(handler)[0]
+
+    return run
+
+
+@pytest.fixture(params=[start_thread, start_loop], ids=["threads", "async"])
+def new_slot(request, configure):
+    """Return a function that starts a slot, which runs a function as a job."""
+    with ExitStack() as stack:
+        yield lambda: request.param(stack)
+
+
+def query(sql):
+    with connection.cursor() as cursor:
+        cursor.execute(sql)
+        return cursor.fetchone()[0] if cursor.description else None
+
+
+def session():
+    return query("SELECT pg_backend_pid()")
+
+
+def session_of(run):
+    outcome = run(session)
+    assert isinstance(outcome, Success)
+    return outcome.result
+
+
+def become_read_only():
+    """Do what a failover does, unseen by the monitor."""
+    connection.ensure_connection()
+    connection.connection.execute("SET default_transaction_read_only = on")
+
+
+def write():
+    # The rollback makes Django forget the error.
+    with transaction.atomic():
+        Group.objects.filter(name="none").update(name="other")
+
+
+def test_a_healthy_connection_is_kept_even_after_bad_data(new_slot):
+    def divide():
+        query("SELECT 1 / 0")
+
+    run = new_slot()
+    first = session_of(run)
+
+    run(divide)
+
+    assert session_of(run) == first
+
+
+@pytest.mark.parametrize("block", [nullcontext, transaction.atomic], ids=["plain", "atomic"])
+def test_a_connection_that_had_an_error_is_replaced(new_slot, block):
+    def fail():
+        with suppress(DatabaseError), block():
+            query("SELECT * FROM missing")
+
+    run = new_slot()
+    first = session_of(run)
+
+    run(fail)
+
+    assert session_of(run) != first
+
+
+def test_an_error_that_the_monitor_cannot_see_counts_too(new_slot):
+    def fail():
+        with connection.cursor() as cursor:
+            cursor.callproc("missing")
+
+    run = new_slot()
+    first = session_of(run)
+
+    run(fail)
+
+    assert session_of(run) != first
+
+
+def test_a_connection_that_expires_between_jobs_is_replaced(new_slot):
+    wrappers = []
+
+    def remember():
+        wrappers.append(connections["default"])
+
+    run = new_slot()
+    first = session_of(run)
+    run(remember)
+
+    wrappers[0].close_at = monotonic()
+
+    assert session_of(run) != first
+
+
+def test_a_connection_that_is_cut_between_jobs_is_replaced(new_slot, configure, connect):
+    configure(CONN_HEALTH_CHECKS=True)
+    run = new_slot()
+    first = session_of(run)
+
+    connect().execute("SELECT pg_terminate_backend(%s, 60000)", [int(first)])
+
+    assert session_of(run) != first
+
+
+def test_a_failover_costs_one_attempt_however_many_slots_are_read_only(new_slot):
+    one, other = new_slot(), new_slot()
+    one(become_read_only)
+    other(become_read_only)
+
+    assert not isinstance(one(write), Success)
+
+    assert isinstance(one(write), Success)
+    assert isinstance(other(write), Success)
+
+
+def test_a_failover_replaces_every_connection_of_djangos_pool(new_slot, configure):
+    configure(CONN_MAX_AGE=0, OPTIONS={"pool": {"min_size": 2}})
+    connection.pool.open()
+    with connection.pool.connection() as one, connection.pool.connection() as other:
+        for pooled in (one, other):
+            pooled.execute("SET default_transaction_read_only = on")
+    run = new_slot()
+
+    assert [isinstance(run(write), Success) for _ in range(3)] == [False, True, True]
+
+
+@pytest.mark.parametrize(
+    ("pool", "declared", "warned"),
+    [
+        (False, [], []),
+        (True, [], [("default", 4, 7)]),
+        ({"min_size": 7}, [], []),
+        ({"min_size": 2, "max_size": 7}, [], []),
+        ({"max_size": 7}, [Declared(is_async=True)], [("default", 7, 11)]),
+    ],
+)
+def test_a_worker_warns_of_a_pool_smaller_than_its_threads(
+    monkeypatch, caplog, pool, declared, warned
+):
+    monkeypatch.setitem(connections.settings["default"], "OPTIONS", {"pool": pool})
+
+    with caplog.at_level(logging.WARNING):
+        warn_of_small_pools(options(), declared)
+
+    assert [record.args for record in caplog.records] == warned
+
+
+@pytest.mark.parametrize(("size", "is_found"), [(9, True), (14, False)])
+def test_the_doctor_finds_a_pool_smaller_than_the_threads(configure, size, is_found):
+    configure(CONN_MAX_AGE=0, OPTIONS={"pool": {"min_size": 1, "max_size": size}})
+
+    try:
+        assert ("pool" in findings()) == is_found
+    finally:
+        connection.close()
