@@ -9,14 +9,16 @@ from typing import Any, Final
 from django.db import connections, models, transaction
 
 from ..conf import get_settings
+from ..definitions.arguments.dict_order import order_in, order_of, with_order
 from ..definitions.arguments.encryption import (
     decrypt_arguments,
     encrypt_arguments,
     encrypted_names,
     needs_new_key,
+    ordered_payload,
 )
 from ..definitions.arguments.files import files_of, read_files, write_files
-from ..definitions.arguments.payloads import is_erased
+from ..definitions.arguments.payloads import encode, is_erased
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.registry import registry
 from ..exceptions import (
@@ -98,7 +100,13 @@ def _ids(model: type[Any]) -> Iterator[list[int]]:
 
 def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
     connection = connections[get_settings().database]
-    columns = ("pk", "payload", "job_name", "tenant_id")
+    columns = (
+        "pk",
+        "payload",
+        "job_name",
+        "tenant_id",
+        *(() if model is CronSchedule else ["meta"]),
+    )
     rows = model.objects.filter(pk__in=ids).only(*columns)
     # Prepare the payloads before locking any row, because reading and writing files is slow.
     wanted = {}
@@ -129,15 +137,23 @@ def _write(
     for row in rows:
         before, after = wanted[row.pk]
         if row.payload == before:
-            count += model.objects.filter(pk=row.pk).update(payload=after)
+            count += model.objects.filter(pk=row.pk).update(**_columns(row, after))
     return count
+
+
+def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict[str, Any]:
+    """Return the columns that change with a payload. The order of keys describes its plaintext."""
+    if isinstance(row, CronSchedule) or order_in(row.meta) is None:
+        return {"payload": payload}
+    order = order_of(encode(payload), has_kwargs=True)
+    return {"payload": payload, "meta": with_order(row.meta, order)}
 
 
 def _encrypted(row: ActiveJob | CompletedJob | CronSchedule) -> dict[str, Any] | None:
     """Return the payload as it should be stored, or None if it needs no change."""
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
-    payload = read_files(row.payload)
+    payload = read_files(ordered_payload(row))
     names = encrypted_names(payload)
     definition = registry.load(row.job_name)
     if definition is not None:

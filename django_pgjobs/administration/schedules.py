@@ -105,8 +105,15 @@ def run_schedule(actor: Actor, schedule_id: int) -> JobId:
                 f"#{last}, is unfinished. Wait for that job or cancel it."
             )
         definition = registry.find(schedule.job_name)
-        payload = encode(schedule.payload)
-        firing = firing_of(schedule.pk, schedule.name, None, definition, defaults, payload=payload)
+        firing = firing_of(
+            schedule.pk,
+            schedule.name,
+            None,
+            definition,
+            defaults,
+            payload=encode(schedule.payload),
+            declared=registry.schedules,
+        )
         held = find_held_slots(connection, [firing]) if firing.idempotency_key else []
         if held:
             raise OperationError(

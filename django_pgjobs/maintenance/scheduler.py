@@ -111,6 +111,7 @@ class Scheduler:
     def _firings(self, schedule: DueSchedule, decision: Decision) -> list[Firing]:
         definition = self.registry.find(schedule.job_name)
         first = decision.fire[:1]
+        declared = self.registry.schedules
         return [
             firing_of(
                 schedule.id,
@@ -124,6 +125,7 @@ class Scheduler:
                 if slot == schedule.queued_slot_at
                 else jitter_of(schedule, slot),
                 missed=decision.missed if (slot,) == first else None,
+                declared=declared,
             )
             for slot in decision.fire
         ]

@@ -11,6 +11,7 @@ from typing import Any, Final
 from django.db import connections, transaction
 
 from ..conf import get_settings
+from ..definitions.arguments.dict_order import order_of
 from ..definitions.arguments.files import offload
 from ..definitions.arguments.payloads import encode_payload
 from ..definitions.definition import JobDefinition
@@ -18,9 +19,8 @@ from ..exceptions import PayloadNotStored, StorageUnavailable
 from ..store.enqueue import (
     InsertedJob,
     NewJob,
-    enqueue_job,
+    cheapest_insert,
     enqueue_job_and_wake,
-    enqueue_plain_job,
     find_unfinished,
 )
 from ..store.execute import JobId
@@ -29,7 +29,7 @@ from .enqueued import EnqueuedJob
 from .inserting import insert_jobs
 from .key_order import holder_not_found, in_key_order
 from .links import check_members
-from .meta import encode_meta
+from .meta import encode_meta, meta_with_order
 from .options import EnqueueOptions, aware, current_tenant
 from .quotas import check_quotas
 from .routing import on_common_shard, write_by_shard
@@ -93,11 +93,19 @@ def new_job(
     if job.meta is not None:
         safeguard_meta(job.meta, definition.name)
     if conf.payload_storage is not None:
-        try:
-            job.payload = offload(job.payload, definition)
-        except StorageUnavailable as error:
-            raise PayloadNotStored(f"{definition.name} was not enqueued. {error}") from error
+        job.payload = _offloaded(job.payload, definition)
+    has_kwargs = not arguments.keys() <= definition.signature.parameters.keys()
+    # Of the stored payload, so that meta reveals nothing about an encrypted argument.
+    if (order := order_of(job.payload, has_kwargs=has_kwargs)) is not None:
+        job.meta = meta_with_order(job.meta, order)
     return job
+
+
+def _offloaded(payload: str, definition: JobDefinition) -> str:
+    try:
+        return offload(payload, definition)
+    except StorageUnavailable as error:
+        raise PayloadNotStored(f"{definition.name} was not enqueued. {error}") from error
 
 
 def enqueue_one(job: NewJob) -> EnqueuedJob:
@@ -148,8 +156,7 @@ def insert_one(job: NewJob) -> InsertedJob | None:
 def _insert_one(job: NewJob) -> InsertedJob | None:
     connection = connections[get_settings().database]
     if not should_wake_for(connection, job):
-        write = enqueue_plain_job if job.is_plain else enqueue_job
-        return write(connection, job)
+        return cheapest_insert(job)(connection, job)
     asked_at = monotonic()
     written = enqueue_job_and_wake(connection, job)
     if written is None:

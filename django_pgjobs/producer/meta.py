@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from ..conf import PgJobsSettings, find_function
+from ..definitions.arguments.dict_order import with_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
@@ -34,6 +35,12 @@ def encode_meta(
     if conf.keep_language and (language := current_language()) is not None:
         meta["language"] = language
     return encode(meta) if meta else None
+
+
+def meta_with_order(meta: str | None, order: str | None) -> str | None:
+    """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
+    changed = with_order(None if meta is None else json.loads(meta), order)
+    return None if changed is None else encode(changed)
 
 
 def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..definitions.arguments.dict_order import order_in
 from ..definitions.definition import JobDefinition
 from ..exceptions import InvalidOption
 from ..store.enqueue import KeyPolicy, NewJob
@@ -15,6 +16,7 @@ from .debounce import enqueue_debounced
 from .enqueued import EnqueuedJob, handle_of
 from .inserting import insert_jobs
 from .key_order import Attempt
+from .meta import meta_with_order
 from .options import EnqueueOptions
 from .replacement import enqueue_or_replace
 from .throttle import enqueue_throttled
@@ -127,6 +129,7 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
         first,
         payload=later.payload,
         payload_version=later.payload_version,
+        meta=meta_with_order(first.meta, order_in(later.meta)),
         group_key=later.group_key or first.group_key,
         key_policy=first.key_policy if first.is_debounced else later.key_policy,
     )

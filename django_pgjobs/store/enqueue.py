@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -92,7 +92,7 @@ class NewJob:
 
     @property
     def is_plain(self) -> bool:
-        """True if ``enqueue_plain_job`` can insert it, which is the common case."""
+        """True if ``enqueue_plain_job`` or its variant with meta can insert it."""
         return (
             self.priority == 0
             and self.scheduled_at is None
@@ -101,7 +101,6 @@ class NewJob:
             and self.expires_in is None
             and self.idempotency_key is None
             and self.group_key is None
-            and self.meta is None
         )
 
 
@@ -158,9 +157,22 @@ def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
 
 
 def enqueue_plain_job(connection: Executor, job: NewJob) -> InsertedJob:
-    """Write one job that ``is_plain``. See sql/enqueue/enqueue_plain_job.sql."""
+    """Write a job that ``is_plain`` and has no meta. See sql/enqueue/enqueue_plain_job.sql."""
     (row,) = run(connection, "enqueue/enqueue_plain_job", params_of(job))
     return InsertedJob(*row)
+
+
+def enqueue_plain_job_with_meta(connection: Executor, job: NewJob) -> InsertedJob:
+    """Write a job that ``is_plain``. See sql/enqueue/enqueue_plain_job_with_meta.sql."""
+    (row,) = run(connection, "enqueue/enqueue_plain_job_with_meta", params_of(job))
+    return InsertedJob(*row)
+
+
+def cheapest_insert(job: NewJob) -> Callable[[Executor, NewJob], InsertedJob | None]:
+    """Return the function with the cheapest statement that can write this job."""
+    if not job.is_plain:
+        return enqueue_job
+    return enqueue_plain_job if job.meta is None else enqueue_plain_job_with_meta
 
 
 def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob, int] | None:
@@ -170,6 +182,8 @@ def enqueue_job_and_wake(connection: Executor, job: NewJob) -> tuple[InsertedJob
         The job and how many workers were notified; None if its key is taken.
     """
     insert = "enqueue/enqueue_plain_job" if job.is_plain else "enqueue/enqueue_job"
+    if job.is_plain and job.meta is not None:
+        insert = "enqueue/enqueue_plain_job_with_meta"
     sql = _returning_also(insert, "enqueue/wake_workers")
     with cursor_of(connection) as cursor:
         cursor.execute(sql, {**params_of(job), "count": 1})

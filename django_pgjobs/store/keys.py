@@ -66,6 +66,7 @@ class Outdated:
     tenant_id: int
     payload: str = field(repr=False)
     payload_version: int
+    meta: str | None = field(repr=False)
     group_key: str | None
 
 
@@ -133,6 +134,7 @@ def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[
         "ids": bigints(changes),
         "payloads": [job.payload for job in jobs],
         "payload_versions": [job.payload_version for job in jobs],
+        "metas": [job.meta for job in jobs],
         "scheduled_at": [job.scheduled_at for job in jobs],
         "delays": [job.delay for job in jobs],
         "expires_at": [job.expires_at for job in jobs],

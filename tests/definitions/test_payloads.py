@@ -14,8 +14,13 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pytest
+from django.db.models import IntegerChoices, TextChoices
 from django.test.utils import isolate_apps
+from django.utils import translation
+from django.utils.datastructures import MultiValueDict
+from django.utils.functional import SimpleLazyObject, lazy, lazystr
 from django.utils.safestring import mark_safe
+from django.utils.translation import gettext_lazy, ngettext_lazy
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
@@ -273,6 +278,46 @@ class Size(StrEnum):
     SMALL = "s"
 
 
+def test_choices_come_back_as_their_values():
+    state, stars = TextChoices("State", [("PAID", "paid")]), IntegerChoices("Stars", "ONE TWO")
+    value = [state.PAID, stars.TWO, Level.LOW, {Size.SMALL: 1, state.PAID: 2}]
+
+    assert exact(round_trip(value)) == exact(["paid", 2, 1, {"s": 1, "paid": 2}])
+
+
+def test_a_lazy_translation_comes_back_in_the_active_language():
+    yes = gettext_lazy("Yes")
+
+    with translation.override("de"):
+        assert exact(round_trip([yes, {yes: lazystr("")}])) == exact(["Ja", {"Ja": ""}])
+
+
+def test_keys_that_translate_to_the_same_text_are_rejected():
+    with translation.override("en"):
+        value = {gettext_lazy("Yes"): 1, "Ja": 2}
+
+    with translation.override("de"), pytest.raises(InvalidPayload) as caught:
+        encode_payload({"value": value}, max_bytes=KIB_64)
+
+    assert caught.value.argument == "value"
+
+
+def test_a_simple_lazy_object_comes_back_as_its_value():
+    values = ["token", 7, {"a": 1}, date(2026, 1, 1)]
+
+    wrapped = [SimpleLazyObject(lambda value=value: value) for value in values]
+
+    assert exact(round_trip(wrapped)) == exact(values)
+
+
+def test_a_subclass_of_a_container_comes_back_as_its_base_class():
+    class Rows(list): ...
+
+    value = Rows([OrderedDict(a=1), defaultdict(list, b=[2])])
+
+    assert exact(round_trip(value)) == exact([{"a": 1}, {"b": [2]}])
+
+
 def nested(depth):
     value = []
     for _ in range(depth):
@@ -303,13 +348,15 @@ REJECTED = [
     ((1, 2), "value", "tuple"),
     (b"x", "value", "bytes"),
     (object, "value", "type"),
-    (OrderedDict(), "value", "OrderedDict"),
-    (defaultdict(list), "value", "defaultdict"),
+    (MultiValueDict({"a": [1, 2]}), "value", "MultiValueDict"),
+    (lazy(int, int)("7"), "value", "lazy"),
+    (ngettext_lazy("%(n)d job", "%(n)d jobs", "n"), "value", "lazy"),
+    ([lazystr("a\x00")], "value[0]", "NUL"),
+    (SimpleLazyObject(set), "value", " set"),
     (1j, "value", "complex"),
     (Color.RED, "value", "Color.RED"),
-    (Level.LOW, "value", "Level.LOW"),
-    ([Size.SMALL], "value[0]", "Size.SMALL"),
-    ({Size.SMALL: 1}, "value", "key of type Size"),
+    ({Level.LOW: 1}, "value", "key of type Level"),
+    ({Color.RED: 1}, "value", "key of type Color"),
     ({1: 1}, "value", "key of type int"),
     ({10**5000: 1}, "value", "key of type int"),
     ({"a": {None: 1}}, "value['a']", "key of type NoneType"),

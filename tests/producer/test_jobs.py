@@ -104,7 +104,7 @@ def test_the_options_of_a_decorator_may_be_used_again(declare):
     ("option", "answer"),
     [
         ("max_atempts", "Did you mean 'max_attempts'?"),
-        ("zzz", "Known: name, queue, priority, "),
+        ("zzz", "Known: name, "),
     ],
 )
 def test_an_unknown_option_gets_a_suggestion(declare, option, answer):

@@ -85,10 +85,10 @@ def test_meta_processors_add_their_values(settings):
     ]
 
 
-def test_without_anything_to_add_a_job_stays_plain(settings):
+def test_without_anything_to_add_a_job_has_no_meta(settings):
     settings.PGJOBS = {"META_PROCESSORS": [f"{__name__}.of_request"], "KEEP_LANGUAGE": True}
 
-    assert noop.prepare().row.is_plain
+    assert noop.prepare().row.meta is None
 
 
 @pytest.mark.parametrize("is_kept", [True, False])

@@ -297,6 +297,18 @@ class TestDebounce:
 
         assert [run.arguments["version"] for run in first + run_jobs()] == [2, 2]
 
+    def test_also_if_only_the_order_of_keys_differs(self, tables, recalc, request_):
+        noop.using(group="busy").enqueue()
+        Turns(connections["default"].connection, registry).begin()
+        with transaction.atomic():
+            recalc.enqueue({"b": 1, "a": 2})
+            request_(lambda: recalc.using(group="busy").enqueue({"a": 2, "b": 1})).result(TIMEOUT)
+        advance("10s")
+
+        run_jobs()
+
+        assert [list(arguments["version"]) for arguments in enqueued(recalc)] == [["b", "a"]]
+
     def test_also_if_the_later_one_ends_before_it_is_blocked(self, connection, recalc, request_):
         worker = Turns(connection, registry)
         noop.using(group="busy").enqueue()

@@ -15,10 +15,13 @@ from django_pgjobs.states import JobStatus
 from django_pgjobs.store.enqueue import (
     STRICT,
     NewJob,
+    cheapest_insert,
     copy_jobs,
     enqueue_job,
+    enqueue_job_and_wake,
     enqueue_jobs,
     enqueue_plain_job,
+    enqueue_plain_job_with_meta,
     find_unfinished,
     reserve_ids,
 )
@@ -157,11 +160,16 @@ class TestEveryWay:
 class TestPlainJobs:
     """The short INSERT of most jobs."""
 
-    def test_it_writes_the_same_row(self):
+    @pytest.mark.parametrize(
+        ("meta", "insert"), [(None, enqueue_plain_job), ('{"a": 1}', enqueue_plain_job_with_meta)]
+    )
+    def test_it_writes_the_same_row(self, meta, insert):
         job = new_job(queue="mail", tenant_id=7, payload='{"order": 7}', payload_version=2)
+        job.meta = meta
+        assert cheapest_insert(job) is insert
         own = ("id", "created_at", "scheduled_at", "claim_order")
 
-        for write in (enqueue_job, enqueue_plain_job):
+        for write in (enqueue_job, insert):
             write(connection, job)
 
         general, plain = ActiveJob.objects.order_by("id").values()
@@ -169,6 +177,11 @@ class TestPlainJobs:
         assert {name: plain[name] for name in plain if name not in own} == {
             name: general[name] for name in general if name not in own
         }
+
+    def test_it_keeps_its_meta_when_it_wakes_a_worker(self):
+        enqueue_job_and_wake(connection, new_job(meta='{"a": 1}'))
+
+        assert ActiveJob.objects.get().meta == {"a": 1}
 
     def test_in_an_aging_queue_it_gets_the_same_position(self):
         factories.QueueConfigFactory(queue_name="default", priority_aging=MINUTE)
@@ -191,7 +204,6 @@ class TestPlainJobs:
             {"expires_in": MINUTE},
             {"idempotency_key": "k"},
             {"group_key": "g"},
-            {"meta": "{}"},
         ],
         ids=lambda option: next(iter(option)),
     )

@@ -12,7 +12,8 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from django.db.models import Model, QuerySet
-from django.utils.functional import Promise
+from django.utils.datastructures import MultiValueDict
+from django.utils.functional import LazyObject, Promise
 
 from ...exceptions import InvalidPayload
 
@@ -78,12 +79,36 @@ def _encode_dict(value: dict[Any, Any], path: Path) -> dict[str, Any]:
     _check_depth(path)
     encoded = {}
     for key, item in value.items():
-        if not isinstance(key, str) or isinstance(key, Enum):
-            raise _invalid(path, f"has a key of type {type(key).__name__}; keys must be strings.")
-        encoded[checked_text(key, (*path, key))] = to_json(item, (*path, key))
+        name = key if type(key) is str else _plain_key(key, path)
+        encoded[checked_text(name, (*path, name))] = to_json(item, (*path, name))
+    if len(encoded) < len(value):
+        raise _invalid(path, "has two keys with the same text, so one value would be lost.")
     if len(encoded) == 1 and next(iter(encoded)).startswith("$"):
         return {"$dict": encoded}
     return encoded
+
+
+def _plain_key(key: Any, path: Path) -> str:
+    text = to_json(key, path) if isinstance(key, str | Promise) else None
+    if not isinstance(text, str):
+        raise _invalid(path, f"has a key of type {type(key).__name__}; keys must be strings.")
+    return str.__str__(text)
+
+
+def _encode_lazy_text(value: Any, path: Path) -> str:
+    text = str(value)
+    # lazy() can wrap any type. An ngettext_lazy() that still needs its number is true, but empty.
+    if value != text or bool(value) != bool(text):
+        raise _invalid(path, "is a lazy object that is not a complete text. Pass its value.")
+    return checked_text(text, path)
+
+
+def _encode_member(value: Enum, path: Path) -> Any:
+    # Otherwise a handler that compares the argument with the member would never find it equal.
+    if value != value.value:
+        member = f"{type(value).__name__}.{value.name}"
+        raise _invalid(path, f"is the enum member {member}. Pass its value.")
+    return to_json(value.value, path)
 
 
 def _encode_datetime(value: datetime, path: Path) -> dict[str, str]:
@@ -132,20 +157,29 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
 }
 
 
-def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
+def _reject_django_objects(value: Any, path: Path) -> None:
     if isinstance(value, Model):
         # Avoid repr(), which may query the database.
         raise _invalid(path, f"is an instance of {value._meta.label}. Pass its primary key.")
     if isinstance(value, QuerySet):
         raise _invalid(path, "is a QuerySet. Pass a list of primary keys.")
+    if isinstance(value, MultiValueDict):
+        # Its items() has only the last value of each key.
+        raise _invalid(path, f"is a {value.__class__.__name__}. Pass .dict() or dict(….lists()).")
+
+
+def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
+    _reject_django_objects(value, path)
+    if isinstance(value, LazyObject):
+        # It poses as its value, which json rejects. isinstance() has made it load that value.
+        return lambda lazy, path: to_json(lazy._wrapped, path)
     if isinstance(value, Promise):
-        raise _invalid(path, "is a lazy object, such as a translation. Convert it with str().")
+        return _encode_lazy_text
     if isinstance(value, Enum):
-        member = f"{type(value).__name__}.{value.name}"
-        raise _invalid(path, f"is the enum member {member}. Pass its value.")
+        return _encode_member
     # A subclass is stored as its base class: json ignores overridden methods.
     # datetime comes first because it is a subclass of date.
-    for base in (str, int, float, datetime, date, time, timedelta, Decimal, UUID):
+    for base in (str, int, float, list, dict, datetime, date, time, timedelta, Decimal, UUID):
         if isinstance(value, base):
             return _ENCODERS[base]
     hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")

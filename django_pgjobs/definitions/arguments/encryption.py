@@ -22,6 +22,7 @@ from django.core.exceptions import ImproperlyConfigured
 from ...conf import get_settings
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..registry import registry
+from .dict_order import order_in, restore_order
 from .files import FILE_MARK, files_of, read_files
 from .payloads import decode_payload, decode_stored, encode
 
@@ -86,22 +87,33 @@ def decrypt_arguments(
     }
 
 
-def read_arguments(payload: str, *, job_name: str, tenant_id: int) -> dict[str, Any]:
+def read_arguments(
+    payload: str, *, job_name: str, tenant_id: int, meta: str | None = None
+) -> dict[str, Any]:
     """Return the arguments of a JSON payload: loaded from files, decrypted and decoded.
+
+    ``meta`` is the job's JSON meta, which has the order of their keys.
 
     Raises:
         EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments`` and ``decode_payload``.
         StorageUnavailable: a file cannot be read right now.
     """
-    if MARK in payload or FILE_MARK in payload:
-        arguments = read_files(json.loads(payload))
-        payload = encode(decrypt_arguments(arguments, job_name=job_name, tenant_id=tenant_id))
-    return decode_payload(payload)
+    order = None if meta is None else order_in(meta)
+    if MARK not in payload and FILE_MARK not in payload:
+        return decode_payload(payload, key_order=order)
+    arguments = read_files(restore_order(json.loads(payload), order))
+    decrypted = decrypt_arguments(arguments, job_name=job_name, tenant_id=tenant_id)
+    return decode_payload(encode(decrypted))
+
+
+def ordered_payload(row: PayloadRow) -> Any:
+    """Return a row's payload with its keys in their original order. A schedule has no meta."""
+    return restore_order(row.payload, order_in(getattr(row, "meta", None)))
 
 
 def stored_arguments(row: PayloadRow, *, with_files: bool = True) -> dict[str, Any]:
     """Like ``read_arguments``, for a model instance. ``with_files=False`` omits stored files."""
-    payload = row.payload
+    payload = ordered_payload(row)
     if with_files:
         payload = read_files(payload)
     elif files := files_of(payload):
@@ -219,6 +231,9 @@ def _is_for(owner: str, job_name: str) -> bool:
     """Return whether a job may read ``owner``'s arguments: it is ``owner`` or its on_failure."""
     while owner != job_name:
         definition = registry.find(owner)
+        if definition is not None and job_name in definition.names:
+            # A renamed job may still wait under a former name.
+            return True
         if definition is None or definition.on_failure is None:
             return False
         owner = definition.on_failure.name

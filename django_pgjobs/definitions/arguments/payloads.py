@@ -5,9 +5,9 @@ time, timedelta, Decimal and UUID. JSON cannot represent the last six, so each i
 object with a single key that starts with ``$``, such as ``{"$decimal": "12.50"}``. A caller's
 dict that has the same shape is wrapped as ``{"$dict": …}``.
 
-A decoded value is equal to the original and has the same type, with three exceptions: jsonb does
-not preserve key order, a subclass is decoded as its base class, and a time zone that is not a
-``ZoneInfo`` is decoded as a fixed offset.
+A decoded value is equal to the original and has the same type, with three exceptions: a subclass
+is decoded as its base class, a lazy object as its value, and a time zone that is not a
+``ZoneInfo`` as a fixed offset. jsonb does not preserve key order, so ``dict_order`` records it.
 
 PostgreSQL stores jsonb numbers as numeric, which has no ``-0.0`` and does not distinguish ``1e16``
 from ``10000000000000000``. Such floats are tagged too.
@@ -24,6 +24,7 @@ from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
 from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, to_json
+from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict)
 
@@ -141,10 +142,12 @@ def encode_value(value: Any, name: str) -> str:
     return encode(to_json(value, (name,)))
 
 
-def decode_payload(text: str) -> dict[str, Any]:
+def decode_payload(text: str, *, key_order: str | None = None) -> dict[str, Any]:
     """Decode the output of :func:`encode_payload`, or raise UndecodablePayload."""
     try:
         arguments = _parse(text)
+        if key_order is not None:
+            arguments = restore_order(arguments, key_order)
         if not isinstance(arguments, dict):
             raise UndecodablePayload(
                 f"The payload must be a JSON object, not a {type(arguments).__name__}."

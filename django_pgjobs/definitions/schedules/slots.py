@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Iterable
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Protocol
 
 from ...store.schedules import Firing
+from ..arguments.dict_order import KEY_ORDER, order_of
+from ..arguments.encryption import encrypted_names
 from ..arguments.payloads import encode
 from ..definition import JobDefinition
+from .declaration import Schedule
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -58,11 +62,13 @@ def firing_of(
     payload: str = "{}",
     jitter: timedelta = timedelta(0),
     missed: MissedSlots | None = None,
+    declared: Iterable[Schedule] = (),
 ) -> Firing:
     """Return the job to enqueue for a scheduled time.
 
     ``slot`` is None for a manual run, and ``definition`` is None if the job is not registered in
-    this process. ``missed`` lists the other scheduled times that this job replaces.
+    this process. ``missed`` lists the other scheduled times that this job replaces. ``declared``
+    are the schedules in code, which know the order of their arguments' keys. A row doesn't.
     """
     meta: dict[str, Any] = {"schedule": schedule_name}
     if slot is not None:
@@ -70,6 +76,9 @@ def firing_of(
     if missed is not None:
         slots = [missed_slot.isoformat() for missed_slot in missed.slots]
         meta["missed"] = {"count": len(slots), "is_all": missed.is_all, "slots": slots}
+    own = [schedule for schedule in declared if schedule.name == schedule_name]
+    if own and definition and (order := _declared_order(own, definition, payload)):
+        meta[KEY_ORDER] = order
     return Firing(
         schedule_id=schedule_id,
         slot_at=slot,
@@ -81,6 +90,21 @@ def firing_of(
         idempotency_key=_key_of(definition, payload),
         meta=encode(meta),
     )
+
+
+def _declared_order(
+    schedules: Iterable[Schedule], definition: JobDefinition, payload: str
+) -> str | None:
+    """Return the order of the stored payload's keys in the schedule that declares it."""
+    stored = json.loads(payload)
+    if not isinstance(stored, dict):
+        return None
+    encrypted = {name: stored[name] for name in encrypted_names(stored)}
+    for schedule in schedules:
+        # Tenants may use the same name, and the row may be from another version of the code.
+        if (arguments := json.loads(schedule.payload) | encrypted) == stored:
+            return order_of(encode(arguments), has_kwargs=definition.parameters is None)
+    return None
 
 
 def _key_of(definition: JobDefinition | None, payload: str) -> str | None:

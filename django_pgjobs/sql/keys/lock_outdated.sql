@@ -6,7 +6,8 @@
 -- then run last, with old arguments. So the caller gives it those of the latest. That may have finished
 -- while the earlier one was being blocked.
 --
--- Returns `id` of each, with `job_name`, `tenant_id`, `payload`, `payload_version` and `group_key` of the latest.
+-- Returns `id` of each, with `job_name`, `tenant_id`, `payload`, `payload_version`, `meta` and `group_key`
+--         of the latest.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH outdated AS MATERIALIZED (
@@ -38,14 +39,15 @@ SELECT outdated.id,
     latest.tenant_id,
     latest.payload::text AS payload,
     latest.payload_version,
+    latest.meta::text AS meta,
     latest.group_key
 FROM outdated
 CROSS JOIN LATERAL (
-    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.group_key
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta, job.group_key
     FROM jobs_active AS job
     WHERE job.id = outdated.latest_id
     UNION ALL
-    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.group_key
+    SELECT job.job_name, job.tenant_id, job.payload, job.payload_version, job.meta, job.group_key
     FROM jobs_completed AS job
     WHERE job.id = outdated.latest_id
         AND job.completed_at > statement_timestamp() - interval '1 minute'
@@ -53,4 +55,8 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) AS latest
 -- Otherwise a blocked job would be unblocked, claimed, and end up here again.
-WHERE latest.payload <> (SELECT jobs_active.payload FROM jobs_active WHERE jobs_active.id = outdated.id)
+WHERE (latest.payload, coalesce(latest.meta ->> 'key_order', '')) <> (
+    SELECT jobs_active.payload, coalesce(jobs_active.meta ->> 'key_order', '')
+    FROM jobs_active
+    WHERE jobs_active.id = outdated.id
+)

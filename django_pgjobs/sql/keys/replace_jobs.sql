@@ -3,6 +3,7 @@
 -- ids               bigint[]       locked by the caller, each once
 -- payloads          jsonb[]        of the same length, as all that follow
 -- payload_versions  smallint[]
+-- metas             jsonb[]        only `key_order` is used, which describes the payload; null for none
 -- scheduled_at      timestamptz[]  null for the delay from now
 -- delays            interval[]     null for none
 -- expires_at        timestamptz[]  null for expires_in
@@ -26,6 +27,7 @@ WITH given AS MATERIALIZED (
     SELECT wanted.id,
         wanted.payload,
         wanted.payload_version,
+        wanted.meta -> 'key_order' AS key_order,
         CASE
             WHEN NOT wanted.postpones THEN job.scheduled_at
             WHEN wanted.at_most IS NULL THEN asked.scheduled_at
@@ -44,6 +46,7 @@ WITH given AS MATERIALIZED (
         %(ids)s::bigint[],
         %(payloads)s::jsonb[],
         %(payload_versions)s::smallint[],
+        %(metas)s::jsonb[],
         %(scheduled_at)s::timestamptz[],
         %(delays)s::interval[],
         %(expires_at)s::timestamptz[],
@@ -56,6 +59,7 @@ WITH given AS MATERIALIZED (
         id,
         payload,
         payload_version,
+        meta,
         scheduled_at,
         delay,
         expires_at,
@@ -83,6 +87,10 @@ changed AS (
     UPDATE jobs_active AS job
     SET payload = given.payload,
         payload_version = given.payload_version,
+        meta = CASE
+            WHEN given.key_order IS NULL THEN nullif(job.meta - 'key_order', '{}')
+            ELSE coalesce(job.meta, '{}') || jsonb_build_object('key_order', given.key_order)
+        END,
         scheduled_at = given.scheduled_at,
         expires_at = CASE
             WHEN given.postpones THEN coalesce(given.expires_at, given.scheduled_at + given.expires_in)

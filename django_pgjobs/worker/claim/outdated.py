@@ -35,5 +35,6 @@ def _as_replacement(job: Outdated) -> NewJob:
         payload_version=job.payload_version,
         max_attempts=1,
         group_key=job.group_key,
+        meta=job.meta,
         key_policy=KeyPolicy(replaces=True),
     )

@@ -77,7 +77,9 @@ class Steps:
                 f"The arguments of {job.job_name} have payload version {job.payload_version}, but "
                 f"this process only supports versions up to {definition.payload_version}."
             )
-        arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
+        arguments = read_arguments(
+            job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
+        )
         attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
         start_timeouts(attempt.context, definition.timeout, definition.progress_timeout)
         if not attempt.begin():

@@ -1,0 +1,121 @@
+"""The order of dict keys, which jsonb does not preserve, as an entry in the job's meta.
+
+The entry describes each object of the stored payload that has several keys, in the order of the
+JSON text. It lists the positions that the keys have in jsonb, so ``{"surname": …, "id": …,
+"name": …}`` is ``2,0,1``. A run of equal descriptions is written once, with a count:
+``"1,0 2,0,1*500"``.
+
+Meta is never encrypted, so the entry contains no names or values. It doesn't look inside an
+encrypted argument or a file either: these are stored as text, which keeps its order.
+
+SQL and older releases may change a payload and leave the entry. An entry that no longer fits is
+ignored, and no entry can add, drop or change a value.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from itertools import groupby
+from typing import Any, Final
+
+#: The entry's name in meta. The statements in sql/keys/ use it too.
+KEY_ORDER: Final = "key_order"
+
+_MARK: Final = f'"{KEY_ORDER}"'
+
+#: The start of an object, unless it is a tagged string such as a UUID.
+_OBJECT: Final = re.compile(r'\{"(?!\$\w+":"[^"\\]*"\})')
+
+
+def order_of(payload: str, *, has_kwargs: bool) -> str | None:
+    """Return the entry for a payload from ``encode``, or None if jsonb keeps its order.
+
+    The order of the arguments themselves counts only with ``has_kwargs``.
+    """
+    # The common case, which must not cost a second pass over the arguments.
+    if not has_kwargs and _OBJECT.search(payload, 1) is None:
+        return None
+    arguments = json.loads(payload)
+    objects: list[tuple[str, ...]] = []
+    _collect_keys(arguments, objects)
+    stored = {keys: _as_in_jsonb(keys) for keys in set(objects)}
+    visible = objects[1:] if len(arguments) > 1 and not has_kwargs else objects
+    if all(stored[keys] == keys for keys in visible):
+        return None
+    described = {keys: _describe(keys, stored[keys]) for keys in stored}
+    runs = [(text, len(list(run))) for text, run in groupby(described[keys] for keys in objects)]
+    return " ".join(text if count == 1 else f"{text}*{count}" for text, count in runs)
+
+
+def order_in(meta: Any) -> Any:
+    """Return the entry of a job's meta, which is JSON text or already parsed, or None."""
+    if isinstance(meta, str):
+        meta = json.loads(meta) if _MARK in meta else None
+    return meta.get(KEY_ORDER) if isinstance(meta, dict) else None
+
+
+def with_order(meta: dict[str, Any] | None, order: str | None) -> dict[str, Any] | None:
+    """Return a copy of a job's meta that has this entry, or no entry. An empty meta is None."""
+    others = {name: value for name, value in (meta or {}).items() if name != KEY_ORDER}
+    return (others if order is None else {**others, KEY_ORDER: order}) or None
+
+
+def restore_order(payload: Any, order: Any) -> Any:
+    """Return a parsed payload with its keys in their original order, if ``order`` fits it."""
+    if not isinstance(order, str):
+        return payload
+    positions = _parse(order)
+    try:
+        restored = _reordered(payload, positions)
+        return restored if next(positions, None) is None else payload
+    except (ValueError, RecursionError):
+        return payload
+
+
+def _as_in_jsonb(keys: Iterable[str]) -> tuple[str, ...]:
+    # Shorter keys first, then by their bytes. Code points sort like their UTF-8.
+    return tuple(sorted(keys, key=lambda key: (len(key.encode()), key)))
+
+
+def _collect_keys(value: Any, objects: list[tuple[str, ...]]) -> None:
+    if type(value) is dict:
+        if len(value) > 1:
+            objects.append(tuple(value))
+        value = value.values()
+    for item in value:
+        if type(item) is dict or type(item) is list:
+            _collect_keys(item, objects)
+
+
+def _describe(keys: Iterable[str], stored: Iterable[str]) -> str:
+    positions = {key: str(position) for position, key in enumerate(stored)}
+    return ",".join(positions[key] for key in keys)
+
+
+def _parse(order: str) -> Iterator[list[int]]:
+    """Yield the positions for each object, or raise ValueError."""
+    for run in order.split():
+        text, _, count = run.partition("*")
+        positions = [int(position) for position in text.split(",")]
+        if sorted(positions) != list(range(len(positions))):
+            raise ValueError(run)
+        for _repeat in range(int(count or 1)):
+            yield positions
+
+
+def _reordered(value: Any, remaining: Iterator[list[int]]) -> Any:
+    if type(value) is list:
+        return [_reordered(item, remaining) for item in value]
+    if type(value) is not dict:
+        return value
+    keys: Iterable[str] = value
+    if len(value) > 1:
+        positions = next(remaining, [])
+        if len(positions) != len(value):
+            raise ValueError(positions)
+        # Sorted here, because a payload that was sent through Celery has never been jsonb.
+        stored = _as_in_jsonb(value)
+        keys = [stored[position] for position in positions]
+    return {key: _reordered(value[key], remaining) for key in keys}
