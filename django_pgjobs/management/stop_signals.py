@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import atexit
+import multiprocessing
 import os
 import signal
 import sys
@@ -16,13 +17,19 @@ from threading import Thread
 from time import monotonic, sleep
 from typing import Final, NoReturn, TypeVar
 
+from django.core.management.base import CommandError
+
+from ..worker.forks import isolate_forks
+
 Result = TypeVar("Result")
 
 #: The exit code of a process that hangs during shutdown.
 SHUTDOWN_HUNG: Final = 3
 
 #: The signals that stop a process. SIGHUP is sent when its terminal is closed.
-STOP_SIGNALS: Final = (signal.SIGTERM, signal.SIGINT, signal.SIGHUP)
+STOP_SIGNALS: Final = (
+    (signal.SIGTERM, signal.SIGINT, signal.SIGHUP) if hasattr(signal, "SIGHUP") else ()
+)
 
 #: A second signal within this many seconds is a duplicate of the first. timeout(1) and some
 #: process managers signal the process and then its whole group, and a parent may forward Ctrl-C to
@@ -52,7 +59,15 @@ def handle_stop_signals(
     Args:
         stop: called once with the number of the first signal. It runs in a signal handler.
         force: called for any signal that comes at least ``DUPLICATE_WINDOW`` after the first.
+
+    Raises:
+        CommandError: the system has no POSIX signals.
     """
+    if not STOP_SIGNALS:
+        raise CommandError(
+            "This command needs a POSIX system, such as Linux or macOS, to shut down gracefully. "
+            "On Windows, run it in WSL or in a container."
+        )
     signals, first_at = count(), inf
 
     def handle(number: int, frame: object) -> None:
@@ -65,6 +80,7 @@ def handle_stop_signals(
             force(number)
 
     _set_handlers(handle)
+    isolate_forks()
     # Registered first, so it runs last. The interpreter shuts down without our handlers, and a
     # late signal must not change the exit code of a process that has stopped gracefully.
     atexit.register(_set_handlers, signal.SIG_IGN)
@@ -106,6 +122,10 @@ def exit_process(code: int, *, at_once: bool = False) -> NoReturn:
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
     if at_once:
+        # As a normal exit does. They would go on working for jobs that have been requeued.
+        for child in multiprocessing.active_children():
+            if child.daemon:
+                child.terminate()
         os._exit(code)
     Thread(target=_exit_after_timeout, args=[code], name="pgjobs-exit", daemon=True).start()
     sys.exit(code)

@@ -7,7 +7,6 @@ many as there is work for, and for single jobs only once per transaction.
 
 from __future__ import annotations
 
-import threading
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from datetime import timedelta
@@ -29,11 +28,14 @@ _QUEUES_AT_MOST: Final = 10_000
 
 
 class AwakeWorkers:
-    """Cache of the queues that had no idle worker a moment ago. Thread-safe."""
+    """Cache of the queues that had no idle worker a moment ago.
+
+    Threads share it without a lock, which a fork could copy while it is held. A race costs at
+    most an entry.
+    """
 
     def __init__(self) -> None:
         self._until: dict[tuple[str, str], float] = {}
-        self._lock = threading.Lock()
 
     def are_awake(self, alias: str, queue: str) -> bool:
         """Return whether the queue is in the cache."""
@@ -41,10 +43,9 @@ class AwakeWorkers:
 
     def note(self, alias: str, queue: str, *, since: float) -> None:
         """Add a queue whose workers were all busy at ``since``, on the monotonic clock."""
-        with self._lock:
-            if len(self._until) > _QUEUES_AT_MOST:
-                self._until.clear()
-            self._until[alias, queue] = since + AWAKE_CACHE_TTL
+        if len(self._until) > _QUEUES_AT_MOST:
+            self._until.clear()
+        self._until[alias, queue] = since + AWAKE_CACHE_TTL
 
     def forget(self) -> None:
         """Empty the cache."""

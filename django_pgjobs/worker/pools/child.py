@@ -40,6 +40,7 @@ from ...store.finish import AttemptOutcome, Ending, Recorded, Success
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..capacity import RunTime
+from ..forks import isolate_forks
 from ..run.connection_cleanup import QueryMonitor
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
@@ -131,7 +132,11 @@ def main(jobs: int, commands: int, crash_stack: int, parent: int, worker_id: str
     """
     _ignore_stop_signals()
     _die_with(parent)
+    isolate_forks()
     faulthandler.enable(file=crash_stack, all_threads=False)
+    # A crash in a handler's child must not be reported as ours.
+    os.set_inheritable(crash_stack, False)
+    os.register_at_fork(after_in_child=faulthandler.disable)
     child = Child(_own(jobs), _own(commands), WorkerId(worker_id), crash_stack)
     child.start_commands()
     django.setup()
@@ -257,7 +262,7 @@ def _ignore_stop_signals() -> None:
         # SIG_IGN would be inherited by the programs that a handler starts.
         signal.signal(number, _ignore)
         signal.siginterrupt(number, False)
-    # They have been blocked until now: see block_signals() in process_runner.py.
+    # They have been blocked until now: see _signals_blocked() in process_runner.py.
     signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM, signal.SIGINT})
 
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 import logging
 import signal
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from time import monotonic
@@ -87,7 +88,8 @@ class ProcessRunner:
             logger.warning("An idle child process exited and will be replaced.")
             self.close()
         try:
-            process = PoolProcess(self._options.worker_id)
+            with _signals_blocked():
+                process = PoolProcess(self._options.worker_id)
         except (OSError, ImproperlyConfigured) as error:
             logger.error("Could not start a child process, will retry: %s", error)
             return None
@@ -254,12 +256,18 @@ class ProcessRunner:
         return alarm
 
 
-def block_signals() -> None:
+@contextmanager
+def _signals_blocked() -> Iterator[None]:
     """Block SIGTERM and SIGINT in this thread, and in its child processes until they unblock them.
 
-    This protects a child during startup, before it can install its own signal handlers.
+    This protects a child during startup, before it can install its own signal handlers. The
+    mask is restored, because receivers of ``job_finished`` in this thread may start programs too.
     """
-    signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})
+    mask = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGINT})
+    try:
+        yield
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, mask)
 
 
 def _note_progress(attempt: Attempt, message: ProgressMessage) -> None:

@@ -22,7 +22,7 @@ from ..run.deadlines import DeadlineWatch
 from ..run.endings import released
 from ..watchdog import VitalThread
 from .pool import Finish
-from .process_runner import ProcessOptions, ProcessRunner, block_signals
+from .process_runner import ProcessOptions, ProcessRunner
 
 #: The delay of a job that is requeued because no process could be started for it.
 _NO_PROCESS_DELAY: Final = timedelta(seconds=15)
@@ -132,7 +132,6 @@ class ProcessPool:
         self._free += 1
 
     def _run(self, runner: ProcessRunner) -> None:
-        block_signals()
         failures = 0
         while not self._is_draining:
             is_ready = runner.prepare() is not None

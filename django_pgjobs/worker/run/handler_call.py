@@ -42,7 +42,8 @@ class _Forks:
 
     def __init__(self) -> None:
         self.count = 0
-        os.register_at_fork(after_in_child=self._note_fork)
+        if hasattr(os, "register_at_fork"):
+            os.register_at_fork(after_in_child=self._note_fork)
 
     def _note_fork(self) -> None:
         self.count += 1

@@ -1,0 +1,154 @@
+"""Fork safety: make a child that a handler forks behave like an ordinary Python process.
+
+A fork copies the whole worker, but only the thread that forked. Without these hooks the child
+would ignore SIGTERM, so that ``multiprocessing.Pool`` could never end. It would also share the
+worker's database sessions, and could wait forever for a lock or a thread that it doesn't have.
+
+Programs started with ``subprocess`` or the ``spawn`` and ``forkserver`` start methods need none of
+this: exec resets signal handlers, and our descriptors aren't inheritable.
+"""
+
+from __future__ import annotations
+
+import concurrent.futures.thread
+import logging
+import os
+import signal
+import sys
+import threading
+from collections.abc import Iterable
+from contextlib import suppress
+from functools import cache
+from io import BufferedWriter
+from typing import Any, Final
+
+import psycopg
+from asgiref.sync import SyncToAsync
+from django.db import connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.backends.signals import connection_created
+
+from ..store.connections.inherited import detach, track, tracked
+
+#: The signals that a worker, or the web server around it, handles in order to shut down.
+_SIGNALS: Final = [
+    number
+    for number in signal.Signals
+    if number.name in {"SIGTERM", "SIGINT", "SIGHUP", "SIGQUIT"}
+]
+
+#: The signal handlers that a child must not keep. Those that a job installs are inherited.
+_handlers: Final[list[object]] = []
+
+#: The parent's connections and pools. Their destructors must not run in the child.
+_kept: Final[list[object]] = []
+
+
+class _Fork(threading.local):
+    """The state of this thread's fork, between the hooks."""
+
+    mask: Iterable[int] = ()
+    connections: Iterable[psycopg.Connection[Any]] = ()
+
+
+_fork: Final = _Fork()
+
+
+def isolate_forks() -> None:
+    """Keep the current signal handlers, and all database sessions, from this process's forks.
+
+    Call it again after installing other signal handlers.
+    """
+    _handlers.extend(filter(callable, map(signal.getsignal, _SIGNALS)))
+    _register_hooks()
+
+
+@cache
+def _register_hooks() -> None:
+    if hasattr(os, "register_at_fork"):
+        connection_created.connect(_track, weak=False)
+        os.register_at_fork(before=_before, after_in_parent=_finish, after_in_child=_in_child)
+
+
+def _track(connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
+    if isinstance(connection.connection, psycopg.Connection):
+        track(connection.connection)
+
+
+def _before() -> None:
+    # The parent may terminate the child at once. That signal has to wait for the default handler.
+    _fork.mask = signal.pthread_sigmask(signal.SIG_BLOCK, _SIGNALS)
+    # The child drops the other threads' objects before its hooks run, but not their sockets.
+    _fork.connections = tracked()
+
+
+def _finish() -> None:
+    _fork.connections = ()
+    signal.pthread_sigmask(signal.SIG_SETMASK, _fork.mask)
+
+
+def _in_child() -> None:
+    try:
+        _reset_signals()
+        _unlock_streams()
+        _forget_threads()
+        _forget_connections()
+    finally:
+        _finish()
+
+
+def _reset_signals() -> None:
+    for number in _SIGNALS:
+        if signal.getsignal(number) in _handlers:
+            default = signal.default_int_handler if number is signal.SIGINT else signal.SIG_DFL
+            signal.signal(number, default)
+    # A web server would read the child's signals from this descriptor and take them for its own.
+    signal.set_wakeup_fd(-1)
+
+
+def _unlock_streams() -> None:
+    """Give the output and log streams new locks, and drop what the parent has yet to write.
+
+    Another thread holds a stream's lock for the whole of a write. Python resets the locks of log
+    handlers after a fork, but not these, and multiprocessing flushes the streams at exit.
+    """
+    loggers = [logging.root, *logging.root.manager.loggerDict.values()]
+    handlers = [handler for one in loggers for handler in getattr(one, "handlers", ())]
+    for stream in (sys.stdout, sys.stderr, *(getattr(one, "stream", None) for one in handlers)):
+        # The stream may be closed.
+        with suppress(OSError, ValueError):
+            buffer = getattr(stream, "buffer", None)
+            if type(buffer) is BufferedWriter and not buffer.closed:
+                BufferedWriter.__init__(buffer, buffer.raw)
+
+
+def _forget_threads() -> None:
+    """Forget the executor threads that async handlers use."""
+    # sync_to_async would wait forever for the lane's thread.
+    SyncToAsync.context_to_thread_executor.clear()
+    # Forked from such a thread, the child would join itself at exit and fail. Newer versions of
+    # Python clear this themselves.
+    getattr(concurrent.futures.thread, "_threads_queues", {}).clear()
+
+
+def _forget_connections() -> None:
+    """Detach from the parent's sessions, so that Django connects again on the next query."""
+    inherited = list(_fork.connections)
+    for wrapper in connections.all(initialized_only=True):
+        if isinstance(wrapper.connection, psycopg.Connection):
+            inherited.append(wrapper.connection)
+            wrapper.connection = None
+            # The transaction stays with the parent.
+            wrapper.in_atomic_block = wrapper.closed_in_transaction = False
+            wrapper.needs_rollback = False
+            wrapper.savepoint_ids, wrapper.atomic_blocks = [], []
+            # This drops the commit hooks, and what a custom backend remembers of the session.
+            wrapper.close()
+    detach(inherited)
+    _kept.extend(inherited)
+    # Django shares its connection pools between threads, in an attribute of the class.
+    backend = sys.modules.get("django.db.backends.postgresql.base")
+    if backend is not None:
+        pools = backend.DatabaseWrapper._connection_pools
+        _kept.extend(pools.values())
+        pools.clear()
