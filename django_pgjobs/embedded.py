@@ -2,6 +2,13 @@
 
 The worker starts on a process's first request, because threads don't survive a fork. With a
 preforking web server, each process gets its own worker.
+
+The web server owns the process and its signals, and each server ends it differently:
+
+- Most exit the interpreter: gunicorn, and runserver when it reloads. An exit hook drains first.
+- ``runserver --noreload`` leaves SIGTERM to kill the process. A signal handler drains first.
+- uvicorn shuts down, restores the default handler and raises SIGTERM again. That signal is held
+  back until the exit hook has drained.
 """
 
 from __future__ import annotations
@@ -9,23 +16,29 @@ from __future__ import annotations
 import atexit
 import logging
 import os
+import signal
 import threading
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
+from importlib import import_module
+from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
+from asgiref.sync import async_to_sync
 from django.core.signals import request_started
 from django.db import OperationalError
 
-from .conf import PgJobsSettings, get_settings
+from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
 from .observability.schema import explain_unusable
+from .worker.forks import isolate_forks
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
+from .worker.run.pool_sizes import warn_of_small_pools
 from .worker.worker import StopReason, Worker
 
 if TYPE_CHECKING:
@@ -51,7 +64,7 @@ def run_worker_here(
     """Run jobs in threads of this process, starting with its next request.
 
     Call this in ``wsgi.py`` or ``asgi.py``. The worker shuts down gracefully when the process
-    exits.
+    exits or gets SIGTERM.
 
     Args:
         queues: The queues to serve, with their weights. Defaults to all queues.
@@ -74,6 +87,7 @@ def run_worker_here(
     )
     worker = EmbeddedWorker(options, maintains=maintains)
     request_started.connect(worker.ensure_started, weak=False, dispatch_uid=_UID)
+    worker.handle_default_sigterm()
 
 
 @dataclass(slots=True)
@@ -86,6 +100,9 @@ class EmbeddedWorker:
     _stopping: threading.Event = field(default_factory=threading.Event)
     _starting: threading.Lock = field(default_factory=threading.Lock)
     _worker: Worker | None = None
+    _maintainers: list[Maintainer] = field(default_factory=list)
+    _threads: list[threading.Thread] = field(default_factory=list)
+    _holds_sigterm: bool = False
 
     def ensure_started(self, **kwargs: Any) -> None:
         """Start the worker, unless it is already running in this process."""
@@ -98,17 +115,54 @@ class EmbeddedWorker:
         # This imports the models, and wsgi.py imports this module before Django is set up.
         from .maintenance.maintainer import Maintainer  # noqa: PLC0415
 
+        try:
+            _before_exit(self._drain_at_exit)
+        except RuntimeError:
+            # The process is already exiting.
+            return
+        if "scope" in kwargs:
+            # Under ASGI, this moves the call to the server's event loop, in the main thread.
+            async_to_sync(self._wrap_server_sigterm)()
+        isolate_forks()
         QueryMonitor(comments=self.options.settings.comment_queries).start()
         LogCapture.start(self.options.settings, registry)
+        warn_of_small_pools(self.options, registry)
+        served = self.options.served if self.maintains else []
+        self._maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
         threads = [self._thread("pgjobs-embedded", self._work)]
-        maintainers = []
-        for settings in self.options.served if self.maintains else []:
-            maintainer = Maintainer.from_settings(settings, registry)
-            maintainers.append(maintainer)
-            threads.append(self._thread("pgjobs-maintenance", maintainer.run))
+        threads += [self._thread("pgjobs-maintenance", one.run) for one in self._maintainers]
         for thread in threads:
             thread.start()
-        atexit.register(self._stop, threads, maintainers, self.options.settings)
+        self._threads = threads
+
+    def handle_default_sigterm(self) -> None:
+        """Drain before SIGTERM kills the process, unless the web server handles the signal."""
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            self._drain()
+            signal.signal(number, signal.SIG_DFL)
+            signal.raise_signal(number)
+            # The first process of a container survives its own signal.
+            os._exit(128 + number)
+
+        if _is_main_thread() and signal.getsignal(signal.SIGTERM) is signal.SIG_DFL:
+            signal.signal(signal.SIGTERM, handle)
+
+    async def _wrap_server_sigterm(self) -> None:
+        """Let an ASGI server shut down on SIGTERM, but not kill the process before the drain."""
+        handle_in_server = signal.getsignal(signal.SIGTERM)
+        if not (callable(handle_in_server) and _is_main_thread()):
+            return
+
+        def handle(number: int, frame: FrameType | None) -> None:
+            # raise_signal() signals only its own thread, where the signal now stays pending.
+            signal.pthread_sigmask(signal.SIG_BLOCK, {number})
+            self._holds_sigterm = True
+            self._request_stop()
+            handle_in_server(number, frame)
+
+        if hasattr(signal, "pthread_sigmask"):
+            signal.signal(signal.SIGTERM, handle)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
         return threading.Thread(target=self._run_if_usable, args=[run], name=name, daemon=True)
@@ -130,16 +184,60 @@ class EmbeddedWorker:
             logger.error("the embedded worker stopped unexpectedly and will be restarted")
             self._stopping.wait(_RESTART_AFTER.total_seconds())
 
-    def _stop(
-        self,
-        threads: list[threading.Thread],
-        maintainers: list[Maintainer],
-        settings: PgJobsSettings,
-    ) -> None:
+    def _request_stop(self) -> None:
         self._stopping.set()
         if self._worker is not None:
             self._worker.stop()
-        for maintainer in maintainers:
+        for maintainer in self._maintainers:
             maintainer.stop()
-        for thread in threads:
-            thread.join(settings.shutdown_timeout.total_seconds() + _SLACK)
+
+    def _drain(self) -> None:
+        # A forked child inherits the exit hooks, but not the worker.
+        if self._pid != os.getpid():
+            return
+        with _sigterm_ignored():
+            self._request_stop()
+            threads, self._threads = self._threads, []
+            for thread in threads:
+                thread.join(self.options.settings.shutdown_timeout.total_seconds() + _SLACK)
+
+    def _drain_at_exit(self) -> None:
+        self._drain()
+        if self._holds_sigterm:
+            signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
+
+
+def _before_exit(function: Callable[[], None]) -> None:
+    """Call ``function`` at exit, while handlers can still use executors and start threads.
+
+    Executors shut down in the exit hooks of ``threading``, which run before those of ``atexit``,
+    and in reverse order of registration. So ours has to be registered after theirs.
+
+    Raises:
+        RuntimeError: Those hooks are already running.
+    """
+    for module in ("concurrent.futures.thread", "concurrent.futures.process"):
+        import_module(module)
+    threading._register_atexit(function)  # type: ignore[attr-defined]
+    # For a server that embeds Python and runs only these.
+    atexit.register(function)
+
+
+@contextmanager
+def _sigterm_ignored() -> Iterator[None]:
+    """Survive a repeated SIGTERM: a server's parent process sends one after Ctrl-C or its own."""
+    previous = signal.getsignal(signal.SIGTERM)
+    if previous is None or not _is_main_thread():
+        yield
+        return
+    # SIG_IGN would be inherited by the programs that handlers start.
+    signal.signal(signal.SIGTERM, lambda number, frame: None)
+    isolate_forks()
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)
+
+
+def _is_main_thread() -> bool:
+    return threading.current_thread() is threading.main_thread()

@@ -12,6 +12,7 @@ from tests.settings import *  # noqa: F403
 from tests.settings import DATABASES, INSTALLED_APPS, TASKS_FRAMEWORK, env
 
 INSTALLED_APPS = [*INSTALLED_APPS, "tests.acceptance"]
+WSGI_APPLICATION = "tests.acceptance.web.wsgi"
 
 # Bypasses the pooler.
 if "PGJOBS_TEST_DIRECT_URL" in os.environ:

@@ -2,7 +2,24 @@
 
 from __future__ import annotations
 
-from tests.acceptance.jobs import quick
+import os
+import re
+import signal
+from contextlib import closing, contextmanager, suppress
+from http.client import HTTPConnection
+
+import pytest
+
+from tests.acceptance.fork_jobs import async_orm_after, executors_after
+from tests.acceptance.jobs import gated, quick
+from tests.fix_workers import PATIENCE, wait_until
+
+pytestmark = pytest.mark.process
+
+WEB = "tests.acceptance.web"
+GUNICORN = "gunicorn --bind 127.0.0.1:0 --graceful-timeout 120 --timeout 120"
+UVICORN = f"uvicorn --host 127.0.0.1 --port 0 {WEB}:asgi"
+RUNSERVER = "django runserver 127.0.0.1:0"
 
 SITE = """
 from time import sleep
@@ -30,3 +47,87 @@ def test_jobs_run_beside_requests_until_the_process_exits(processes):
     assert processes.value("SELECT count(*) FROM job_workers") == 0
     assert "Traceback" not in site.output()
     processes.check_invariants([job.id])
+
+
+@contextmanager
+def serving(processes, command, *jobs, timeout=120.0):
+    """Start a web server; yield it and the id of the process in which ``jobs`` have started."""
+    # gunicorn puts its control socket there.
+    processes.environment |= dict.fromkeys(("HOME", "XDG_RUNTIME_DIR"), str(processes.folder))
+    module, *arguments = command.split()
+    server = processes.start(*arguments, module=module, durations={"SHUTDOWN_TIMEOUT": timeout})
+    url = wait_until(lambda: re.search(r"http://127.0.0.1:([1-9]\d*)\D", server.output()), "a URL")
+    with closing(HTTPConnection("127.0.0.1", int(url[1]), timeout=PATIENCE)) as client:
+        client.request("GET", "/", headers={"Host": "localhost"})
+        client.getresponse().read()
+    (pid,) = {processes.wait_for_start(job.id) for job in jobs}
+    try:
+        yield server, pid
+    except BaseException:
+        # The fixture kills only the server's first process.
+        with suppress(ProcessLookupError):
+            os.kill(pid, signal.SIGKILL)
+        raise
+
+
+def slow(*values, id):
+    return pytest.param(*values, id=id, marks=pytest.mark.thorough)
+
+
+@pytest.mark.parametrize(
+    ("command", "number", "last_line"),
+    [
+        pytest.param(UVICORN, signal.SIGTERM, "Finished server process", id="uvicorn"),
+        slow(UVICORN, signal.SIGINT, "", id="uvicorn, Ctrl-C"),
+        slow(f"{GUNICORN} {WEB}:wsgi", signal.SIGTERM, "", id="gunicorn"),
+        slow(
+            f"{GUNICORN} --preload -k uvicorn.workers.UvicornWorker {WEB}:asgi",
+            signal.SIGTERM,
+            "Finished server process",
+            id="uvicorn in gunicorn",
+        ),
+        slow(f"{RUNSERVER} --noreload", signal.SIGTERM, "", id="runserver"),
+    ],
+)
+def test_running_jobs_finish_when_the_web_server_stops(
+    processes, tmp_path, command, number, last_line
+):
+    gate = tmp_path / "gate"
+    jobs = [definition.enqueue(str(gate)) for definition in (executors_after, async_orm_after)]
+    with serving(processes, command, *jobs) as (server, _):
+        server.send(number)
+        wait_until(lambda: "worker stopping" in server.output(), "the worker stops")
+        wait_until(lambda: last_line in server.output(), "the server has done its part")
+
+        gate.touch()
+
+        assert server.wait() in {0, -number}
+    assert [processes.status_of(job.id) for job in jobs] == ["completed"] * 2
+    assert processes.value("SELECT count(*) FROM job_workers") == 0
+
+
+@pytest.mark.thorough
+def test_a_repeated_sigterm_does_not_end_the_drain(processes, tmp_path):
+    gate = tmp_path / "gate"
+    job = async_orm_after.enqueue(str(gate))
+    with serving(processes, RUNSERVER, job) as (server, pid):
+        # As when the code has changed, the autoreloader's child exits the interpreter.
+        os.kill(pid, signal.SIGTERM)
+        wait_until(lambda: "worker stopping" in server.output(), "the worker stops")
+
+        os.kill(pid, signal.SIGTERM)
+        gate.touch()
+
+        assert server.wait() == 0
+    assert processes.status_of(job.id) == "completed"
+
+
+@pytest.mark.thorough
+def test_a_job_that_outlasts_the_shutdown_timeout_is_requeued_uncounted(processes, tmp_path):
+    job = gated.enqueue(gate=str(tmp_path / "gate"))
+    with serving(processes, UVICORN, job, timeout=0.2) as (server, _):
+        server.send(signal.SIGTERM)
+        server.wait()
+
+    assert processes.status_of(job.id) == "pending"
+    assert processes.value("SELECT attempt FROM jobs_active WHERE id = %s", job.id) == 0
