@@ -23,6 +23,7 @@ from ..worker.options import WorkerOptions, connections_needed
 from ..worker.pools.process import start_interpreter
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
+from ..worker.run.pool_sizes import warn_of_small_pools
 from ..worker.supervisor import Supervisor
 from ..worker.watchdog import VitalThread
 from ..worker.worker import StopReason, Worker
@@ -104,6 +105,7 @@ def run_worker(
         exit_process(0)
     for settings in reached:
         warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
+    warn_of_small_pools(options, registry)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
     with maintenance_threads(options.served if maintains else []):

@@ -49,9 +49,10 @@ class Lane:
         return self._context.copy()
 
     def clean_if_needed(self) -> None:
-        """Start resetting the connections after a handler, if they need it. Does not wait."""
+        """Start resetting the connections before or after a handler, if needed. Does not wait."""
         if self._cleaning is None and any(map(needs_cleaning, self._connections)):
-            self._cleaning = asyncio.ensure_future(self._clean())
+            # Tasks start in order, so this reaches the thread before any call of the next handler.
+            self._cleaning = asyncio.create_task(self._clean(), context=self._context.copy())
 
     async def close(self) -> None:
         """Close the connections and stop the thread.
@@ -64,7 +65,7 @@ class Lane:
 
     async def _clean(self) -> None:
         try:
-            await self._call(clean_connections)
+            await sync_to_async(clean_connections)()
         finally:
             self._cleaning = None
 

@@ -243,6 +243,7 @@ class LoopPool:
                 self._last_activity = monotonic()
 
     def _start(self, attempt: Attempt, lane: Lane) -> None:
+        lane.clean_if_needed()
         task = self._loop.create_task(self._run_attempt(attempt), context=lane.context_of_job())
         self._running[attempt] = task, lane
 
