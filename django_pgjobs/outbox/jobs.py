@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import asyncio
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any, Final, cast
@@ -10,6 +12,7 @@ from typing import Any, Final, cast
 from ..definitions.attempts.chunks import ChunkedJob
 from ..definitions.gates.breakers import Breaker
 from ..producer.decorator import job
+from .deadlines import DEFAULT_SECONDS, JOB_TIMEOUT, delivering, has_time_for, postponed
 from .events import Event
 from .targets import AsyncTarget, Target, get_target
 
@@ -38,13 +41,16 @@ class EventArguments:
     chunk=_CHUNK,
     schema=EventArguments,
     breaker=OUTBOX,
-    timeout=timedelta(minutes=2),
+    timeout=JOB_TIMEOUT,
 )
 def send_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to sync targets."""
-    for name, members in _by_target(jobs).items():
-        target = cast("Target", get_target(name))
-        _record(members, target.send(_events_of(target, members)))
+    with delivering(jobs):
+        for name, members in _by_target(jobs).items():
+            if has_time_for(DEFAULT_SECONDS):
+                _send(name, members)
+            else:
+                _record(members, [postponed()] * len(members))
 
 
 @job(
@@ -52,13 +58,35 @@ def send_events(jobs: list[ChunkedJob]) -> None:
     chunk=_CHUNK,
     schema=EventArguments,
     breaker=OUTBOX,
-    timeout=timedelta(minutes=2),
+    timeout=JOB_TIMEOUT,
 )
 async def asend_events(jobs: list[ChunkedJob]) -> None:
     """Deliver events to async targets."""
-    for name, members in _by_target(jobs).items():
+    with delivering(jobs):
+        await asyncio.gather(*(_asend(*target) for target in _by_target(jobs).items()))
+
+
+def _send(name: str, jobs: Sequence[ChunkedJob]) -> None:
+    with _failing_only(jobs):
+        target = cast("Target", get_target(name))
+        _record(jobs, target.send(_events_of(target, jobs)))
+
+
+async def _asend(name: str, jobs: Sequence[ChunkedJob]) -> None:
+    with _failing_only(jobs):
         target = cast("AsyncTarget", get_target(name))
-        _record(members, await target.send(_events_of(target, members)))
+        _record(jobs, await target.send(_events_of(target, jobs)))
+
+
+@contextmanager
+def _failing_only(jobs: Sequence[ChunkedJob]) -> Iterator[None]:
+    """Keep one target's exception from failing the events of the chunk's other targets."""
+    try:
+        yield
+    except Exception as error:
+        for one in jobs:
+            if one.outcome is None:
+                one.end(error)
 
 
 def _by_target(jobs: Sequence[ChunkedJob]) -> dict[str, list[ChunkedJob]]:

@@ -4,12 +4,18 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
-from typing import Any
+from functools import partial
+from typing import Any, Final
 
 from aiokafka import AIOKafkaProducer
+from aiokafka.errors import KafkaTimeoutError
 
+from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
+
+#: How long a producer that is being closed may take to send what it still has.
+_FLUSH_SECONDS: Final = 1
 
 
 class Kafka(AsyncTarget):
@@ -17,15 +23,26 @@ class Kafka(AsyncTarget):
 
     Args:
         servers: The bootstrap servers, such as ``kafka-1:9092,kafka-2:9092``.
+        timeout: Seconds to wait for a connection, and for an event to be acknowledged.
         **options: Passed to ``aiokafka.AIOKafkaProducer``.
     """
 
-    def __init__(self, name: str, *, servers: str | Sequence[str], **options: Any) -> None:
+    def __init__(
+        self,
+        name: str,
+        *,
+        servers: str | Sequence[str],
+        timeout: float = DEFAULT_SECONDS,
+        **options: Any,
+    ) -> None:
         super().__init__(name)
+        self._seconds = seconds_of(timeout)
         self._options = {
             "bootstrap_servers": servers,
             "acks": "all",
             "enable_idempotence": True,
+            # Below the deadline, so that aiokafka can try another server or name the cause.
+            "request_timeout_ms": int(self._seconds * 1000 * 2 / 3),
             **options,
         }
         self._producers = PerLoop(self._lifespan)
@@ -33,18 +50,21 @@ class Kafka(AsyncTarget):
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, and wait until all in-sync replicas have them."""
         producer = await self._producers.get()
-        outcomes = await asyncio.gather(
-            *(self._send(producer, event) for event in events), return_exceptions=True
-        )
-        return [one if isinstance(one, BaseException) else None for one in outcomes]
+        errors = await send_concurrently(partial(self._send, producer), events, self._seconds)
+        if any(error is not None for error in errors):
+            # A failed batch leaves a gap in an idempotent producer's sequence numbers, after
+            # which the broker rejects everything that it sends to that partition.
+            await self._producers.discard(producer)
+        return errors
 
     async def _lifespan(self) -> AsyncGenerator[AIOKafkaProducer, None]:
         producer = AIOKafkaProducer(**self._options)
         try:
-            await producer.start()
+            async with deadline(self._seconds):
+                await producer.start()
             yield producer
         finally:
-            await producer.stop()
+            await _stop(producer)
 
     async def _send(self, producer: AIOKafkaProducer, event: Event) -> None:
         await producer.send_and_wait(
@@ -53,3 +73,17 @@ class Kafka(AsyncTarget):
             key=None if event.key is None else event.key.encode(),
             headers=[("content-type", CONTENT_TYPE.encode()), ("ce_id", event.id.encode())],
         )
+
+
+async def _stop(producer: AIOKafkaProducer) -> None:
+    """Stop a producer, even if it can't send its remaining batches."""
+    stopping = asyncio.ensure_future(producer.stop())
+    await asyncio.wait([stopping], timeout=_FLUSH_SECONDS)
+    # An idempotent producer retries forever, stop() waits for that, and no public method ends it.
+    sender = producer._sender.sender_task
+    if not stopping.done() and sender is not None:
+        sender.cancel()
+        await producer.client.close()
+        await asyncio.wait([sender])
+        producer._message_accumulator.fail_all(KafkaTimeoutError())
+    await stopping

@@ -3,34 +3,46 @@
 from __future__ import annotations
 
 import threading
-from collections.abc import Mapping, Sequence
+from collections.abc import Generator, Mapping, Sequence
+from contextlib import suppress
 from hashlib import sha256
-from typing import Any, Final
+from time import monotonic
+from typing import Any
 
+from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
 from ..exceptions import EventRefused
+from ..producer.brokers import connect, default_transport_options, disconnect
+from .deadlines import (
+    DEFAULT_SECONDS,
+    has_time_for,
+    note_accepted,
+    postponed,
+    seconds_of,
+    send_in_turn,
+)
 from .events import CONTENT_TYPE, Event
 from .targets import Target
-
-#: How long to wait for a connection, and for the broker to confirm an event.
-_TIMEOUT_SECONDS: Final = 15
 
 
 class MessageQueue(Target):
     """Sends events to queues, or to a RabbitMQ exchange.
 
     Without an exchange, an event's address is the name of a queue, which is created if it doesn't
-    exist. With an exchange, the address is the routing key.
+    exist. With an exchange, the address is the routing key. An existing queue or exchange is used
+    as it is, whatever its type and arguments.
 
     Args:
         url: The broker, such as ``amqp://user:password@host/``, ``redis://host/0`` or ``sqs://``.
         exchange: The name of an exchange. RabbitMQ only.
         exchange_type: The type of that exchange.
         transport_options: Passed to kombu.
+        timeout: Seconds to wait for the broker to confirm an event, including connecting.
 
     Raises:
-        ValueError: An exchange was given for a broker other than RabbitMQ.
+        ValueError: An exchange was given for a broker other than RabbitMQ, or the timeout is not
+            a positive number.
     """
 
     def __init__(
@@ -41,6 +53,7 @@ class MessageQueue(Target):
         exchange: str = "",
         exchange_type: str = "topic",
         transport_options: Mapping[str, Any] | None = None,
+        timeout: float = DEFAULT_SECONDS,
     ) -> None:
         super().__init__(name)
         if exchange and not url.startswith(("amqp", "pyamqp")):
@@ -48,73 +61,120 @@ class MessageQueue(Target):
             raise ValueError("EXCHANGE requires RabbitMQ, with a URL that starts with amqp://.")
         self._url = url
         self._exchange = Exchange(exchange, exchange_type) if exchange else None
-        self._options = {"confirm_publish": True, **(transport_options or {})}
+        self._seconds = seconds_of(timeout)
+        # Leaves time to try another of several URLs.
+        self._connect_seconds = self._seconds / 3
+        # Longer than the deadline, because it only has to end the thread that was abandoned there.
+        self._reply_seconds = self._seconds + 1
+        defaults = default_transport_options(
+            connect_seconds=self._connect_seconds, reply_seconds=self._reply_seconds
+        )
+        self._options = {**defaults, **(transport_options or {})}
         self._local = threading.local()
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events one by one, waiting for the broker to confirm each."""
-        errors: list[BaseException | None] = []
-        for event in events:
-            try:
-                client = self._client()
-            except Exception as error:
-                # Fail the rest too, instead of waiting for a connection timeout for each.
-                return errors + [error] * (len(events) - len(errors))
-            try:
-                errors.append(client.send(event))
-            except Exception as error:
-                self._local.client = None
-                errors.append(error)
+        # Channels aren't thread-safe. One per thread is cheap, as a worker's threads are reused.
+        client = getattr(self._local, "client", None) or self._new_client()
+        self._local.client = None
+        errors = send_in_turn(self._send_each(client, events), len(events), self._seconds)
+        # After a timeout, an abandoned thread is still using the client.
+        if not any(isinstance(error, TimeoutError) for error in errors):
+            self._local.client = client
         return errors
 
-    def _client(self) -> _Client:
-        # Channels aren't thread-safe. One per thread is cheap, as a worker's threads are reused.
-        client = getattr(self._local, "client", None)
-        if client is None:
-            connection = Connection(
-                self._url, connect_timeout=_TIMEOUT_SECONDS, transport_options=self._options
-            )
-            client = self._local.client = _Client(connection, self._exchange)
-        return client
+    def _new_client(self) -> _Client:
+        connection = Connection(
+            self._url, connect_timeout=self._connect_seconds, transport_options=self._options
+        )
+        return _Client(connection, self._exchange, self._reply_seconds)
+
+    def _send_each(
+        self, client: _Client, events: Sequence[Event]
+    ) -> Generator[BaseException | None, None, None]:
+        for event in events:
+            error = client.send(event) if has_time_for(self._seconds) else postponed()
+            if error is None:
+                note_accepted(event)
+            yield error
 
 
 class _Client:
-    """One thread's connection. It closes when it is garbage collected."""
+    """A connection that reopens after an error. It closes when it is garbage collected."""
 
-    def __init__(self, connection: Connection, exchange: Exchange | None) -> None:
+    def __init__(self, connection: Connection, exchange: Exchange | None, seconds: float) -> None:
         self._connection = connection
         self._exchange = exchange
+        self._seconds = seconds
+        self._producer: Producer | None = None
+        self._existing: set[str] = set()
         self._returned: list[object] = []
-        connection.connect()
-        # Only a message to an exchange can be unroutable.
-        notice = None if exchange is None else lambda *message: self._returned.append(message)
-        self._producer = Producer(connection, on_return=notice)
 
     def __del__(self) -> None:
-        self._connection.release()
+        with suppress(Exception):
+            self._connection.release()
 
-    def send(self, event: Event) -> BaseException | None:
-        """Send an event. Return an error if it wasn't routed to any queue."""
+    def send(self, event: Event) -> Exception | None:
+        """Send an event and return its error, if any. Raises if the broker is unreachable."""
+        was_open, started = self._producer is not None, monotonic()
+        if not was_open:
+            connect(self._connection, reply_seconds=self._seconds)
+        try:
+            return self._publish(event)
+        except Exception as error:
+            self._producer = None
+            self._existing.clear()
+            disconnect(self._connection)
+            if not was_open or monotonic() - started >= self._seconds:
+                return error
+        # The connection may have dropped, or the queue been deleted, since the last event.
+        return self.send(event)
+
+    def _publish(self, event: Event) -> Exception | None:
+        if self._producer is None:
+            # Without a callback, py-amqp raises for an unroutable message: its queue was deleted.
+            returned = self._returned
+            notice = None if self._exchange is None else lambda *message: returned.append(message)
+            self._producer = Producer(self._connection.default_channel, on_return=notice)
+        self._declare(self._exchange or Queue(event.address))
         self._returned.clear()
         self._producer.publish(
             event.as_json().encode(),
             exchange=self._exchange or "",
             routing_key=event.address,
-            declare=[self._exchange or Queue(event.address)],
             content_type=CONTENT_TYPE,
             content_encoding="utf-8",
             message_id=event.id,
             mandatory=True,
-            # The connection may have dropped while it was idle.
-            retry=True,
-            retry_policy={"max_retries": 1, "interval_start": 0},
-            timeout=_TIMEOUT_SECONDS,
-            confirm_timeout=_TIMEOUT_SECONDS,
             **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
         if self._returned:
             return EventRefused(f"No queue is bound to the routing key {event.address!r}.")
         return None
+
+    def _declare(self, entity: Exchange | Queue) -> None:
+        """Create a queue or an exchange, unless it exists."""
+        if entity.name not in self._existing and not self._exists_in_rabbitmq(entity):
+            entity(self._connection.default_channel).declare()
+        self._existing.add(entity.name)
+
+    def _exists_in_rabbitmq(self, entity: Exchange | Queue) -> bool:
+        # RabbitMQ rejects a declaration that lacks the arguments of what exists, unless passive.
+        if self._connection.transport.driver_type != "amqp":
+            return False
+        # NotFound closes the channel, and py-amqp would reopen it without publisher confirms.
+        channel = self._connection.channel()
+        try:
+            if isinstance(entity, Exchange):
+                entity(channel).declare(passive=True)
+            else:
+                entity(channel).queue_declare(passive=True)
+        except NotFound:
+            exists = False
+        else:
+            exists = True
+        channel.close()
+        return exists
 
 
 def _fifo_properties(event: Event) -> dict[str, str]:

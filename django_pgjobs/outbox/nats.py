@@ -4,16 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import AsyncGenerator, Sequence
+from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import nats
 from nats.aio.client import Client
 
+from ..exceptions import EventRefused
+from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
 
-#: How long to wait for the server to acknowledge an event.
-_TIMEOUT_SECONDS: Final = 15
+#: Automatic reconnects would hide an outage, and send() reconnects when it needs to. The limits
+#: are for the first connection, which nats-py would otherwise try for two minutes.
+_NO_RECONNECTS: Final = {
+    "allow_reconnect": False,
+    "max_reconnect_attempts": 1,
+    "reconnect_time_wait": 0.1,
+}
 
 
 class JetStream(AsyncTarget):
@@ -23,37 +32,62 @@ class JetStream(AsyncTarget):
 
     Args:
         servers: A URL such as ``nats://nats-1:4222``, or a list of URLs.
+        timeout: Seconds to wait for a connection, and for an event to be acknowledged.
         **options: Passed to ``nats.connect``.
     """
 
-    def __init__(self, name: str, *, servers: str | list[str], **options: Any) -> None:
+    def __init__(
+        self,
+        name: str,
+        *,
+        servers: str | list[str],
+        timeout: float = DEFAULT_SECONDS,
+        **options: Any,
+    ) -> None:
         super().__init__(name)
-        # Automatic reconnects would hide an outage. send() reconnects when it needs to.
-        self._options = {"servers": servers, "allow_reconnect": False, **options}
+        self._seconds = seconds_of(timeout)
+        defaults = {} if options.get("allow_reconnect") else _NO_RECONNECTS
+        self._options: dict[str, Any] = {"servers": servers, **defaults, **options}
         self._clients = PerLoop(self._lifespan)
 
     async def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
         """Send events concurrently, and wait until the stream has stored them."""
         client = await self._clients.get()
         if client.is_closed:
-            await self._clients.close()
+            await self._clients.discard(client)
             client = await self._clients.get()
-        outcomes = await asyncio.gather(
-            *(self._send(client, event) for event in events), return_exceptions=True
-        )
-        return [one if isinstance(one, BaseException) else None for one in outcomes]
+        errors = await send_concurrently(partial(self._send, client), events, self._seconds)
+        if None not in errors and any(isinstance(error, TimeoutError) for error in errors):
+            # The connection may be dead, which the client's pings take minutes to detect.
+            await self._clients.discard(client)
+        return errors
 
     async def _lifespan(self) -> AsyncGenerator[Client, None]:
-        async with await nats.connect(**self._options) as client:
+        client: Client = nats.NATS()  # type: ignore[attr-defined]
+        try:
+            async with deadline(self._seconds):
+                await client.connect(**self._options)
             yield client
+        finally:
+            # A failed connect() leaves its socket open. An error here would hide the cause.
+            with suppress(Exception):
+                # Not deadline(): a loop that is shutting down can't start an async generator.
+                async with asyncio.timeout(self._seconds):
+                    await client.close()
 
     async def _send(self, client: Client, event: Event) -> None:
+        body = event.as_json().encode()
+        headers = {"Nats-Msg-Id": f"{event.source}/{event.id}", "Content-Type": CONTENT_TYPE}
+        # nats-py checks the size without headers. The server counts them, and disconnects.
+        if (size := len(body) + _size_of(headers)) > client.max_payload:
+            raise EventRefused(
+                f"The event has {size} bytes, but NATS's max_payload is {client.max_payload}."
+            )
         await client.jetstream().publish(
-            event.address,
-            event.as_json().encode(),
-            timeout=_TIMEOUT_SECONDS,
-            headers={
-                "Nats-Msg-Id": f"{event.source}/{event.id}",
-                "Content-Type": CONTENT_TYPE,
-            },
+            event.address, body, timeout=self._seconds, headers=headers
         )
+
+
+def _size_of(headers: dict[str, str]) -> int:
+    lines = ["NATS/1.0", *(f"{name}: {value}" for name, value in headers.items()), ""]
+    return sum(len(f"{line}\r\n".encode()) for line in lines)

@@ -22,6 +22,9 @@ T = TypeVar("T")
 #: The default ``max_attempts``. While a target is down, the circuit breaker stops the attempts.
 _ATTEMPTS: Final = 100
 
+#: How long a chunk waits for a failed client to close.
+_CLOSE_SECONDS: Final = 3
+
 #: The package to install for each module that a built-in target imports.
 _LIBRARIES: Final = {
     "kombu": "kombu",
@@ -46,6 +49,9 @@ class _Target(ABC):
     address: str | None
     queue: str | None
     max_attempts: int
+
+    #: Options that work but should be changed.
+    _warnings: Sequence[str] = ()
 
     def __init__(self, name: str) -> None:
         self.name = name
@@ -95,26 +101,38 @@ class PerLoop(Generic[T]):
         self._clients: WeakKeyDictionary[
             asyncio.AbstractEventLoop, tuple[AsyncGenerator[T, None], asyncio.Future[T]]
         ] = WeakKeyDictionary()
+        self._closing: set[asyncio.Future[None]] = set()
 
     async def get(self) -> T:
         """Return the running loop's client. If creating it fails, the next call tries again."""
         loop = asyncio.get_running_loop()
-        if loop not in self._clients:
+        if loop not in self._clients or _has_failed(self._clients[loop][1]):
             generator = self._lifespan()
             self._clients[loop] = generator, asyncio.ensure_future(anext(generator))
-        generator, client = self._clients[loop]
-        try:
-            return await asyncio.shield(client)
-        except BaseException:
-            if client.done() and self._clients.get(loop) == (generator, client):
-                del self._clients[loop]
-            raise
+        return await asyncio.shield(self._clients[loop][1])
 
-    async def close(self) -> None:
-        """Close the running loop's client. The next ``get`` creates a new one."""
-        generator, _ = self._clients.pop(asyncio.get_running_loop(), (None, None))
-        if generator is not None:
-            await generator.aclose()
+    async def discard(self, client: T) -> None:
+        """Close a client, unless another chunk has done so. The next ``get`` creates a new one."""
+        loop = asyncio.get_running_loop()
+        if loop not in self._clients:
+            return
+        generator, current = self._clients[loop]
+        if current.done() and not _has_failed(current) and current.result() is client:
+            del self._clients[loop]
+            # Closing may wait for the server, so it continues in the background if it is slow.
+            closing = asyncio.ensure_future(generator.aclose())
+            self._closing.add(closing)
+            closing.add_done_callback(self._closing.discard)
+            await asyncio.wait([closing], timeout=_CLOSE_SECONDS)
+
+
+def _has_failed(future: asyncio.Future[Any]) -> bool:
+    return future.done() and (future.cancelled() or future.exception() is not None)
+
+
+def warnings_of(target: Target | AsyncTarget) -> list[str]:
+    """Return what the system checks should say about a target whose options are valid."""
+    return [f"PGJOBS['OUTBOX'][{target.name!r}]: {one}" for one in target._warnings]
 
 
 @cache

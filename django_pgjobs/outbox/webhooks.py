@@ -4,26 +4,27 @@ from __future__ import annotations
 
 import base64
 import hmac
-import ipaddress
-import socket
+from collections import Counter
 from collections.abc import Sequence
-from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from datetime import timedelta
-from time import time
-from typing import Any, Final
+from threading import Event as Flag
+from time import monotonic, time
+from typing import Final
 from urllib.parse import urlsplit
 
 import urllib3
-from urllib3.connection import HTTPConnection, HTTPSConnection
-from urllib3.connectionpool import HTTPConnectionPool, HTTPSConnectionPool
 
 from ..exceptions import EventRefused
 from ..outcomes import Cancel, Retry
+from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
+from .http_requests import Request, new_pools
 from .targets import Target
 
-#: Concurrent requests per chunk, so that one slow host doesn't delay the other events.
-_CONCURRENCY: Final = 20
+#: Concurrent requests per chunk: to one server, and in all. A slow server leaves room for others.
+_SERVER_CONCURRENCY: Final = 20
+_CONCURRENCY: Final = 40
 
 #: The first digit of a successful status code.
 _SUCCESS: Final = 2
@@ -37,6 +38,9 @@ _GONE: Final = 410
 _LONGEST_PAUSE: Final = timedelta(hours=1)
 _SECRET_PREFIX: Final = "whsec_"  # noqa: S105
 
+#: The minimum of Standard Webhooks.
+_SHORTEST_SECRET_BYTES: Final = 24
+
 
 class Webhooks(Target):
     """Sends each event in a POST request to its address, which is a URL.
@@ -49,10 +53,10 @@ class Webhooks(Target):
         secret: ``whsec_`` followed by 24 to 64 random bytes in base64. To rotate it, pass a list
             with the new secret first. Override ``secrets_of`` for a secret per receiver.
         allow_private: Whether to allow private and loopback IP addresses.
-        timeout: Seconds to wait for a response.
+        timeout: Seconds from the start of a request until the end of the response's headers.
 
     Raises:
-        ValueError: A secret is malformed.
+        ValueError: A secret is malformed or empty, or the timeout is not a positive number.
 
     See: https://www.standardwebhooks.com
     """
@@ -63,20 +67,26 @@ class Webhooks(Target):
         *,
         secret: str | Sequence[str] = (),
         allow_private: bool = False,
-        timeout: float = 15,
+        timeout: float = DEFAULT_SECONDS,
     ) -> None:
         super().__init__(name)
         self._secrets = [secret] if isinstance(secret, str) else list(secret)
-        for one in self._secrets:
-            _key_of(one)
-        self._http = urllib3.PoolManager(
-            num_pools=100,
-            maxsize=_CONCURRENCY,
-            retries=False,
-            timeout=urllib3.Timeout(total=timeout),
+        keys = [_key_of(one) for one in self._secrets]
+        if any(len(key) < _SHORTEST_SECRET_BYTES for key in keys):
+            self._warnings = [
+                f"SECRET has fewer than {_SHORTEST_SECRET_BYTES} bytes, so it could be guessed "
+                "from a signature. Rotate it to a longer one."
+            ]
+        self._seconds = seconds_of(timeout)
+        self._pools = new_pools(
+            size=_SERVER_CONCURRENCY, seconds=self._seconds, allow_private=allow_private
         )
-        if not allow_private:
-            self._http.pool_classes_by_scheme = {"http": _PublicPool, "https": _PublicTlsPool}
+
+    def on_gone(self, event: Event) -> None:
+        """Handle a 410 response. Override this to stop publishing to ``event.address``.
+
+        The event is then cancelled. If this method raises an exception, it is retried instead.
+        """
 
     def secrets_of(self, event: Event) -> Sequence[str]:
         """Return the secrets to sign an event with."""
@@ -94,20 +104,47 @@ class Webhooks(Target):
         return urlsplit(address).hostname
 
     def send(self, events: Sequence[Event]) -> Sequence[BaseException | None]:
-        """Send events concurrently."""
-        with ThreadPoolExecutor(min(_CONCURRENCY, len(events)), "pgjobs-webhooks") as pool:
-            return list(pool.map(self._send, events))
+        """Send events concurrently, each with its own deadline."""
+        errors: list[BaseException | None] = [postponed()] * len(events)
+        servers = [urlsplit(event.address).netloc.rpartition("@")[2] for event in events]
+        waiting = list(range(len(events)))
+        running: dict[int, Request] = {}
+        changed = Flag()
+        while True:
+            changed.clear()
+            for due in [one for one in running if running[one].ends_at <= monotonic()]:
+                errors[due] = self._end(events[due], running.pop(due))
+            index = _next_of(waiting, list(running), servers)
+            if index is not None and has_time_for(self._seconds):
+                waiting.remove(index)
+                try:
+                    running[index] = self._start(events[index], changed)
+                except Exception as error:
+                    errors[index] = error
+            elif running:
+                changed.wait(min(one.ends_at for one in running.values()) - monotonic())
+            else:
+                return errors
 
-    def _send(self, event: Event) -> BaseException | None:
+    def _start(self, event: Event, changed: Flag) -> Request:
+        # Signed in the handler's thread, whose database connection secrets_of() may use.
         body = event.as_json().encode()
-        try:
-            headers = {"content-type": CONTENT_TYPE, **self._signature(event, body)}
-            response = self._http.request(
-                "POST", event.address, body=body, headers=headers, redirect=False
-            )
-        except Exception as error:
-            return error
-        return _error_of(response)
+        headers = {"content-type": CONTENT_TYPE, **self._signature(event, body)}
+        request = Request(self._pools, self._seconds, changed.set)
+        request.start(event.address, body, headers)
+        return request
+
+    def _end(self, event: Event, request: Request) -> BaseException | None:
+        outcome = request.end()
+        error = outcome if isinstance(outcome, Exception) else _error_of(outcome)
+        if error is None:
+            note_accepted(event)
+        elif isinstance(error, Cancel):
+            try:
+                self.on_gone(event)
+            except Exception as failure:
+                return failure
+        return error
 
     def _signature(self, event: Event, body: bytes) -> dict[str, str]:
         timestamp = int(time())
@@ -122,6 +159,15 @@ class Webhooks(Target):
         return headers
 
 
+def _next_of(waiting: list[int], running: list[int], servers: list[str]) -> int | None:
+    """Return the waiting event whose server has the fewest requests, or None if none may start."""
+    if not waiting or len(running) >= _CONCURRENCY:
+        return None
+    load = Counter(servers[index] for index in running)
+    index = min(waiting, key=lambda one: load[servers[one]])
+    return index if load[servers[index]] < _SERVER_CONCURRENCY else None
+
+
 def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     """Return the error that a response stands for, or None if the event was accepted."""
     if response.status // 100 == _SUCCESS:
@@ -129,51 +175,27 @@ def _error_of(response: urllib3.BaseHTTPResponse) -> BaseException | None:
     message = f"The response was {response.status} {response.reason or ''}".rstrip() + "."
     if response.status == _GONE:
         return Cancel(message)
-    seconds = response.headers.get("retry-after", "")
-    if response.status in _LATER and seconds.isascii() and seconds.isdigit():
-        pause = min(int(seconds), int(_LONGEST_PAUSE.total_seconds()))
-        return Retry(message, delay=timedelta(seconds=pause))
+    if response.status in _LATER and (pause := _pause_of(response)):
+        return Retry(message, delay=pause)
     return EventRefused(message)
 
 
+def _pause_of(response: urllib3.BaseHTTPResponse) -> timedelta | None:
+    """Return the delay in Retry-After, or None if it is missing, invalid or under a second."""
+    try:
+        seconds = urllib3.Retry().parse_retry_after(response.headers.get("retry-after", ""))
+    except (urllib3.exceptions.InvalidHeader, ValueError, OverflowError):
+        return None
+    return (
+        timedelta(seconds=min(seconds, _LONGEST_PAUSE.total_seconds())) if seconds >= 1 else None
+    )
+
+
 def _key_of(secret: str) -> bytes:
-    """Decode a secret. Raises ValueError if it is malformed."""
+    """Decode a secret. Raises ValueError if it is malformed or empty."""
     if isinstance(secret, str) and secret.startswith(_SECRET_PREFIX):
-        try:
-            return base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True)
-        except ValueError:
-            pass
+        with suppress(ValueError):
+            if key := base64.b64decode(secret.removeprefix(_SECRET_PREFIX), validate=True):
+                return key
     # Don't include the value, which may be the real secret.
     raise ValueError(f"SECRET must be {_SECRET_PREFIX} followed by base64, or a list of those.")
-
-
-def _reject_private(connected: socket.socket) -> socket.socket:
-    """Return a connected socket, or raise EventRefused if its peer is not a public address.
-
-    This is checked after connecting and before sending, because DNS could return a different
-    address between an earlier check and the connection.
-    """
-    address = ipaddress.ip_address(connected.getpeername()[0].partition("%")[0])
-    mapped = getattr(address, "ipv4_mapped", None) or address
-    if mapped.is_global and not mapped.is_multicast:
-        return connected
-    connected.close()
-    raise EventRefused(f"{address} is not a public IP address. Set ALLOW_PRIVATE to allow it.")
-
-
-class _PublicConnection(HTTPConnection):
-    def _new_conn(self) -> socket.socket:
-        return _reject_private(super()._new_conn())
-
-
-class _PublicTlsConnection(HTTPSConnection):
-    def _new_conn(self) -> socket.socket:
-        return _reject_private(super()._new_conn())
-
-
-class _PublicPool(HTTPConnectionPool):
-    ConnectionCls: Any = _PublicConnection
-
-
-class _PublicTlsPool(HTTPSConnectionPool):
-    ConnectionCls: Any = _PublicTlsConnection

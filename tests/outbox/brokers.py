@@ -83,6 +83,37 @@ class BrokerServer:
             raise
         assert popen.poll() is None, (self.folder / "log").read_text()
 
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Freeze the server. The kernel still accepts connections, but nothing answers."""
+        assert self._popen is not None
+        os.killpg(self._popen.pid, signal.SIGSTOP)
+        try:
+            os.waitid(os.P_PID, self._popen.pid, os.WSTOPPED)
+            yield
+        finally:
+            os.killpg(self._popen.pid, signal.SIGCONT)
+
+    @contextmanager
+    def out_of_memory(self) -> Iterator[None]:
+        """Raise RabbitMQ's memory alarm, which blocks every connection that publishes."""
+
+        def set_limit(share: float, *, alarms: str) -> None:
+            code = (
+                f"vm_memory_monitor:set_vm_memory_high_watermark({share}), "
+                f"(fun Wait() -> case rabbit_alarm:get_alarms() of {alarms} -> ok; "
+                "_ -> timer:sleep(10), Wait() end end)()."
+            )
+            command = [RABBITMQ.with_name("rabbitmqctl"), "eval", code]
+            environment = {**os.environ, **self.environment}
+            subprocess.run(command, env=environment, check=True, capture_output=True)
+
+        set_limit(0.0001, alarms="[_|_]")
+        try:
+            yield
+        finally:
+            set_limit(0.9, alarms="[]")
+
     def kill(self) -> None:
         """Kill the server and its children."""
         if self._popen is not None:

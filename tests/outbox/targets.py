@@ -28,3 +28,17 @@ class AsyncShelf(AsyncTarget):
     async def send(self, events):
         self.calls.append(events)
         return [None] * len(events)
+
+
+class Unreachable(Target):
+    """Raises an exception instead of returning it."""
+
+    def send(self, events):
+        raise ConnectionRefusedError
+
+
+class AsyncUnreachable(AsyncTarget):
+    """The same in an event loop."""
+
+    async def send(self, events):
+        raise ConnectionRefusedError

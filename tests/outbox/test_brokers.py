@@ -2,11 +2,25 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
+from uuid import uuid4
+
+import kombu
+import nats
 import pytest
 from django.db import transaction
+from django.utils import timezone
 
-from django_pgjobs.outbox import publish
+from django_pgjobs.exceptions import EventRefused
+from django_pgjobs.outbox import AsyncTarget, Event, publish
+from django_pgjobs.outbox.targets import get_target
 from django_pgjobs.testing import run_jobs
+from tests.chaos.proxy import Proxy
+from tests.fix_workers import wait_until
+from tools.machine import LOOPBACK, free_port
+
+from .kafka_proxy import KafkaProxy
 
 pytestmark = pytest.mark.django_db(transaction=True)
 
@@ -45,3 +59,191 @@ def test_a_fifo_queue_drops_duplicates_and_has_a_group_per_key(broker, settings)
     events = sorted(broker.receive("orders.placed"), key=lambda event: event["data"])
     groups = [event["group"] for event in events]
     assert [groups.index(group) for group in groups] == [0, 1, 0, 3, 4]
+
+
+def only(*names):
+    """Run a test with these brokers. All but the first, and RabbitMQ, are further cases."""
+    fast = {names[0]} - {"rabbitmq"}
+    cases = [pytest.param(one, marks=() if one in fast else pytest.mark.thorough) for one in names]
+    return pytest.mark.parametrize("broker", cases, indirect=True)
+
+
+def new_address():
+    return f"orders.{uuid4().hex}"
+
+
+def event_to(address, data=1):
+    now = timezone.now()
+    return Event(
+        id=uuid4().hex, source="shop", type="placed", time=now, data=data, key="7", address=address
+    )
+
+
+@pytest.fixture
+def connect(broker, settings):
+    """Return a function that configures a target and returns its send(), in one event loop."""
+
+    def connect(**options):
+        settings.PGJOBS = {"OUTBOX": {"events": {**broker.settings, **options}}}
+        target = get_target("events")
+
+        def send(*events):
+            try:
+                outcome = target.send(events)
+                return runner.run(outcome) if isinstance(target, AsyncTarget) else outcome
+            except Exception as error:
+                return [error] * len(events)
+
+        return send
+
+    with asyncio.Runner() as runner:
+        yield connect
+
+
+def wait_for_delivery(send, address):
+    """Send an event until it is accepted, which a short TIMEOUT may prevent on a busy machine."""
+    wait_until(lambda: send(event_to(address)) == [None], "an event is accepted")
+
+
+@only("redis", "nats", "rabbitmq")
+def test_a_frozen_broker_times_out_and_is_used_again_later(broker, connect):
+    send, address = connect(TIMEOUT=1), new_address()
+    wait_for_delivery(send, address)
+
+    with broker.server.suspended():
+        # In turn, these would outlast the test.
+        errors = send(*(event_to(address) for _ in range(200)))
+
+    assert {type(error) for error in errors} == {TimeoutError}
+    wait_for_delivery(send, address)
+
+
+@pytest.mark.thorough
+@only("redis", "nats")
+def test_connecting_to_a_frozen_broker_times_out(broker, connect):
+    send = connect(TIMEOUT=0.5)
+
+    with broker.server.suspended():
+        (error,) = send(event_to(new_address()))
+
+    assert isinstance(error, TimeoutError)
+
+
+@only("redis", "nats")
+def test_a_connection_that_was_reset_while_idle_costs_no_attempt(broker, connect):
+    with Proxy(broker.server.port) as proxy:
+        send, address = connect(**through(proxy, broker)), new_address()
+        assert send(event_to(address)) == [None]
+        proxy.reset()
+        wait_until(lambda: not proxy.connections, "the connection is reset")
+        # Lets an event loop notice that.
+        send()
+
+        assert send(event_to(address)) == [None]
+
+
+@pytest.mark.thorough
+@only("nats")
+def test_a_connection_that_went_silent_is_replaced(broker, connect):
+    with Proxy(broker.server.port) as proxy:
+        send, address = connect(TIMEOUT=1, **through(proxy, broker)), new_address()
+        wait_for_delivery(send, address)
+        (link,) = proxy._links
+        proxy.mute(link.port)
+
+        assert isinstance(send(event_to(address))[0], TimeoutError)
+        wait_for_delivery(send, address)
+
+
+def through(proxy, broker):
+    url = broker.server.url.replace(str(broker.server.port), str(proxy.port))
+    return {"URL" if "URL" in broker.settings else "SERVERS": url}
+
+
+@only("nats")
+def test_nats_that_is_down_is_named_as_the_cause(connect):
+    send = connect(SERVERS=f"nats://{LOOPBACK}:{free_port()}")
+
+    assert isinstance(send(event_to(new_address()))[0], nats.errors.NoServersError)
+
+
+@only("nats")
+def test_an_event_that_only_its_headers_make_too_large_fails_alone(connect):
+    send, address = connect(), new_address()
+    room = 2**20 - len(event_to(address, "").as_json())
+
+    large, small = send(event_to(address, "x" * (room - 10)), event_to(address))
+
+    assert (type(large), small) == (EventRefused, None)
+
+
+@only("kafka")
+def test_a_refused_batch_does_not_block_its_partition(broker, connect):
+    with KafkaProxy(broker.settings["SERVERS"]) as proxy:
+        send, address = connect(SERVERS=proxy.address), new_address()
+        assert send(event_to(address)) == [None]
+        proxy.error = KafkaProxy.NOT_AUTHORIZED
+        assert send(event_to(address))[0].errno == KafkaProxy.NOT_AUTHORIZED
+        proxy.error = None
+
+        assert send(event_to(address)) == [None]
+
+
+@pytest.mark.thorough
+@only("kafka")
+def test_a_batch_that_kafka_would_retry_forever_times_out(broker, connect):
+    with KafkaProxy(broker.settings["SERVERS"]) as proxy:
+        send, address = connect(SERVERS=proxy.address, TIMEOUT=2), new_address()
+        wait_for_delivery(send, address)
+        proxy.error = KafkaProxy.NOT_ENOUGH_REPLICAS
+
+        assert isinstance(send(event_to(address, "abandoned"))[0], TimeoutError)
+        proxy.error = None
+        wait_for_delivery(send, address)
+
+    assert "abandoned" not in [event["data"] for event in broker.receive(address)]
+
+
+@only("rabbitmq")
+def test_events_reach_queues_and_exchanges_that_have_arguments(broker, connect):
+    arguments = [
+        {"x-queue-type": "quorum"},
+        {"x-message-ttl": 600_000},
+        {"x-dead-letter-exchange": "dead"},
+        {"x-max-priority": 5},
+    ]
+    queues = [kombu.Queue(new_address(), queue_arguments=one) for one in arguments]
+    exchange = kombu.Exchange(new_address(), "direct", arguments={"alternate-exchange": "rest"})
+    bound = kombu.Queue(new_address(), exchange, routing_key="placed")
+    with kombu.Connection(broker.server.url) as connection:
+        channel = connection.default_channel
+        for queue in [*queues, bound]:
+            queue(channel).declare()
+
+        assert connect()(*(event_to(queue.name) for queue in queues)) == [None] * 4
+        routed, unrouted = connect(EXCHANGE=exchange.name)(event_to("placed"), event_to("other"))
+
+        assert (routed, type(unrouted)) == (None, EventRefused)
+        assert [json.loads(one(channel).get().body)["data"] for one in [*queues, bound]] == [1] * 5
+
+
+@only("rabbitmq")
+def test_a_deleted_queue_is_created_again(broker, connect):
+    send, address = connect(), new_address()
+    assert send(event_to(address)) == [None]
+    with kombu.Connection(broker.server.url) as connection:
+        connection.default_channel.queue_delete(address)
+
+    assert send(event_to(address, 2)) == [None]
+    assert [event["data"] for event in broker.receive(address)] == [2]
+
+
+@only("rabbitmq")
+def test_a_memory_alarm_costs_a_chunk_one_timeout(broker, connect):
+    send, address = connect(TIMEOUT=1), new_address()
+
+    with broker.server.out_of_memory():
+        errors = send(*(event_to(address) for _ in range(200)))
+
+    assert None not in errors
+    wait_for_delivery(send, address)

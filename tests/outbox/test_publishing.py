@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import sys
+from base64 import b64encode
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
@@ -71,6 +72,22 @@ def test_only_the_rejected_event_is_sent_again(configure):
     ]
 
 
+@pytest.mark.parametrize("prefix", ["", "Async"])
+def test_a_target_that_raises_fails_only_its_own_events(settings, prefix):
+    targets = {"down": "Unreachable", "up": "Shelf"}
+    settings.PGJOBS = {
+        "OUTBOX": {
+            name: {"BACKEND": f"tests.outbox.targets.{prefix}{backend}", "MAX_ATTEMPTS": 1}
+            for name, backend in targets.items()
+        }
+    }
+    jobs = [publish("orders.placed", 1, to=name) for name in targets]
+
+    run_jobs(raise_errors=False)
+
+    assert [job.status for job in jobs] == ["dead", "completed"]
+
+
 def test_events_of_a_key_are_sent_one_after_the_other(configure):
     shelf = configure()
     for number, key in enumerate(["a", "b", "a"]):
@@ -114,6 +131,8 @@ def test_a_rejected_publish_leaves_the_transaction_usable(configure, settings):
         ({"BACKEND": "builtins.str"}, "AsyncTarget"),
         ({"COLOR": "red"}, "'color'"),
         ({"BACKEND": WEBHOOKS, "SECRET": "hunter2"}, "whsec_"),
+        ({"BACKEND": WEBHOOKS, "SECRET": "whsec_"}, "SECRET"),
+        ({"BACKEND": WEBHOOKS, "TIMEOUT": 0}, "TIMEOUT"),
     ],
 )
 def test_an_invalid_target_fails_the_system_checks(settings, options, problem):
@@ -125,6 +144,13 @@ def test_an_invalid_target_fails_the_system_checks(settings, options, problem):
     assert found.msg.startswith("PGJOBS['OUTBOX']['shelf']")
     assert problem in found.msg
     assert "hunter2" not in found.msg
+
+
+@pytest.mark.parametrize(("size", "checks"), [(23, ["pgjobs.W011"]), (24, [])])
+def test_a_short_webhook_secret_is_accepted_with_a_warning(configure, size, checks):
+    configure(BACKEND=WEBHOOKS, SECRET=f"whsec_{b64encode(bytes(size)).decode()}")
+
+    assert [found.id for found in check_settings()] == checks
 
 
 def test_a_missing_library_is_named_with_its_package(configure, settings, monkeypatch):

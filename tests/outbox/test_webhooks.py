@@ -4,71 +4,170 @@ from __future__ import annotations
 
 import base64
 import re
+import ssl
+from contextlib import ExitStack, suppress
+from datetime import UTC, datetime, timedelta
+from email.utils import format_datetime
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from threading import Thread
+from ipaddress import ip_address
+from threading import Event, Thread
 
 import pytest
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from standardwebhooks import Webhook
 
+from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
-from django_pgjobs.outbox import publish
+from django_pgjobs.outbox import deadlines, new_event, publish
+from django_pgjobs.outbox.targets import get_target
+from django_pgjobs.outbox.webhooks import Webhooks
 from django_pgjobs.testing import run_jobs
+from tests.fix_workers import PATIENCE, wait_until
 
 pytestmark = pytest.mark.django_db
 
 OLD, NEW = (f"whsec_{base64.b64encode(bytes([n]) * 32).decode()}" for n in (1, 2))
 
 
+#: What a receiver sends before it trickles a response that never ends.
+TRICKLES = {
+    "headers": b"HTTP/1.1 200 OK\r\nPadding: ",
+    "body": b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n",
+}
+
+
 class Receiver(ThreadingHTTPServer):
     """Answers each request with the status that its path names, and keeps it."""
 
-    daemon_threads = True
+    request_queue_size = 100
 
-    def __init__(self):
+    def __init__(self, tls=None):
         super().__init__(("127.0.0.1", 0), Handler)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_side=True)
+        self.scheme = "http" if tls is None else "https"
         self.requests = []
+        self.clients = set()
+        self.retry_after = "120"
+        self.has_lost_client = Event()
+        self.is_open = Event()
 
     def url(self, path):
-        return f"http://127.0.0.1:{self.server_port}/{path}"
+        return f"{self.scheme}://127.0.0.1:{self.server_port}/{path}"
 
 
 class Handler(BaseHTTPRequestHandler):
+    protocol_version = "HTTP/1.1"
+
     def do_POST(self):
         body = self.rfile.read(int(self.headers["content-length"]))
         self.server.requests.append((dict(self.headers), body))
-        self.send_response(int(self.path.strip("/")))
-        self.send_header("Retry-After", "120")
+        self.server.clients.add(self.client_address)
+        path = self.path.strip("/")
+        if path in TRICKLES:
+            self.trickle(TRICKLES[path])
+            return
+        if path == "held":
+            self.server.is_open.wait(PATIENCE)
+            path = "200"
+        self.send_response(int(path))
+        self.send_header("Retry-After", self.server.retry_after)
         self.send_header("Location", self.server.url(200))
         self.send_header("Content-Length", "0")
         self.end_headers()
+
+    def trickle(self, start):
+        self.close_connection = True
+        with suppress(OSError):
+            self.wfile.write(start)
+            while not self.server.is_open.wait(0.02):
+                self.wfile.write(b"x")
+        self.server.has_lost_client.set()
 
     def log_message(self, *args):
         """Don't log requests."""
 
 
 @pytest.fixture
-def receiver():
-    with Receiver() as receiver:
-        thread = Thread(target=receiver.serve_forever)
+def start_receiver():
+    def start(tls=None):
+        receiver = stack.enter_context(Receiver(tls))
+        thread = Thread(target=receiver.serve_forever, args=(0.01,))
         thread.start()
-        yield receiver
-        receiver.shutdown()
-        thread.join()
+        for step in (thread.join, receiver.shutdown, receiver.is_open.set):
+            stack.callback(step)
+        return receiver
+
+    with ExitStack() as stack:
+        yield start
 
 
 @pytest.fixture
-def send(settings, receiver):
-    """Return a function that sends an event, which is answered with a status."""
+def receiver(start_receiver):
+    return start_receiver()
 
-    def send(status, **options):
+
+@pytest.fixture
+def tls(tmp_path, monkeypatch):
+    """Return a server's TLS context, with a certificate that clients trust."""
+    key, now = ec.generate_private_key(ec.SECP256R1()), datetime.now(UTC)
+    name = x509.Name.from_rfc4514_string("CN=receiver")
+    certificate = (
+        x509.CertificateBuilder(
+            name, name, key.public_key(), 1, now - timedelta(days=1), now + timedelta(days=1)
+        )
+        .add_extension(
+            x509.SubjectAlternativeName([x509.IPAddress(ip_address("127.0.0.1"))]), critical=False
+        )
+        .sign(key, hashes.SHA256())
+    )
+    path, pem = tmp_path / "receiver.pem", serialization.Encoding.PEM
+    path.write_bytes(
+        certificate.public_bytes(pem)
+        + key.private_bytes(pem, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    )
+    monkeypatch.setenv("SSL_CERT_FILE", str(path))
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(path)
+    return context
+
+
+@pytest.fixture
+def configure(settings):
+    """Return a function that configures a target called ``customers``."""
+
+    def configure(**options):
         backend = "django_pgjobs.outbox.webhooks.Webhooks"
         options = {"BACKEND": backend, "ALLOW_PRIVATE": True, "MAX_ATTEMPTS": 2, **options}
         settings.PGJOBS = {"OUTBOX": {"customers": options}}
-        job = publish("orders.placed", {"id": 7}, to="customers", address=receiver.url(status))
-        run_jobs(raise_errors=False)
+
+    return configure
+
+
+@pytest.fixture
+def send(configure, receiver):
+    """Return a function that sends an event, which is answered with a status."""
+
+    def send(status, **options):
+        configure(**options)
+        (job,) = deliver(receiver.url(status))
         return job
 
     return send
+
+
+def deliver(*urls):
+    jobs = enqueue_many(
+        new_event("orders.placed", {"id": 7}, to="customers", address=url) for url in urls
+    )
+    run_jobs(raise_errors=False)
+    return jobs
+
+
+def first_attempt(job):
+    return JobAttempt.objects.filter(job_id=job.id).earliest("finished_at")
 
 
 @pytest.mark.parametrize("secret", [OLD, NEW])
@@ -81,18 +180,46 @@ def test_receivers_with_either_secret_can_verify_them(send, receiver, secret):
     assert job.status == "completed"
 
 
-def test_retry_after_is_honored(send):
+@pytest.mark.parametrize(
+    ("header", "seconds"),
+    [("120", 120), (format_datetime(datetime(2999, 1, 1, tzinfo=UTC), usegmt=True), 3600)],
+)
+def test_retry_after_is_honored(send, receiver, header, seconds):
+    receiver.retry_after = header
+
     job = send(429)
 
-    row = ActiveJob.objects.get(pk=job.id)
-    ended_at = JobAttempt.objects.get(job_id=job.id).finished_at
-    assert 119 < (row.scheduled_at - ended_at).total_seconds() < 121
+    delay = ActiveJob.objects.get(pk=job.id).scheduled_at - first_attempt(job).finished_at
+    assert delay.total_seconds() == pytest.approx(seconds, abs=1)
+
+
+@pytest.mark.parametrize("header", ["0", "soon", "9" * 5000], ids=["zero", "text", "huge"])
+def test_a_useless_retry_after_gets_the_usual_backoff(send, receiver, header):
+    receiver.retry_after = header
+
+    job = send(503)
+
+    assert first_attempt(job).error_class.endswith("EventRefused")
 
 
 def test_a_410_response_cancels_the_event(send):
     job = send(410)
 
     assert CompletedJob.objects.get(pk=job.id).status == "cancelled"
+
+
+class Unsubscribing(Webhooks):
+    def on_gone(self, event):
+        self.gone = event.address
+        if self.source == "broken":
+            raise LookupError
+
+
+@pytest.mark.parametrize(("source", "status"), [("shop", "cancelled"), ("broken", "dead")])
+def test_a_subclass_is_told_of_a_410_response(send, receiver, source, status):
+    job = send(410, BACKEND=f"{__name__}.Unsubscribing", SOURCE=source, MAX_ATTEMPTS=1)
+
+    assert (get_target("customers").gone, job.status) == (receiver.url(410), status)
 
 
 @pytest.mark.parametrize("status", [302, 400, 500])
@@ -109,3 +236,92 @@ def test_private_addresses_are_not_reached(send, receiver):
     message = JobAttempt.objects.get(job_id=job.id).error_message
     assert re.match(r"127\.0\.0\.1 .*ALLOW_PRIVATE", message)
     assert receiver.requests == []
+
+
+def test_credentials_in_the_url_are_sent(configure, receiver):
+    configure()
+
+    deliver(receiver.url(200).replace("//", "//shop:p%40ss%C3%A4@"))
+
+    ((headers, _),) = receiver.requests
+    assert headers["authorization"] == f"Basic {base64.b64encode('shop:p@ssä'.encode()).decode()}"
+
+
+def test_a_body_that_never_ends_is_not_waited_for(send, receiver):
+    job = send("body", TIMEOUT=100)
+
+    assert job.status == "completed"
+    assert receiver.has_lost_client.wait(PATIENCE)
+
+
+@pytest.mark.parametrize("scheme", ["http", pytest.param("https", marks=pytest.mark.thorough)])
+def test_headers_that_never_end_time_out(configure, start_receiver, request, scheme):
+    receiver = start_receiver(request.getfixturevalue("tls") if scheme == "https" else None)
+    configure(TIMEOUT=1 if scheme == "http" else 3, MAX_ATTEMPTS=1)
+
+    (job,) = deliver(receiver.url("headers"))
+
+    assert first_attempt(job).error_class.endswith("TimeoutError")
+    assert receiver.has_lost_client.wait(PATIENCE)
+
+
+def test_tls_connections_are_reused(configure, start_receiver, tls):
+    receiver = start_receiver(tls)
+    configure()
+
+    jobs = [job for _ in range(5) for job in deliver(receiver.url(200))]
+
+    assert {job.status for job in jobs} == {"completed"}
+    assert len(receiver.clients) < len(jobs)
+
+
+def test_private_addresses_are_not_reached_with_tls(configure, start_receiver, tls):
+    receiver = start_receiver(tls)
+    configure(ALLOW_PRIVATE=False)
+
+    (job,) = deliver(receiver.url(200))
+
+    assert first_attempt(job).error_class.endswith("EventRefused")
+
+
+def test_a_slow_server_does_not_delay_the_others(configure, start_receiver):
+    slow, healthy = start_receiver(), start_receiver()
+    configure(TIMEOUT=100)
+    seen = []
+
+    def open_later():
+        wait_until(lambda: healthy.requests, "the healthy server has its event")
+        seen.append(len(slow.requests))
+        slow.is_open.set()
+
+    thread = Thread(target=open_later)
+    thread.start()
+    jobs = deliver(*[slow.url("held")] * 45, healthy.url(200))
+    thread.join()
+
+    assert seen[0] <= 20
+    assert {job.status for job in jobs} == {"completed"}
+
+
+class Crashing(Webhooks):
+    def send(self, events):
+        super().send(events)
+        raise SystemExit
+
+
+def test_an_accepted_event_stays_accepted_if_its_chunk_is_interrupted(configure, receiver):
+    configure(BACKEND=f"{__name__}.Crashing", MAX_ATTEMPTS=1)
+
+    jobs = deliver(receiver.url(200), receiver.url(500))
+
+    assert [job.status for job in jobs] == ["completed", "dead"]
+
+
+def test_events_that_a_chunk_has_no_time_for_keep_their_attempt(configure, receiver, monkeypatch):
+    configure(TIMEOUT=100, MAX_ATTEMPTS=1)
+    monkeypatch.setattr(deadlines, "_CHUNK_SECONDS", 99)
+    job = publish("orders.placed", 1, to="customers", address=receiver.url(200))
+
+    run_jobs(raise_errors=False)
+
+    assert (job.status, receiver.requests) == ("retryable", [])
