@@ -14,6 +14,7 @@ from functools import cache
 from typing import Any
 
 from celery import shared_task
+from celery.exceptions import Reject
 from django.db import Error, connections, transaction
 
 from ..conf import get_settings
@@ -60,7 +61,11 @@ def run(task: Any, **fields: Any) -> None:
     except Error as error:
         # The message is the only copy of the job until the database has stored it.
         connections.close_all()
-        raise task.retry(exc=error, kwargsrepr=task.request.kwargsrepr) from None
+        try:
+            raise task.retry(exc=error, kwargsrepr=task.request.kwargsrepr) from None
+        except Reject as rejection:
+            # The broker didn't accept the retry. Celery would drop the original message too.
+            raise Reject(rejection.reason, requeue=True) from None
 
 
 def _run(job: NewJob, worker_id: WorkerId) -> None:

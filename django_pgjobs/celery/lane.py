@@ -13,8 +13,9 @@ jobs while the broker is down. The receiving end is consumer.py.
 from __future__ import annotations
 
 import logging
+import os
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 from time import monotonic
 from typing import Any, Final
 from uuid import uuid4
@@ -32,6 +33,7 @@ from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.middleware import GetResult
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
+from ..producer.brokers import connect, default_transport_options, disconnect
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
 from ..producer.routing import on_common_shard
@@ -53,6 +55,9 @@ _SENT: Final = (
     "max_attempts",
     "meta",
 )
+
+#: How long to wait for the broker's reply, unless the app's transport options set socket_timeout.
+_TIMEOUT_SECONDS: Final = 5
 
 #: How long to skip the broker after a failure, so that not every job has to wait for it.
 _COOLDOWN_SECONDS: Final = 30
@@ -165,18 +170,7 @@ def _publish(job: NewJob, key: str) -> bool:
     if monotonic() < _down_until.get(path, 0.0):
         return False
     try:
-        import_string(path).send_task(
-            TASK,
-            kwargs=_message_of(job),
-            # Celery's logs and monitors show these in place of the task name and arguments.
-            shadow=job.job_name,
-            kwargsrepr="{…}",
-            task_id=key,
-            queue=job.queue,
-            ignore_result=True,
-            # The connection may have dropped while it was idle.
-            retry_policy={"max_retries": 1, "interval_start": 0},
-        )
+        _send_task(import_string(path), job, key)
     except Exception as error:
         _down_until[path] = monotonic() + _COOLDOWN_SECONDS
         logger.warning(
@@ -187,3 +181,49 @@ def _publish(job: NewJob, key: str) -> bool:
         )
         return False
     return True
+
+
+def _send_task(app: Any, job: NewJob, key: str) -> None:
+    seconds = app.conf.broker_transport_options.get("socket_timeout") or _TIMEOUT_SECONDS
+    with _pool_of(app, seconds, os.getpid()).acquire(block=True, timeout=seconds) as connection:
+        was_open, started = connection.connected, monotonic()
+        try:
+            _send_on(connection, app, job, key, seconds)
+        except Exception:
+            # The connection may have dropped, or the queue may have been deleted, since the last
+            # job. Don't wait for a second timeout, though.
+            if not was_open or monotonic() - started >= seconds:
+                raise
+            _send_on(connection, app, job, key, seconds)
+
+
+def _send_on(connection: Any, app: Any, job: NewJob, key: str, seconds: float) -> None:
+    try:
+        connect(connection, reply_seconds=seconds)
+        app.send_task(
+            TASK,
+            kwargs=_message_of(job),
+            # Celery's logs and monitors show these in place of the task name and arguments.
+            shadow=job.job_name,
+            kwargsrepr="{…}",
+            task_id=key,
+            queue=job.queue,
+            ignore_result=True,
+            connection=connection,
+            # Otherwise RabbitMQ confirms and drops a message whose queue was deleted.
+            mandatory=True,
+            # Celery would reconnect without our timeout.
+            retry=False,
+        )
+    except BaseException:
+        # A late reply on this connection would be taken for that of the next message.
+        disconnect(connection)
+        raise
+
+
+@cache
+def _pool_of(app: Any, seconds: float, pid: int) -> Any:
+    """Return a process's connections. Those in the app's own pool would wait forever."""
+    defaults = default_transport_options(connect_seconds=seconds, reply_seconds=seconds)
+    options = {**defaults, **app.conf.broker_transport_options}
+    return app.connection_for_write(transport_options=options).Pool(app.conf.broker_pool_limit)

@@ -9,11 +9,14 @@ from datetime import timedelta
 from uuid import uuid4
 
 import pytest
-from django.db import transaction
+import redis
+from celery.exceptions import Reject
+from django.db import connections, transaction
 from django.utils.module_loading import import_string
 
 from django_pgjobs import JobContext, enqueue_many
 from django_pgjobs.celery import consumer, send
+from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
@@ -30,6 +33,7 @@ from tests.shards.conftest import ABROAD, addresses, shards  # noqa: F401
 pytestmark = pytest.mark.django_db(transaction=True)
 
 with_redis = pytest.mark.parametrize("broker", ["redis"], indirect=True)
+with_rabbitmq = pytest.mark.parametrize("broker", ["rabbitmq"], indirect=True)
 with_each = pytest.mark.parametrize(
     "broker", ["redis", "rabbitmq"] if LONG_RUN else ["redis"], indirect=True
 )
@@ -265,3 +269,63 @@ def test_jobs_stay_while_the_broker_is_down(lane, caplog):
     lane.server.start()
     assert results() == [1, 2]
     assert caplog.text.count("Could not send a job to the broker") == 1
+
+
+@with_redis
+@pytest.mark.thorough
+def test_a_frozen_broker_does_not_hang_an_app_without_transport_options(lane):
+    lane.app.conf.broker_transport_options = {}
+    send(echo.prepare(1))
+
+    with lane.server.suspended():
+        send(echo.prepare(2))
+
+    assert ActiveJob.objects.get().payload == {"value": 2}
+
+
+@with_redis
+def test_a_retry_that_the_broker_refuses_requeues_the_message(lane):
+    send(echo.prepare(1))
+    fields, task = lane.receive().payload[1], lane.app.tasks[TASK]
+    lane.configure(CELERY_QUEUES=[])
+    # The consumer closes this connection.
+    connections["default"].cursor().execute("SET default_transaction_read_only = on")
+    delivery = {"exchange": "", "routing_key": lane.name}
+    task.push_request(
+        id="celery-1", kwargs=fields, kwargsrepr="", delivery_info=delivery, called_directly=False
+    )
+
+    with redis.Redis.from_url(lane.server.url) as server:
+        server.config_set("min-replicas-to-write", 1)
+        try:
+            with pytest.raises(Reject) as raised:
+                task.run(**fields)
+        finally:
+            server.config_set("min-replicas-to-write", 0)
+            task.pop_request()
+
+    assert raised.value.requeue
+
+
+@with_rabbitmq
+@pytest.mark.thorough
+def test_a_job_is_not_lost_after_its_queue_was_deleted(lane):
+    send(echo.prepare(1))
+    with lane.app.connection() as connection:
+        connection.default_channel.queue_delete(lane.name)
+
+    send(echo.prepare(2))
+
+    assert (lane.waiting(), ActiveJob.objects.count()) == (1, 0)
+
+
+@with_rabbitmq
+@pytest.mark.thorough
+def test_jobs_stay_during_a_memory_alarm(lane):
+    lane.app.conf.broker_transport_options = {"socket_timeout": 1}
+
+    with lane.server.out_of_memory():
+        send(echo.prepare(1))
+        send(echo.prepare(2))
+
+    assert ActiveJob.objects.count() == 2
