@@ -148,6 +148,7 @@ _ENCODERS: Final[dict[type, Callable[[Any, Path], Any]]] = {
     float: _encode_float,
     list: _encode_list,
     dict: _encode_dict,
+    # Before date, of which it is a subclass.
     datetime: _encode_datetime,
     date: lambda value, path: {"$date": date.isoformat(value)},
     time: _encode_time,
@@ -178,10 +179,10 @@ def _encoder_of_subclass(value: Any, path: Path) -> Callable[[Any, Path], Any]:
     if isinstance(value, Enum):
         return _encode_member
     # A subclass is stored as its base class: json ignores overridden methods.
-    # datetime comes first because it is a subclass of date.
-    for base in (str, int, float, list, dict, datetime, date, time, timedelta, Decimal, UUID):
+    # The classes are those of the table, because freezegun replaces this module's names.
+    for base, encoder in _ENCODERS.items():
         if isinstance(value, base):
-            return _ENCODERS[base]
+            return encoder
     hint = _HINTS.get(type(value), "Pass plain data, or the primary key of a row that holds it.")
     raise _invalid(path, f"is a {type(value).__name__}, which cannot be stored. {hint}")
 
