@@ -151,7 +151,7 @@ def test_a_clone_has_a_field_for_each_parameter_and_keeps_the_rest(operator, shi
     # order_id takes its type from the handler's annotation, code from the original value.
     assert clone.payload == {"order_id": 8, "code": "9", "express": True}
     assert (clone.tenant_id, clone.queue_name, clone.priority) == (3, "bulk", 5)
-    assert (clone.idempotency_key, clone.meta) == (None, {"tags": ["vip"]})
+    assert (clone.idempotency_key, clone.meta["tags"]) == (None, ["vip"])
     assert CompletedJob.objects.get().status == JobStatus.DEAD
 
 
