@@ -127,11 +127,12 @@ def test_a_tasks_module_may_look_up_jobs_while_it_is_discovered(deploy):
     assert registry.failed_imports == []
 
 
-def test_a_circular_import_that_works_in_a_web_process_works(deploy):
+def test_a_circular_import_that_works_in_a_web_process_works(deploy, caplog):
     views = "def page(): pass\nfrom .tasks import nightly"
     deploy(urls="from . import views", views=views, tasks=f"from .views import page\n{NIGHTLY}")
 
-    assert registry.failed_imports == []
+    assert "nightly" in registry
+    assert caplog.records == []
 
 
 @pytest.mark.parametrize("failure", [MISSING, "raise SystemExit(1)"])
