@@ -41,6 +41,16 @@ def test_the_next_slot_may_be_a_fraction_of_a_second_away():
     assert next_slot("0 12 * * *", "UTC", after=after) == datetime(2026, 7, 1, 12, tzinfo=UTC)
 
 
+@pytest.mark.parametrize(
+    ("days", "year"),
+    [("*/5", 2027), ("*/10", 2027), ("1,15,30", 2027), ("1,31", 2027), ("*/3", 2028)],
+)
+def test_march_1_is_not_skipped_after_a_short_february(days, year):
+    after = datetime(year, 2, 28, 12, tzinfo=UTC)
+
+    assert next_slot(f"0 0 {days} * *", "UTC", after=after) == datetime(year, 3, 1, tzinfo=UTC)
+
+
 def test_the_sixth_field_is_the_seconds():
     assert due("0 12 * * * 30", "UTC", "2026-07-01T12:00:00", 1) == ["01 12:00 +0000"]
     slot = next_slot("0 12 * * * 30", "UTC", after=datetime(2026, 7, 1, 12, tzinfo=UTC))
