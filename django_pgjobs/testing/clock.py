@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 from django.db import connections, models
@@ -28,6 +28,7 @@ from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Rese
 from ..producer.jobs import JobRequest
 from ..shards import ask_each
 from ..store.quotas import count_backlogs, count_pending_jobs
+from .frozen_clock import stopwatch
 from .schedules import find_schedules, fire_schedules
 
 _PART: Final = re.compile(
@@ -55,6 +56,7 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
     """Simulate the passage of time, so that delays, backoffs, leases and expiry times elapse.
 
     No jobs run; call ``run_jobs`` to run those that are now due. Python's clock is not changed.
+    If the test also moves a frozen clock by the same duration, that time passes only once.
 
     Args:
         duration: A positive timedelta, or a string like ``"90s"``, ``"2 hours"`` or ``"1d 12h"``.
@@ -68,17 +70,40 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
     """
     passed = parse_duration(duration)
     ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
-    ask_each(lambda: _advance(passed, ids))
+    twice = stopwatch.counted_twice(passed)
+    since, advanced = stopwatch.started_at, stopwatch.advanced + passed
+    ask_each(lambda: _advance(passed, twice, ids))
+    if twice:
+        stopwatch.restart(datetime.now(UTC))
+    else:
+        # The test may still move its clock, and the statements above have reset the stopwatch.
+        stopwatch.restart(since, advanced)
 
 
-def _advance(passed: timedelta, schedule_ids: list[int]) -> None:
+def count_time_once() -> None:
+    """Undo the latest ``advance`` if the test has since moved its frozen clock by as much."""
+    if twice := stopwatch.counted_twice():
+        ask_each(lambda: _make_younger(twice))
+
+
+def _make_younger(duration: timedelta) -> None:
+    for model in _AGING:
+        # These don't follow a frozen clock.
+        if model not in {Breaker, OutcomeCount}:
+            make_older(model.objects.all(), -duration)
+    LimitUse.objects.update(used_at=models.F("used_at") + duration)
+
+
+def _advance(passed: timedelta, twice: timedelta, schedule_ids: list[int]) -> None:
     for model in _AGING:
         make_older(model.objects.all(), passed)
     # A rate limit counts each use for slightly longer than its declared period.
     LimitUse.objects.update(used_at=models.F("used_at") - 1.02 * passed)
+    if twice:
+        _make_younger(twice)
     schedules = CronSchedule.objects.filter(pk__in=schedule_ids)
     if schedules.exists():
-        fired, ahead = fire_schedules(schedules, passed)
+        fired, ahead = fire_schedules(schedules, passed, elapsed=twice)
         # The jobs are scheduled in the future, but for the test that time has passed.
         make_older(ActiveJob.objects.filter(pk__in=fired), ahead)
     count_for_quotas()

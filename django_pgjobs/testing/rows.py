@@ -17,6 +17,7 @@ from ..store.claim import ClaimedJob, claim_jobs_of_tenant
 from ..store.connections.sessions import new_process_id
 from ..store.execute import JobId, WorkerId
 from ..store.finish import Ending, Success, complete_jobs, end_attempts
+from .runs import helper_calls
 
 #: How long a delayed, retrying or snoozed job waits.
 _WAIT: Final = timedelta(hours=1)
@@ -64,9 +65,10 @@ def make_job(
         job = job.using(delay=_WAIT)
     elif wanted != JobStatus.SCHEDULED and job.definition.debounce:
         job = job.using(delay=timedelta(0))
-    job_id = job.enqueue(*args, **kwargs).id
-    with on_shard_of(job_id):
-        return _put_into(wanted, job_id)
+    with helper_calls:
+        job_id = job.enqueue(*args, **kwargs).id
+        with on_shard_of(job_id):
+            return _put_into(wanted, job_id)
 
 
 def _put_into(wanted: JobStatus, job_id: JobId) -> ActiveJob | CompletedJob:

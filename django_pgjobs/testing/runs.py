@@ -23,10 +23,13 @@ from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending
 from ..worker.attempts import Attempt
+from .clock import count_time_once
 from .worker import InlineWorker
 
-#: More attempts than any test needs.
-MOST_RUNS: Final = 1_000
+#: By default, jobs are taken for an endless loop after this many attempts, or after this many for
+#: each job that was unfinished at the start, whichever is more.
+MOST_RUNS: Final = 5_000
+_RUNS_PER_JOB: Final = 10
 
 #: The exceptions that ``raise_errors=False`` suppresses. A worker also records others as failures,
 #: such as KeyboardInterrupt and pytest's own outcomes, but those must end the test.
@@ -64,8 +67,26 @@ class JobRun:
         return decode_stored(getattr(self.job, "result", None))
 
 
+class _HelperCalls:
+    """Counts the helpers that are running, during which eager mode must not start any jobs."""
+
+    depth = 0
+
+    def __enter__(self) -> None:
+        self.depth += 1
+
+    def __exit__(self, *error: object) -> None:
+        self.depth -= 1
+
+
+helper_calls: Final = _HelperCalls()
+
+
 def run_jobs(
-    *, raise_errors: bool = True, crash_after: Literal["claim", "handler"] | None = None
+    *,
+    raise_errors: bool = True,
+    crash_after: Literal["claim", "handler"] | None = None,
+    max_jobs: int | None = None,
 ) -> list[JobRun]:
     """Run all jobs that are due, including those that they enqueue, until none are left.
 
@@ -74,7 +95,7 @@ def run_jobs(
     due jobs become pending, expired jobs are cancelled, and attempts with expired leases end.
 
     Each job runs at most once per call. A job that failed or was snoozed waits, like a delayed
-    job, until you ``advance`` the time far enough.
+    job, until you ``advance`` the time, or move a clock that time-machine or freezegun has frozen.
 
     Args:
         raise_errors: Re-raise a handler's exception as soon as its attempt is recorded. Pass False
@@ -82,6 +103,8 @@ def run_jobs(
         crash_after: Simulate a worker crash during every job: right after the ``"claim"``, or
             after the ``"handler"`` has run but before its outcome is recorded. The leases expire
             immediately, so the next call runs those jobs again.
+        max_jobs: Guards against endless loops: fail the test if it runs more jobs than this.
+            Defaults to ten for each job that is unfinished at the start, and at least 5,000.
 
     Returns:
         The attempts, in the order in which they ran.
@@ -89,15 +112,21 @@ def run_jobs(
     Raises:
         Exception: Whatever a handler raised, with its traceback.
         UnknownJob: An enqueued job is not declared in the code.
-        AssertionError: Jobs keep enqueueing more jobs, or ``crash_after`` found no job to run.
+        AssertionError: There were more than ``max_jobs``, or ``crash_after`` found no job to run.
+        ValueError: ``max_jobs`` is not a positive integer.
     """
     __tracebackhide__ = True
+    if max_jobs is not None and (type(max_jobs) is not int or max_jobs < 1):
+        raise ValueError(f"max_jobs must be a positive integer, not {max_jobs!r}.")
     runs: list[JobRun] = []
-    with ExitStack() as stack:
+    count_time_once()
+    with helper_calls, ExitStack() as stack:
         workers = [
             stack.enter_context(closing(InlineWorker(get_shards()[alias].settings, registry)))
             for alias in shards_in_reach()
         ]
+        unfinished = sum(worker.count_unfinished() for worker in workers)
+        limit = max_jobs or max(MOST_RUNS, _RUNS_PER_JOB * unfinished)
         for worker, attempt in _claims(workers):
             latest = (
                 _run(worker, attempt)
@@ -111,10 +140,10 @@ def run_jobs(
                     run.error.add_note(_explain(run))
                     raise run.error.with_traceback(_handler_traceback(run.error))
             runs += latest
-            if len(runs) >= MOST_RUNS:
+            if len(runs) > limit:
                 raise AssertionError(
-                    f"run_jobs() has run {len(runs)} jobs and there are still more. Does "
-                    f"{runs[-1].name} enqueue itself?"
+                    f"run_jobs() has run more than {limit:,} jobs. Does {runs[-1].name} enqueue "
+                    "itself in an endless loop? If not, pass a higher max_jobs."
                 )
     if crash_after is not None and not runs:
         raise AssertionError("run_jobs(crash_after=…) cannot simulate a crash: no job is due.")
@@ -181,7 +210,9 @@ def _failure(
 def _run_of(attempt: Attempt, outcome: Outcome, error: BaseException | None = None) -> JobRun:
     job = attempt.job
     try:
-        arguments = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
+        arguments = read_arguments(
+            job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
+        )
     except AttemptError:
         # The attempt's own error already reports this.
         arguments = {}

@@ -24,14 +24,15 @@ _ALL: Final = 1_000_000
 
 
 def fire_schedules(
-    rows: QuerySet[CronSchedule], duration: timedelta
+    rows: QuerySet[CronSchedule], duration: timedelta, *, elapsed: timedelta
 ) -> tuple[list[JobId], timedelta]:
     """Enqueue a job for each scheduled time within ``duration``, as maintenance would.
 
-    A schedule continues from where earlier calls left it.
+    A schedule continues from where earlier calls left it. ``elapsed`` is the part of the duration
+    that the clock has already moved by.
 
     Returns:
-        The job ids, and how far the schedules are now ahead of the real clock.
+        The job ids, and how far the schedules are now ahead of the clock.
     """
     settings = get_settings()
     connection = CallersSession(settings.database).connection
@@ -43,7 +44,9 @@ def fire_schedules(
         listen=False,
     )
     now = read_clock(connection).now
-    start: datetime = max(now, rows.aggregate(latest=Max("active_since"))["latest"])
+    # A schedule that has never been looked at is active since a time on the server's clock.
+    left_at = rows.exclude(next_run_at=None).aggregate(latest=Max("active_since"))["latest"]
+    start: datetime = max(now - elapsed, left_at or now - elapsed)
     rows.update(active_since=start, next_run_at=start)
     fired: list[JobId] = []
     with _alone(rows):

@@ -11,6 +11,7 @@ from django.db import connections
 from ..conf import get_shards
 from ..store.connections.placeholders import numbered
 from ..store.connections.sessions import Session
+from .frozen_clock import on_frozen_clock
 
 
 class CallersSession(Session):
@@ -30,6 +31,12 @@ class CallersSession(Session):
         connection: psycopg.Connection[Any] = self._lent
         return connection
 
+    def count_unfinished(self) -> int:
+        """Return the number of unfinished jobs."""
+        with self._lent.cursor() as cursor:
+            count: int = cursor.execute("SELECT count(*) FROM jobs_active", {}).fetchone()[0]
+        return count
+
     def note_error(self, error: psycopg.Error) -> None:
         """Fail the test."""
         raise error
@@ -46,8 +53,18 @@ class _LentConnection:
 
     def cursor(self) -> psycopg.Cursor[Any]:
         """Return a cursor."""
-        kind = _PreparingCursor if self._keeps_state else psycopg.ClientCursor
+        kind = _PreparingCursor if self._keeps_state else _Cursor
         return kind(self._connection)
+
+
+class _Cursor(psycopg.ClientCursor[Any]):
+    """Follows a frozen clock."""
+
+    def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
+        """Execute a query that is a string with named parameters."""
+        text: Any
+        text, params = on_frozen_clock(query, params)
+        return super().execute(text, params, **options)
 
 
 class _PreparingCursor(psycopg.ClientCursor[Any]):
@@ -58,6 +75,7 @@ class _PreparingCursor(psycopg.ClientCursor[Any]):
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """Execute a query that is a string with named parameters."""
+        query, params = on_frozen_clock(query, params)
         text, names = numbered(query)
         name = f"pgjobs_{blake2b(text, digest_size=8).hexdigest()}"
         # Check every time. If the project has enabled psycopg's prepared statements, any rollback,

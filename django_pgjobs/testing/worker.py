@@ -53,6 +53,9 @@ Ended = tuple[Attempt, AttemptOutcome]
 #: A row limit that is higher than any test needs.
 _ALL: Final = 1_000_000
 
+#: The resolution of a timestamp.
+_INSTANT: Final = timedelta(microseconds=1)
+
 
 class _InlineFeed(Feed):
     """A feed whose parts all use the caller's connection."""
@@ -102,7 +105,9 @@ class InlineWorker(Worker):
         connection = self._session.connection
         # Store the declared failure hooks first, so that jobs that die below run theirs.
         self._feed.admission.prepare(connection)
-        self._feed.claimer.now = now = read_clock(connection).now
+        now = read_clock(connection).now
+        # On a frozen clock, a retry without a delay is due at this very instant.
+        self._feed.claimer.now = now - _INSTANT
         lost = reap_leases(
             connection,
             limit=_ALL,
@@ -117,6 +122,10 @@ class InlineWorker(Worker):
         Expirer.report(expire_jobs(connection, limit=_ALL, now=now))
         end_pauses(connection)
         stage_jobs(connection, limit=_ALL, now=now)
+
+    def count_unfinished(self) -> int:
+        """Return the number of unfinished jobs."""
+        return self._session.count_unfinished()
 
     def claim(self) -> Attempt | None:
         """Claim the next attempt, or return None if no job can run now."""
@@ -170,7 +179,7 @@ class InlineWorker(Worker):
         self._feed.in_flight.remove(attempt.together)
         ids = [one.job.id for one in attempt.together]
         rows = ActiveJob.objects.using(self._settings.database).filter(pk__in=ids)
-        rows.update(lease_expires=F("locked_at"))
+        rows.update(lease_expires=F("locked_at") - _INSTANT)
 
     def close(self) -> None:
         """Stop the timeout thread, if it was started, and stop capturing logs."""

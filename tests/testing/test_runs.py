@@ -106,6 +106,27 @@ def test_jobs_that_enqueue_forever_are_an_error(declare, monkeypatch):
 
     with pytest.raises(AssertionError, match=" 10 jobs"):
         run_jobs()
+    with pytest.raises(AssertionError, match=" 3 jobs"):
+        run_jobs(max_jobs=3)
+
+
+def test_jobs_that_were_waiting_are_not_taken_for_a_loop(monkeypatch):
+    monkeypatch.setattr(runs, "MOST_RUNS", 2)
+    enqueue_many(noop.prepare() for _ in range(5))
+
+    assert len(run_jobs()) == 5
+
+
+def test_exactly_max_jobs_may_run():
+    noop.enqueue()
+
+    assert len(run_jobs(max_jobs=1)) == 1
+
+
+@pytest.mark.parametrize("value", [0, "10"])
+def test_max_jobs_must_be_a_positive_integer(value):
+    with pytest.raises(ValueError, match=repr(value)):
+        run_jobs(max_jobs=value)
 
 
 # Failures
@@ -293,7 +314,7 @@ def test_an_expired_job_is_cancelled():
     assert ActiveJob.objects.history_of(job.id).job.status == JobStatus.CANCELLED
 
 
-def test_python_s_clock_does_not_matter():
+def test_a_delay_counts_from_a_frozen_clock():
     with time_machine.travel(datetime(2001, 1, 1, tzinfo=UTC), tick=False):
         noop.enqueue()
         noop.using(delay=timedelta(hours=1)).enqueue()

@@ -5,7 +5,13 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.compat import TaskResultStatus
-from django_pgjobs.testing import assert_enqueued, assert_not_enqueued, enqueued, run_jobs
+from django_pgjobs.testing import (
+    assert_enqueued,
+    assert_not_enqueued,
+    eager_jobs,
+    enqueued,
+    run_jobs,
+)
 from tests.app import tasks
 
 pytestmark = pytest.mark.usefixtures("both_kinds")
@@ -29,3 +35,11 @@ def test_what_was_enqueued_is_found_by_the_path_of_a_task():
     assert enqueued(path) == [{"args": [1], "kwargs": {"two": 2}}]
     assert_enqueued(path, args=[1])
     assert_not_enqueued(path, args=[2])
+
+
+def test_a_task_runs_at_once_in_eager_mode():
+    with eager_jobs():
+        result = tasks.echo.enqueue(1)
+
+    result.refresh()
+    assert result.status is TaskResultStatus.SUCCESSFUL

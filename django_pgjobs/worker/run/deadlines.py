@@ -21,15 +21,18 @@ import heapq
 import itertools
 import sys
 import threading
+import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from functools import cache
-from time import monotonic
+from functools import cache, partial
 from types import TracebackType
 from typing import Final, Protocol, Self
 
 from ...exceptions import JobTimeout
 from ..watchdog import VitalThread
+
+#: Hidden from freezegun, which would freeze it for a test's handler but not for the timer.
+monotonic: Final = partial(time.monotonic)
 
 #: Rebuild the heap only when it has more stale entries than this.
 _MIN_STALE_ENTRIES: Final = 1_000

@@ -1,0 +1,83 @@
+"""Follow time-machine and freezegun: give the package's statements Python's time.
+
+Statements read the server's clock, which no library can freeze. While a test controls Python's
+clock, each reading is replaced with a parameter. The project's own queries are left alone.
+"""
+
+from __future__ import annotations
+
+import re
+import sys
+from collections.abc import Mapping
+from datetime import UTC, datetime, timedelta
+from functools import cache
+from typing import Any, Final
+
+from ..migrations._sql import read_migrations
+
+_SERVER_CLOCK: Final = re.compile(r"\b(?:statement|clock)_timestamp\(\)")
+
+#: Circuit breakers and retry budgets order their events by time, so they need a clock that moves.
+_OF_BREAKERS: Final = re.compile(r"\boutcome_counts\b|\bretry_at\b|\bbreakers\.changed_at\b")
+
+#: This SQL function reads the clock to decide whether a delayed job holds up its group.
+_NEXT_OF_GROUP: Final = re.compile(r"(?:LATERAL )?pgjobs_next_of_group\(([^()]*)\)")
+
+#: How much a clock that ticks may differ from the duration that a test has moved it by.
+_TOLERANCE: Final = timedelta(minutes=1)
+
+
+def is_frozen() -> bool:
+    """Return whether time-machine or freezegun controls Python's clock, which may still tick."""
+    time_machine, freezegun = sys.modules.get("time_machine"), sys.modules.get("freezegun.api")
+    if time_machine is not None and time_machine.escape_hatch.is_travelling():
+        return True
+    return freezegun is not None and bool(freezegun.freeze_factories)
+
+
+def on_frozen_clock(sql: str, params: Mapping[str, Any]) -> tuple[str, Mapping[str, Any]]:
+    """Return a statement and its parameters, with Python's time if that is frozen."""
+    now = datetime.now(UTC)
+    stopwatch.restart(now)
+    if not is_frozen() or _OF_BREAKERS.search(sql):
+        return sql, params
+    return _with_clock_parameter(sql), {**params, "frozen_now": now.isoformat()}
+
+
+def _with_clock_parameter(sql: str) -> str:
+    inlined = _NEXT_OF_GROUP.sub(
+        lambda call: f"LATERAL ({_read_next_of_group().replace('group_gate', call[1])})", sql
+    )
+    return _SERVER_CLOCK.sub("(%(frozen_now)s::timestamptz)", inlined)
+
+
+@cache
+def _read_next_of_group() -> str:
+    pattern = r"FUNCTION pgjobs_next_of_group\(group_gate text\).*?\$\$(.*?)\$\$"
+    body: str = re.findall(pattern, "".join(read_migrations()), re.DOTALL)[-1]
+    return body
+
+
+class Stopwatch:
+    """Notices a test that moves its frozen clock and calls ``advance`` for the same time span.
+
+    Attributes:
+        advanced: What ``advance`` has added since the last statement.
+    """
+
+    def __init__(self) -> None:
+        self.started_at = datetime.now(UTC)
+        self.advanced = timedelta(0)
+
+    def restart(self, now: datetime, advanced: timedelta = timedelta(0)) -> None:
+        """Measure from ``now``."""
+        self.started_at, self.advanced = now, advanced
+
+    def counted_twice(self, more: timedelta = timedelta(0)) -> timedelta:
+        """Return the time that both have added, if ``advance`` adds ``more``."""
+        moved, advanced = datetime.now(UTC) - self.started_at, self.advanced + more
+        is_same = is_frozen() and abs(moved - advanced) < min(advanced / 2, _TOLERANCE)
+        return min(moved, advanced) if is_same else timedelta(0)
+
+
+stopwatch: Final = Stopwatch()
