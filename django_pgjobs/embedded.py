@@ -17,12 +17,14 @@ import atexit
 import logging
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from importlib import import_module
+from multiprocessing.util import Finalize
 from types import FrameType
 from typing import TYPE_CHECKING, Any, Final
 
@@ -219,6 +221,9 @@ def _before_exit(function: Callable[[], None]) -> None:
     for module in ("concurrent.futures.thread", "concurrent.futures.process"):
         import_module(module)
     threading._register_atexit(function)  # type: ignore[attr-defined]
+    # If multiprocessing started this process, as uvicorn --workers does, its cleanup comes even
+    # earlier, and would terminate the handlers' children.
+    Finalize(None, function, exitpriority=sys.maxsize)
     # For a server that embeds Python and runs only these.
     atexit.register(function)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import concurrent.futures
-import multiprocessing
+import multiprocessing.util
 import os
 import signal
 import subprocess
@@ -17,7 +17,7 @@ from django.db import connection, connections, transaction
 
 from django_pgjobs import JobContext, job
 from django_pgjobs.signals import job_finished
-from tests.acceptance.jobs import LONGEST, wait_for_gate
+from tests.acceptance.jobs import LONGEST, wait_for_gate, wait_until_true
 from tests.ledger import note
 
 FORK = multiprocessing.get_context("fork")
@@ -111,9 +111,13 @@ def leave_child(context: JobContext, gate: str) -> None:
 
 @job(max_attempts=1)
 def executors_after(context: JobContext, gate: str) -> None:
-    """Use both kinds of executor once the gate is open."""
-    note(context, "start")
-    wait_for_gate(gate)
+    """Once the gate is open, use a pool that was started before, and both kinds of executor."""
+    with FORK.Pool(1) as pool:
+        note(context, "start")
+        wait_for_gate(gate)
+        if multiprocessing.parent_process():
+            wait_until_true(multiprocessing.util.is_exiting, "the cleanup never began")
+        pool.apply_async(int).get(LONGEST / 2)
     with concurrent.futures.ThreadPoolExecutor(1) as threads:
         threads.submit(int).result()
     with concurrent.futures.ProcessPoolExecutor(1, FORK) as children:

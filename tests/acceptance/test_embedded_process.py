@@ -49,6 +49,17 @@ def test_jobs_run_beside_requests_until_the_process_exits(processes):
     processes.check_invariants([job.id])
 
 
+def answers(port):
+    """Send a request. A server may name its port before it listens."""
+    with closing(HTTPConnection("127.0.0.1", port, timeout=PATIENCE)) as client:
+        try:
+            client.request("GET", "/", headers={"Host": "localhost"})
+        except ConnectionRefusedError:
+            return False
+        client.getresponse().read()
+    return True
+
+
 @contextmanager
 def serving(processes, command, *jobs, timeout=120.0):
     """Start a web server; yield it and the id of the process in which ``jobs`` have started."""
@@ -57,9 +68,7 @@ def serving(processes, command, *jobs, timeout=120.0):
     module, *arguments = command.split()
     server = processes.start(*arguments, module=module, durations={"SHUTDOWN_TIMEOUT": timeout})
     url = wait_until(lambda: re.search(r"http://127.0.0.1:([1-9]\d*)\D", server.output()), "a URL")
-    with closing(HTTPConnection("127.0.0.1", int(url[1]), timeout=PATIENCE)) as client:
-        client.request("GET", "/", headers={"Host": "localhost"})
-        client.getresponse().read()
+    wait_until(lambda: answers(int(url[1])), "the server answers")
     (pid,) = {processes.wait_for_start(job.id) for job in jobs}
     try:
         yield server, pid
@@ -79,6 +88,7 @@ def slow(*values, id):
     [
         pytest.param(UVICORN, signal.SIGTERM, "Finished server process", id="uvicorn"),
         slow(UVICORN, signal.SIGINT, "", id="uvicorn, Ctrl-C"),
+        slow(f"{UVICORN} --workers 2", signal.SIGTERM, "Finished server", id="uvicorn workers"),
         slow(f"{GUNICORN} {WEB}:wsgi", signal.SIGTERM, "", id="gunicorn"),
         slow(
             f"{GUNICORN} --preload -k uvicorn.workers.UvicornWorker {WEB}:asgi",
