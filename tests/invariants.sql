@@ -11,7 +11,7 @@ WITH jobs AS (
     SELECT id, tenant_id, job_name, status, attempt, max_attempts, claims, generation, payload
     FROM jobs_completed
 ),
--- Every attempt that has ended, whoever ended it. A success is its row of jobs_completed.
+-- Every attempt that has finished, whichever process finished it. A success is its row of jobs_completed.
 ended AS (
     SELECT job_id, tenant_id, claim, generation, attempt, fence_token, worker_id, outcome,
         started_at, finished_at

@@ -199,7 +199,7 @@ def test_code_that_does_not_load_changes_nothing_until_it_is_repaired(
     assert reason in worker.output()
     assert version_of(processes, enqueue()) == 1
     project.save_version(3)
-    wait_until(lambda: starts_of(worker) == 2, "it starts anew")
+    wait_until(lambda: starts_of(worker) == 2, "it restarts")
     assert version_of(processes, enqueue()) == 3
 
 

@@ -76,8 +76,8 @@ def test_the_health_check_reports_cut_off_processes_and_their_return(through, pr
 
     proxy.darken()
     job = quick.enqueue()
-    wait_until(lambda: "no workers" in problems(), "somebody notices")
-    wait_until(lambda: "maintenance process" in problems(), "somebody notices")
+    wait_until(lambda: "no workers" in problems(), "the problem is reported")
+    wait_until(lambda: "maintenance process" in problems(), "the problem is reported")
 
     proxy.lighten()
     # A process that was cut off this long exits, and its manager restarts it.

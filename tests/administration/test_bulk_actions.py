@@ -35,7 +35,7 @@ def redrive(**options):
     """Request a redrive of all dead jobs."""
     wanted = UnsuccessfulFilter()
     total = bulk.preview(None, wanted).count
-    return bulk.ask(None, "redrive", wanted, reason="Mended.", total=total, **options)
+    return bulk.ask(None, "redrive", wanted, reason="Fixed.", total=total, **options)
 
 
 def work_through(act):
@@ -58,7 +58,7 @@ def test_each_job_is_processed_once_and_later_jobs_are_not(small_batches):
     assert (ended.done, ended.total, ended.stopped) == (7, 7, {})
     assert ended.ended_at is not None
     request, *batches = AuditEntry.objects.order_by("pk")
-    assert (request.act, request.jobs, request.reason) == ("redrive jobs", 7, "Mended.")
+    assert (request.act, request.jobs, request.reason) == ("redrive jobs", 7, "Fixed.")
     assert sorted(i for entry in batches for i in entry.details["ids"]) == dead
     assert {entry.part_of for entry in batches} == {request.pk}
 

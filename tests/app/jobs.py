@@ -120,5 +120,5 @@ def look_around(value: str, secret: str) -> None:
     titles = subprocess.run(["ps", "-ewwo", "args"], capture_output=True, text=True, check=True)
     with (folder / "seen").open("a") as file:
         file.write("\n".join([*statements, titles.stdout]))
-    if not (folder / "mended").exists():
-        raise Broken("It is not mended.")
+    if not (folder / "fixed").exists():
+        raise Broken("It is not fixed.")

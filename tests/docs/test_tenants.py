@@ -99,5 +99,5 @@ def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
         assert schemas[:3] == ["acme", "bolt", "acme"]
         # The hooks of a job that is unique within each tenant.
         assert sorted(schemas[3:]) == ["acme", "bolt"]
-        # The path that django-tenants sets is no reason to connect anew.
+        # The path that django-tenants sets is no reason to reconnect.
         assert len({pid for _, pid in sessions}) == 1

@@ -509,7 +509,7 @@ MUTANTS = [
         another_worker_is_refused,
     ),
     Mutant(
-        "give back what is in hand",
+        "requeue what is in flight",
         {
             "claim/find_orphaned_claims": [
                 ("AND jobs_active.fence_token <> ALL (%(fence_tokens)s::bigint[])", "")
@@ -708,7 +708,7 @@ MUTANTS = [
         ("a backlog is kept, a claim and a late commit",),
     ),
     Mutant(
-        "a floor behind rows that somebody has locked",
+        "a floor behind rows that another session has locked",
         {
             "epochs/write_floors": [
                 (
@@ -869,7 +869,7 @@ MUTANTS = [
         oracle=nobody_runs_before_its_parents,
     ),
     Mutant(
-        "take a key that somebody has just taken",
+        "take a key that another session has just taken",
         {"keys/take_keys": [("WHERE kept.expires_at <= statement_timestamp()", "WHERE true")]},
         ("two take a free key",),
     ),

@@ -653,13 +653,13 @@ SCENARIOS = [
         not_both_begin,
     ),
     Scenario(
-        "one leaves a limit while another steps aside",
+        "one leaves a limit while another is blocked",
         one_inside(at_a_limit),
         [END_FIRST, WAIT],
         nobody_waits_in_vain,
     ),
     Scenario(
-        "one of a group ends while the next steps aside",
+        "one of a group ends while the next is blocked",
         one_inside(in_a_group),
         [END_FIRST, WAIT],
         nobody_waits_in_vain,

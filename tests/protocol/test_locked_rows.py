@@ -1,6 +1,6 @@
 """A row that another session has locked delays only its own job.
 
-Somebody is a transaction that stays open: ``cancel()`` inside ``atomic()``, or SELECT … FOR UPDATE
+The lock holder is a transaction that stays open: ``cancel()`` inside ``atomic()``, or SELECT … FOR UPDATE
 in psql. In each test it ends only after the others have been served.
 """
 
@@ -56,14 +56,14 @@ MINUTE = timedelta(minutes=1)
 @pytest.fixture
 def lock(connect):
     """Return a function that locks the rows of a query for as long as the test runs."""
-    somebody = connect(autocommit=False)
+    holder = connect(autocommit=False)
 
     def lock(query, *params):
-        assert somebody.execute(f"{query} FOR UPDATE", params).fetchall()
+        assert holder.execute(f"{query} FOR UPDATE", params).fetchall()
 
-    lock.end = somebody.rollback
+    lock.end = holder.rollback
     yield lock
-    somebody.rollback()
+    holder.rollback()
 
 
 @pytest.fixture
@@ -306,8 +306,8 @@ class TestRedrive:
 
     def test_a_key_that_is_just_being_enqueued_holds_up_its_job_only(self, connect):
         jobs = [factories.dead_job(idempotency_key=key) for key in ("taken", "free")]
-        somebody = connect(autocommit=False)
-        somebody.execute(
+        holder = connect(autocommit=False)
+        holder.execute(
             "INSERT INTO jobs_active (epoch, created_at, scheduled_at, status, job_name, payload, "
             "idempotency_key) VALUES (1, now(), now(), 'pending', 'tests.noop', '{}', 'taken')"
         )
@@ -315,7 +315,7 @@ class TestRedrive:
         done = operations.redrive(None, [job.id for job in jobs])
 
         assert (done.redriven, done.skipped) == ([jobs[1].id], [jobs[0].id])
-        somebody.rollback()
+        holder.rollback()
         assert operations.redrive(None, [jobs[0].id]).redriven == [jobs[0].id]
 
 

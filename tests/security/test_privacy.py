@@ -54,7 +54,7 @@ def test_arguments_never_appear_outside_the_tables(tmp_path):
             if steps == ["forget"]:
                 backup, files = dump(server.url()), files_of(server, connection)
             said += run(*steps)
-            (tmp_path / "mended").touch()
+            (tmp_path / "fixed").touch()
 
         log, seen = server.log_path.read_text(), (tmp_path / "seen").read_text()
         assert processes.value(ENDING) == "completed after failed, failed"

@@ -486,7 +486,7 @@ def test_a_handler_that_blocks_the_loop_is_named(loop, caplog):
 
     with caplog.at_level(logging.WARNING):
         loop.submit(handler)
-        wait_until(lambda: "The event loop is blocked" in caplog.text, "somebody notices")
+        wait_until(lambda: "The event loop is blocked" in caplog.text, "the problem is reported")
     gate.set()
 
     assert len(loop.outcomes(1)) == 1
