@@ -1,6 +1,6 @@
 """A row that another session has locked delays only its own job.
 
-The lock holder is a transaction that stays open: ``cancel()`` inside ``atomic()``, or SELECT … FOR UPDATE
+The lock holder is an open transaction: ``cancel()`` inside ``atomic()``, or SELECT … FOR UPDATE
 in psql. In each test it ends only after the others have been served.
 """
 
