@@ -11,7 +11,7 @@ from tests.fix_workers import wait_until
 from tests.releases.sites import new_site
 from tools.postgres import PostgresServer
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
 
 LOGICAL = {"wal_level": "logical", "wal_retrieve_retry_interval": 50, "fsync": False}
 OF_DJANGO = ("auth_", "django_", "payroll_")
@@ -173,7 +173,7 @@ def test_the_doctor_names_a_publication_until_ddl_is_turned_on_or_off(site):
         checks = json.loads(site.manage("pgjobs_doctor", "--json", fails=True))["checks"]
         health = site.manage("pgjobs_health", fails=True)
         found = {check["id"] for check in checks if check["findings"]}
-        return found & {"partitions", "publications"}, "no partition of their day" in health
+        return found & {"partitions", "publications"}, "DEFAULT partition" in health
 
     assert findings(None) == ({"partitions", "publications"}, True)
     assert findings(False) == (set(), False)

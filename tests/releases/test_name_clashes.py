@@ -10,7 +10,7 @@ import pytest
 from tests.docs.blocks import DOCS, blocks_of
 from tests.releases.catalog import RELEASES
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
 
 OWN_SCHEMA, MOVE_FORMAT_1 = (
     block.code

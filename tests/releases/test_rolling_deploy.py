@@ -13,7 +13,7 @@ from tests.invariants import check_invariants
 from tests.releases.catalog import RELEASES
 from tests.releases.sites import TODAY
 
-pytestmark = [pytest.mark.process, pytest.mark.thorough]
+pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(600)]
 
 KINDS = ("parent", "child", "post", "export", "reminder", "member", "callback", "undo")
 

@@ -7,7 +7,7 @@ import pytest
 from django_pgjobs.states import JobStatus
 from tests.releases.catalog import RELEASES
 
-pytestmark = pytest.mark.process
+pytestmark = [pytest.mark.process, pytest.mark.timeout(600)]
 
 FORMAT_1, FORMAT_2 = RELEASES[:2]
 
