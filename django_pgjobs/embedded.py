@@ -36,7 +36,7 @@ from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
 from .observability.schema import explain_unusable
-from .worker.forks import isolate_forks
+from .worker.forks import isolate_forks, terminate_children
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
@@ -142,6 +142,7 @@ class EmbeddedWorker:
 
         def handle(number: int, frame: FrameType | None) -> None:
             self._drain()
+            terminate_children()
             signal.signal(number, signal.SIG_DFL)
             signal.raise_signal(number)
             # The first process of a container survives its own signal.
@@ -206,6 +207,7 @@ class EmbeddedWorker:
     def _drain_at_exit(self) -> None:
         self._drain()
         if self._holds_sigterm:
+            terminate_children()
             signal.pthread_sigmask(signal.SIG_UNBLOCK, {signal.SIGTERM})
 
 

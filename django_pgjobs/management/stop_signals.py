@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import atexit
-import multiprocessing
 import os
 import signal
 import sys
@@ -19,7 +18,7 @@ from typing import Final, NoReturn, TypeVar
 
 from django.core.management.base import CommandError
 
-from ..worker.forks import isolate_forks
+from ..worker.forks import isolate_forks, terminate_children
 
 Result = TypeVar("Result")
 
@@ -122,10 +121,7 @@ def exit_process(code: int, *, at_once: bool = False) -> NoReturn:
         with suppress(AttributeError, OSError, ValueError):
             stream.flush()
     if at_once:
-        # As a normal exit does. They would go on working for jobs that have been requeued.
-        for child in multiprocessing.active_children():
-            if child.daemon:
-                child.terminate()
+        terminate_children()
         os._exit(code)
     Thread(target=_exit_after_timeout, args=[code], name="pgjobs-exit", daemon=True).start()
     sys.exit(code)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import concurrent.futures.thread
 import logging
+import multiprocessing
 import os
 import signal
 import sys
@@ -61,6 +62,13 @@ def isolate_forks() -> None:
     """
     _handlers.extend(filter(callable, map(signal.getsignal, _SIGNALS)))
     _register_hooks()
+
+
+def terminate_children() -> None:
+    """End daemonic children as a normal exit does. They would keep working on requeued jobs."""
+    for child in multiprocessing.active_children():
+        if child.daemon:
+            child.terminate()
 
 
 @cache

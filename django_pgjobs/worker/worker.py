@@ -267,6 +267,8 @@ class Worker:
         # Kill the handlers that can be killed before another worker can claim their jobs.
         self._pools.stop()
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
+        if left:
+            logger.info("shutdown timeout reached, requeuing unfinished jobs: jobs=%s", len(left))
         self._finisher.submit_all(
             [(one, self._steps.own_outcome(one) or released(one)) for one in left]
         )

@@ -10,8 +10,9 @@ from http.client import HTTPConnection
 
 import pytest
 
-from tests.acceptance.fork_jobs import async_orm_after, executors_after
+from tests.acceptance.fork_jobs import async_orm_after, executors_after, leave_child
 from tests.acceptance.jobs import gated, quick
+from tests.acceptance.test_pool_process import is_gone
 from tests.fix_workers import PATIENCE, wait_until
 
 pytestmark = pytest.mark.process
@@ -65,6 +66,10 @@ def serving(processes, command, *jobs, timeout=120.0):
     """Start a web server; yield it and the id of the process in which ``jobs`` have started."""
     # gunicorn puts its control socket there.
     processes.environment |= dict.fromkeys(("HOME", "XDG_RUNTIME_DIR"), str(processes.folder))
+    # uvicorn's worker class for gunicorn is moving to another package.
+    processes.environment["PYTHONWARNINGS"] = ",".join(
+        filter(None, [os.environ.get("PYTHONWARNINGS"), "ignore:The `uvicorn.workers` module"])
+    )
     module, *arguments = command.split()
     server = processes.start(*arguments, module=module, durations={"SHUTDOWN_TIMEOUT": timeout})
     url = wait_until(lambda: re.search(r"http://127.0.0.1:([1-9]\d*)\D", server.output()), "a URL")
@@ -141,3 +146,16 @@ def test_a_job_that_outlasts_the_shutdown_timeout_is_requeued_uncounted(processe
 
     assert processes.status_of(job.id) == "pending"
     assert processes.value("SELECT attempt FROM jobs_active WHERE id = %s", job.id) == 0
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize(
+    "command", [UVICORN, f"{RUNSERVER} --noreload"], ids=["uvicorn", "runserver"]
+)
+def test_a_requeued_job_leaves_no_child_process_behind(processes, tmp_path, command):
+    job = leave_child.enqueue(str(tmp_path / "gate"))
+    with serving(processes, command, job, timeout=0.2) as (server, child):
+        server.send(signal.SIGTERM)
+        server.wait()
+
+        wait_until(lambda: is_gone(child), "the child ends")
