@@ -109,6 +109,11 @@ def leave_child(context: JobContext, gate: str) -> None:
         wait_for_gate(gate)
 
 
+def _is_exiting() -> bool:
+    # Which of the two comes first depends on the version of Python.
+    return multiprocessing.util.is_exiting() or bool(vars(threading)["_SHUTTING_DOWN"])
+
+
 @job(max_attempts=1)
 def executors_after(context: JobContext, gate: str) -> None:
     """Once the gate is open, use a pool that was started before, and both kinds of executor."""
@@ -116,7 +121,7 @@ def executors_after(context: JobContext, gate: str) -> None:
         note(context, "start")
         wait_for_gate(gate)
         if multiprocessing.parent_process():
-            wait_until_true(multiprocessing.util.is_exiting, "the cleanup never began")
+            wait_until_true(_is_exiting, "the exit never began")
         pool.apply_async(int).get(LONGEST / 2)
     with concurrent.futures.ThreadPoolExecutor(1) as threads:
         threads.submit(int).result()
