@@ -154,6 +154,16 @@ class TestSchedules:
         assert synchronize(registry).created == ["new"]
         assert CronSchedule.objects.filter(removed_at=None).count() == 2
 
+    def test_a_schedule_that_a_user_created_is_not_renamed(self, deploy):
+        operations.put_schedule(job(name="old")(echo), name="old", cron="@daily")
+        deploy()
+        new = job(name="new", former_names=["old"], cron="@daily")(echo)
+        # With this, the synchronization also reads the user's row.
+        schedule(new, name="old", tenant=5, cron="@daily")
+
+        assert synchronize(registry).created == ["new", "old"]
+        assert CronSchedule.objects.filter(name="old").count() == 2
+
 
 @pytest.mark.parametrize("names", [7, [7], [""], ["x" * 256], ["new"], ["old", "old"]])
 def test_invalid_former_names_are_rejected(deploy, names):
