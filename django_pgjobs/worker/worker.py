@@ -267,8 +267,6 @@ class Worker:
         # Kill the handlers that can be killed before another worker can claim their jobs.
         self._pools.stop()
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
-        if left:
-            logger.info("shutdown timeout reached, requeuing unfinished jobs: jobs=%s", len(left))
         self._finisher.submit_all(
             [(one, self._steps.own_outcome(one) or released(one)) for one in left]
         )
@@ -277,6 +275,9 @@ class Worker:
             feed.finisher.stop(timeout=_until(deadline))
             # The heartbeat stops last, so that no lease expires before its outcome is recorded.
             feed.heartbeat.stop()
+        # Last, because a blocked log must not keep the jobs from being requeued.
+        if left:
+            logger.info("jobs were unfinished at the shutdown timeout: jobs=%s", len(left))
 
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()

@@ -13,6 +13,7 @@ import re
 from enum import Enum
 from functools import cached_property
 from importlib import import_module
+from itertools import pairwise
 from pkgutil import resolve_name
 from typing import get_overloads
 
@@ -169,8 +170,10 @@ def _attributes(cls):
             if isinstance(member, property | cached_property):
                 yield name
         if _is_ours(base.__init__):
-            steps = dis.get_instructions(base.__init__)
-            yield from (step.argval for step in steps if step.opname == "STORE_ATTR")
+            for before, step in pairwise(dis.get_instructions(base.__init__)):
+                # self.pool.size = 1 sets an attribute of another object.
+                if step.opname == "STORE_ATTR" and before.opname != "LOAD_ATTR":
+                    yield step.argval
 
 
 def _function_facts(path, function, *, skip=0):
