@@ -15,12 +15,16 @@ from django.apps import apps
 from django.conf import settings
 from django.contrib.auth.models import User
 from django.test import Client
-from playwright.sync_api import Browser, BrowserContext, Page, sync_playwright
+from playwright.sync_api import Browser, BrowserContext, Page, expect, sync_playwright
 
 from tests.programs import require_program
 
 #: Findings in Django's own markup: a search field labeled by an image, links without underlines.
 NOT_OURS = [["#searchbar"], [".breadcrumbs"]]
+
+#: Milliseconds. Playwright's assertions wait 5 seconds by default, too little on a busy machine.
+TIMEOUT = 90_000
+expect.set_options(timeout=TIMEOUT)
 
 
 @dataclass
@@ -56,7 +60,7 @@ class Visitor:
             color_scheme="dark" if dark else "light",
             java_script_enabled=scripts,
         )
-        context.set_default_timeout(90_000)
+        context.set_default_timeout(TIMEOUT)
         self.contexts.append(context)
         context.add_cookies([self._session_of(user or _superuser())])
         page = context.new_page()
