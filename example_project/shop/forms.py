@@ -6,8 +6,8 @@ from typing import Any
 
 from django import forms
 
-from .imports import COLUMNS
 from .models import Merchant, Product
+from .uploads import COLUMNS, read_products
 
 
 class ImportForm(forms.Form):
@@ -15,15 +15,9 @@ class ImportForm(forms.Form):
 
     file = forms.FileField(help_text=f"A CSV with the columns {', '.join(COLUMNS)}.")
 
-    def clean_file(self) -> str:
-        """Return the text of the file."""
-        try:
-            text: str = self.cleaned_data["file"].read().decode("utf-8-sig")
-        except UnicodeDecodeError:
-            raise forms.ValidationError("Save the file as UTF-8.") from None
-        if not set(COLUMNS) <= set(text.partition("\n")[0].strip().split(",")):
-            raise forms.ValidationError(f"The first line must be: {','.join(COLUMNS)}")
-        return text
+    def clean_file(self) -> list[dict[str, str]]:
+        """Return the products in the file."""
+        return read_products(self.cleaned_data["file"].read())
 
 
 class OrderForm(forms.Form):

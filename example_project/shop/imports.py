@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import csv
 from typing import Final
 
 from django.db import transaction
@@ -12,16 +11,12 @@ from django_pgjobs import enqueue_batch
 from .jobs import import_products, mail_summary
 from .models import Import, Merchant
 
-#: The required CSV columns.
-COLUMNS: Final = ("sku", "name", "price")
-
 #: Lines per job. Each job saves its lines with one query.
 PART: Final = 100
 
 
-def start_import(merchant: Merchant, text: str) -> Import:
-    """Start importing a CSV file. The import and its jobs are committed together."""
-    lines = [{name: line[name] for name in COLUMNS} for line in csv.DictReader(text.splitlines())]
+def start_import(merchant: Merchant, lines: list[dict[str, str]]) -> Import:
+    """Start importing products. The import and its jobs are committed together."""
     parts = [lines[start : start + PART] for start in range(0, len(lines), PART)]
     job = import_products.using(tenant=merchant.pk)
     with transaction.atomic():

@@ -9,6 +9,7 @@ from unittest.mock import patch
 from django.conf import settings
 from django.contrib.auth.models import User
 from django.core import mail
+from django.core.files.uploadedfile import SimpleUploadedFile
 from django.core.mail import EmailMessage
 from django.db import connection
 from django.test import TestCase, override_settings
@@ -34,10 +35,12 @@ from .jobs import (
     count_sold,
     daily_report,
     export_orders,
+    import_products,
     send_receipt,
     track_parcel,
 )
 from .models import Export, Merchant, Order, Product
+from .uploads import read_products
 
 
 class ShopTestCase(TestCase):
@@ -155,7 +158,9 @@ class JobTests(ShopTestCase):
         self.assertEqual(one.extra_headers["Message-ID"], other.extra_headers["Message-ID"])
 
     def test_an_import_sends_one_summary_email(self):
-        started = start_import(self.merchant, "sku,name,price\nINK,Ink,6\nPEN,Pen,much\nNIB,Nib,1")
+        started = start_import(
+            self.merchant, read_products(b"sku,name,price\nINK,Ink,6\nPEN,Pen,much\nNIB,Nib,1")
+        )
 
         run_jobs(raise_errors=False)
 
@@ -165,6 +170,22 @@ class JobTests(ShopTestCase):
         self.assertEqual(self.ink.price, 6)
         self.assertContains(self.client.get(started.get_absolute_url()), "1 of 1 parts, 1 error")
         self.assertIn("'sku': 'PEN'", CompletedJob.objects.get(batch_id=started.batch_id).log)
+
+    def test_the_form_rejects_a_file_with_shifted_cells(self):
+        file = SimpleUploadedFile("pots.csv", b"sku,name,price\nPOT,Pot,1,249.90")
+
+        response = self.client.post("/merchants/inks/import/", {"file": file})
+
+        self.assertContains(response, "Line 2", status_code=400)
+        assert_not_enqueued(import_products)
+
+    def test_the_largest_accepted_rows_fit_in_a_job(self):
+        rows = [f"{n:🍵>20},{'🍵' * 100},{'🍵' * 20}" for n in range(100)]
+        file = SimpleUploadedFile("tea.csv", "\n".join(["sku,name,price", *rows]).encode())
+
+        response = self.client.post("/merchants/inks/import/", {"file": file})
+
+        self.assertEqual(response.status_code, 302)
 
     def test_a_report_is_sent_every_morning(self):
         advance("2 days", schedules=[daily_report])
@@ -209,7 +230,7 @@ class PageTests(ShopTestCase):
         self.assertIn("Export for Inks", self.subjects())
 
     def test_an_import_shows_a_progress_bar(self):
-        started = start_import(self.merchant, "sku,name,price\nINK,Ink,6")
+        started = start_import(self.merchant, read_products(b"sku,name,price\nINK,Ink,6"))
 
         self.assertContains(self.client.get(started.get_absolute_url()), "<progress")
 
