@@ -1,0 +1,31 @@
+"""One reader for each kind of value, shared by Python code, settings, commands and the admin.
+
+An ordinary form gives the same result as the clean one. An ambiguous form raises ``ParseError``
+with the cause. Each reader also accepts a value that already has the right type.
+"""
+
+from __future__ import annotations
+
+from .datetimes import parse_date, parse_datetime, parse_time, parse_time_zone
+from .durations import Duration, parse_duration
+from .errors import ParseError, short_repr
+from .lists import parse_id, parse_ids, parse_list
+from .scalars import parse_boolean, parse_decimal, parse_integer, parse_size
+
+__all__ = [
+    "Duration",
+    "ParseError",
+    "parse_boolean",
+    "parse_date",
+    "parse_datetime",
+    "parse_decimal",
+    "parse_duration",
+    "parse_id",
+    "parse_ids",
+    "parse_integer",
+    "parse_list",
+    "parse_size",
+    "parse_time",
+    "parse_time_zone",
+    "short_repr",
+]

@@ -1,0 +1,238 @@
+"""Dates, times and time zones."""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
+from difflib import get_close_matches
+from functools import cache
+from typing import Final, Literal
+from zoneinfo import ZoneInfo, available_timezones
+
+from django.utils.timezone import get_current_timezone
+
+from .durations import parse_duration
+from .errors import ParseError, clean_text, gettext_noop
+
+_MONTHS: Final = (
+    *("january", "february", "march", "april", "may", "june", "july"),
+    *("august", "september", "october", "november", "december"),
+)
+_WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
+_NOON: Final = 12
+_DAYS: Final = {"yesterday": -1, "today": 0, "tomorrow": 1}
+
+_DATES: Final = tuple(
+    re.compile(rf"(?:(?P<weekday>{'|'.join(_WEEKDAYS)})[a-z]*\.?,? )?{pattern}(?!\d)", re.I)
+    for pattern in (
+        r"(?P<year>\d{4})[-/.](?P<month>\d\d?)[-/.](?P<day>\d\d?)",
+        r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)",
+        r"(?P<day>\d\d?)\. ?(?P<month>\d\d?)\. ?(?P<year>\d{4})",
+        r"(?P<day>\d\d?)(?:st|nd|rd|th|\.)?[ -](?P<month>[a-z]{3,9})\.?,?[ -](?P<year>\d{4})",
+        r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?)(?:st|nd|rd|th)?,? (?P<year>\d{4})",
+    )
+)
+_TIME: Final = re.compile(
+    r"(?P<hour>\d\d?)(?:(?P<colon>:?)(?P<minute>\d\d)"
+    r"(?:(?P=colon)(?P<second>\d\d)(?:[.,](?P<fraction>\d+))?)?)?"
+    r"(?: ?(?P<half>[ap])\.?m\b\.?)?(?![\d.,:])",
+    re.I,
+)
+_OFFSET: Final = re.compile(
+    r"(?:utc|gmt)? ?([+-])([01]?\d|2[0-3])(?::?([0-5]\d)(?::([0-5]\d))?)?", re.I
+)
+_RELATIVE: Final = re.compile(r"(?:(in |\+|now ?\+ ?)|(-|now ?- ?))?(.+?)(?:( ago)|( from now))?")
+
+_NO_DATETIME: Final = gettext_noop(
+    "%(value)s is not a date and time such as 2027-02-28 03:00, 2 hours ago or in 30 min."
+)
+_NO_TIME: Final = gettext_noop("%(value)s has no valid time of day, such as 03:30 or 3:30 pm.")
+
+
+def parse_datetime(
+    value: object,
+    *,
+    direction: Literal["past", "future"] | None = None,
+    zone: tzinfo | None = None,
+    now: datetime | None = None,
+) -> datetime:
+    """Read a point in time, and return it as an aware datetime. A date alone means midnight.
+
+    Args:
+        value: A datetime, a date, or text such as ``"2027-02-28 03:00"``, ``"tomorrow 9:00"``,
+            ``"2 hours ago"`` or ``"in 2h"``.
+        direction: Which way a bare duration such as ``"1h"`` points. None rejects it.
+        zone: The time zone of a value without one. Defaults to the current time zone.
+        now: What relative values refer to. Defaults to this machine's clock.
+    """
+    zone, now = zone or get_current_timezone(), now or datetime.now(UTC)
+    try:
+        if isinstance(value, datetime):
+            return value if value.utcoffset() is not None else _localize(value, zone, "", value)
+        text = value.isoformat() if isinstance(value, date) else clean_text(value)
+        day, rest = _split_date(text, now.astimezone(zone).date(), value)
+        if day is None:
+            return now.astimezone(UTC) + _read_distance(text.lower(), direction, value)
+        if not rest:
+            # Where a clock change skips or repeats midnight, fold 0 is still the day's start.
+            return datetime.combine(day, time(), zone).astimezone(UTC).astimezone(zone)
+        clock, suffix = _split_time(re.sub(r"^(?:,? at |,? |[T_])", "", rest, flags=re.I), value)
+        return _localize(datetime.combine(day, clock), zone, suffix, value)
+    except OverflowError:
+        raise ParseError(gettext_noop("%(value)s is out of range."), value) from None
+
+
+def parse_date(value: object) -> date:
+    """Read a date without a time of day."""
+    text = value.isoformat() if isinstance(value, date) else clean_text(value)
+    day, rest = _split_date(text, datetime.now(get_current_timezone()).date(), value)
+    if day is None or rest:
+        raise ParseError(gettext_noop("%(value)s is not a date such as 2027-02-28."), value)
+    return day
+
+
+def parse_time(value: object) -> time:
+    """Read a time of day, with or without a UTC offset."""
+    if isinstance(value, time):
+        return value
+    clock, suffix = _split_time(clean_text(value), value)
+    offset = _read_offset(suffix)
+    if suffix and offset is None:
+        raise ParseError(_NO_TIME, value)
+    return clock.replace(tzinfo=offset)
+
+
+def parse_time_zone(value: object) -> ZoneInfo:
+    """Read an IANA time zone name in any case. The result's ``key`` is the proper name."""
+    if isinstance(value, ZoneInfo) and value.key:
+        return value
+    # The name of datetime.UTC and of a pytz zone is its str().
+    text = clean_text(str(value) if isinstance(value, tzinfo) else value).replace(" ", "_")
+    with suppress(KeyError, ValueError, OSError):
+        return ZoneInfo(text)
+    names = _list_zones()
+    if name := names.get("utc" if text.lower() == "z" else text.lower()):
+        return ZoneInfo(name)
+    cities = {key.rpartition("/")[2]: name for key, name in names.items()} | names
+    close = get_close_matches(text.lower(), cities, n=1, cutoff=0.8)
+    # The neighbors of an offset or an abbreviation are other zones: EST for CEST.
+    if close and not re.search(r"[+-]\d|^[A-Z]{1,5}$", text):
+        template = gettext_noop("Unknown time zone %(value)s. Did you mean '%(name)s'?")
+        raise ParseError(template, value, name=cities[close[0]])
+    raise ParseError(
+        gettext_noop(
+            "Unknown time zone %(value)s. Use an IANA name such as 'Europe/Berlin', not an "
+            "offset or an abbreviation."
+        ),
+        value,
+    )
+
+
+@cache
+def _list_zones() -> dict[str, str]:
+    return {name.lower(): name for name in sorted(available_timezones())}
+
+
+def _split_date(text: str, today: date, value: object) -> tuple[date | None, str]:
+    """Return the date at the start of the text, if there is one, and the rest."""
+    if word := re.match("|".join(_DAYS), text.lower()):
+        return today + timedelta(days=_DAYS[word[0]]), text[word.end() :]
+    if re.match(r"\d\d?[/-]\d\d?[/-]\d|\d\d?\.\d\d?\.\d\d(?!\d)", text):
+        template = gettext_noop(
+            "%(value)s is ambiguous: the order of day, month and year varies by country. "
+            "Write the year first, as in 2027-02-28."
+        )
+        raise ParseError(template, value)
+    try:
+        if week := re.match(r"\d{4}-?W\d\d(?:-?\d)?", text):
+            return date.fromisoformat(week[0]), text[week.end() :]
+        found = next(filter(None, (pattern.match(text) for pattern in _DATES)), None)
+        if found is None:
+            return None, text
+        name = found["month"].lower()
+        month = next((n for n, one in enumerate(_MONTHS, 1) if one.startswith(name)), name)
+        day = date(int(found["year"]), int(month), int(found["day"]))
+    except ValueError:
+        day = found = None
+    if not (day and found) or (found["weekday"] or "").lower() not in {
+        "",
+        _WEEKDAYS[day.weekday()],
+    }:
+        raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
+    return day, text[found.end() :]
+
+
+def _split_time(text: str, value: object) -> tuple[time, str]:
+    """Return the time of day at the start of the text, and the rest."""
+    text = re.sub("^midnight", "0:00", re.sub("^noon", "12:00", text, flags=re.I), flags=re.I)
+    if found := _TIME.match(text):
+        hour, minute, second = (int(found[part] or 0) for part in ("hour", "minute", "second"))
+        if half := found["half"]:
+            hour = hour % _NOON + (_NOON if half in "pP" else 0) if 1 <= hour <= _NOON else -1
+        fraction = int((found["fraction"] or "")[:6].ljust(6, "0"))
+        with suppress(ValueError):
+            return time(hour, minute, second, fraction), text[found.end() :].strip()
+    raise ParseError(_NO_TIME, value)
+
+
+def _read_offset(text: str) -> timezone | None:
+    if text.lower() in {"z", "utc", "gmt"}:
+        return UTC
+    found = _OFFSET.fullmatch(text)
+    if found is None:
+        return None
+    sign, hours, minutes, seconds = found.groups("0")
+    offset = timedelta(hours=int(hours), minutes=int(minutes), seconds=int(seconds))
+    return timezone(-offset if sign == "-" else offset)
+
+
+def _localize(wall: datetime, zone: tzinfo, suffix: str, value: object) -> datetime:
+    """Add the time zone that ``suffix`` names, or else ``zone``."""
+    # In "+01:00[Europe/Berlin]" and "+0100 CET", the offset says it all.
+    if offset := _read_offset(re.sub(r"(?<=\d)(?: ?[\[(].+[\])]| [A-Z]{3,5})$", "", suffix)):
+        return wall.replace(tzinfo=offset)
+    first, second = (wall.replace(tzinfo=zone, fold=fold) for fold in (0, 1))
+    named = [one for one in (first, second) if one.tzname() == suffix.upper()]
+    if suffix and not named:
+        if "/" not in suffix:
+            template = gettext_noop(
+                "%(value)s does not end in a UTC offset such as +01:00 or a time zone such as "
+                "Europe/Berlin."
+            )
+            raise ParseError(template, value)
+        return _localize(wall, parse_time_zone(suffix.strip("[]()")), "", value)
+    before, after = (one.utcoffset() or timedelta(0) for one in (first, second))
+    if before < after:
+        template = gettext_noop("%(value)s does not exist in %(zone)s: the clocks skip that time.")
+        raise ParseError(template, value, zone=zone)
+    if before > after and len(named) != 1:
+        template = gettext_noop(
+            "%(value)s occurs twice in %(zone)s, because the clocks go back. Add the UTC offset: "
+            "%(first)s or %(second)s."
+        )
+        raise ParseError(template, value, zone=zone, first=f"{first:%z}", second=f"{second:%z}")
+    return named[0] if named else first
+
+
+def _read_distance(text: str, direction: str | None, value: object) -> timedelta:
+    """Return how far after now a relative time is."""
+    if text == "now":
+        return timedelta(0)
+    if re.fullmatch(r"\d\d?:\d\d(?::\d\d)?(?: ?[ap]m)?|\d\d? ?[ap]m", text):
+        template = gettext_noop(
+            "%(value)s has no date. Add one, as in today 03:00, or use units, as in 1h 30m."
+        )
+        raise ParseError(template, value)
+    found = _RELATIVE.fullmatch(text)
+    # A number alone could be seconds, a year or a Unix time.
+    if found is None or not re.match(r"(?:an? |pt?\d|[\d.,_]+ ?[a-z]|\d+:\d)", found[3]):
+        raise ParseError(_NO_DATETIME, value)
+    is_future, is_past = bool(found[1] or found[5]), bool(found[2] or found[4])
+    distance = parse_duration(found[3])
+    if not (is_future or is_past):
+        is_future, is_past = direction == "future", direction == "past"
+    if is_future == is_past:
+        template = gettext_noop("%(value)s needs one direction, as in 2 hours ago or in 2 hours.")
+        raise ParseError(template, value)
+    return distance if is_future else -distance

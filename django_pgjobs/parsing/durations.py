@@ -1,0 +1,95 @@
+"""Durations: seconds, text with units, and the formats of Django, PostgreSQL and ISO 8601."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from decimal import Decimal
+from typing import Final, TypeAlias
+
+from .errors import ParseError, clean_text, gettext_noop
+from .scalars import NUMBER, parse_decimal
+
+#: A timedelta, a number of seconds, or text such as ``"5 min"``.
+Duration: TypeAlias = timedelta | float | str
+
+#: Seconds per unit, by its English and German names.
+_UNITS: Final = {
+    name: Decimal(seconds)
+    for seconds, names in (
+        ("604800", "w wk wks week weeks woche wochen"),
+        ("86400", "d day days tag tage tagen"),
+        ("3600", "h hr hrs hour hours std stunde stunden"),
+        ("60", "m min mins minute minutes minuten"),
+        ("1", "s sec secs second seconds sek sekunde sekunden"),
+        ("0.001", "ms msec msecs millis millisecond milliseconds millisekunden"),
+        ("0.000001", "us \u00b5s \u03bcs microsecond microseconds"),
+    )
+    for name in names.split()
+}
+
+_PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
+_CLOCK: Final = re.compile(
+    r"(?:(-?\d+) ?(?:days?,? |d | ))?([+-]?)(\d+):(\d\d?):(\d\d?(?:[.,]\d+)?)"
+)
+_ISO: Final = re.compile(
+    "p(?=.)(?:(N)w)?(?:(N)d)?(?:t(?=.)(?:(N)h)?(?:(N)m)?(?:(N)s)?)?".replace(
+        "N", r"\d+(?:[.,]\d+)?"
+    )
+)
+_CALENDAR: Final = re.compile(
+    r"[\d ](?:mos?|mons?|months?|monate?n?|y|yrs?|years?|jahre?n?)(?![a-z])|^p[^t]*[ym]"
+)
+
+
+def parse_duration(value: object) -> timedelta:
+    """Read a duration, which may be zero or negative. A number without a unit means seconds."""
+    if isinstance(value, timedelta):
+        return value
+    try:
+        if isinstance(value, int | float | Decimal) and not isinstance(value, bool):
+            seconds = parse_decimal(value)
+        else:
+            seconds = _read_seconds(clean_text(value).lower(), value)
+        return timedelta(microseconds=round(seconds * 1_000_000))
+    except ArithmeticError:
+        raise ParseError(gettext_noop("The duration %(value)s is too long."), value) from None
+
+
+def _read_seconds(text: str, value: object) -> Decimal:
+    if clock := _CLOCK.fullmatch(text):
+        days, minus, *parts = clock.groups("0")
+        # As in str(timedelta), the sign of the days does not apply to the rest.
+        return int(days) * _UNITS["d"] + _add_up(parts, "hms") * (-1 if minus == "-" else 1)
+    sign, text = -1 if text.startswith("-") else 1, re.sub("^[+-] ?", "", text)
+    if re.fullmatch(rf"{NUMBER}\.?(?:e[+-]?\d+)?", text):
+        return sign * parse_decimal(text)
+    if iso := _ISO.fullmatch(text):
+        return sign * _add_up(list(iso.groups("0")), "wdhms")
+    seconds, position = Decimal(0), 0
+    while (part := _PART.match(text, position)) and part[2] in _UNITS:
+        # Nobody means a fraction by 1.000 ms.
+        marks = ".," if _UNITS[part[2]] < 1 else ","
+        number = 1 if part[1].isalpha() else parse_decimal(part[1], marks=marks)
+        seconds, position = seconds + number * _UNITS[part[2]], part.end()
+        if position == len(text):
+            return sign * seconds
+    raise ParseError(_find_cause(text), value)
+
+
+def _add_up(numbers: list[str], units: str) -> Decimal:
+    pairs = zip(numbers, units, strict=True)
+    return sum((Decimal(one.replace(",", ".")) * _UNITS[unit] for one, unit in pairs), Decimal(0))
+
+
+def _find_cause(text: str) -> str:
+    if re.search(r"(?<![\d:])\d+:\d\d?(?![\d:])", text):
+        return gettext_noop(
+            "%(value)s is ambiguous: it can be hours and minutes, or minutes and seconds. "
+            "Use units, as in 1h 30m or 1m 30s."
+        )
+    if _CALENDAR.search(text):
+        return gettext_noop("%(value)s has no fixed length: months and years vary. Use days.")
+    return gettext_noop(
+        "%(value)s is not a duration. Give each number a unit, as in 30 s, 1h 30m or 2 days."
+    )

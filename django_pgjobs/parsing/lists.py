@@ -1,0 +1,87 @@
+"""Lists of names, and ids."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterable
+from typing import Final
+
+from .errors import ParseError, clean_text, gettext_noop, unquote
+
+#: Ids are bigints.
+_ID_LIMIT: Final = 2**63
+
+_LABEL: Final = re.compile(r"\b(?:jobs?[ _-]?)?(?:ids?|pk|jobs?)\s*[:=]?\s*(?=#?\s*\d)|#\s*", re.I)
+
+#: ``1,317``. In ``101,102`` the numbers are equally long, as neighboring ids are.
+_THOUSANDS: Final = re.compile(r"[1-9]\d?(?:,\d{3})+")
+
+
+def parse_list(value: object, *, spaces: bool = False) -> list[str]:
+    """Read names from text with commas or line breaks, or from several such texts.
+
+    Blank items are left out, and None is an empty list. With ``spaces``, spaces separate names
+    too. Brackets and quotes, as in ``['a', 'b']``, are removed.
+    """
+    separator = r"[,\s]" if spaces else r"[,\r\n]"
+    names: list[str] = []
+    for text in _items_of(value):
+        if not isinstance(text, str):
+            raise ParseError(gettext_noop("%(value)s is not a list of names."), value)
+        inner = _unwrap(text)
+        # The quotes in "a,b" are around the list, and those in "a","b" are around its items.
+        if inner and inner[0] not in inner[1:-1]:
+            inner = unquote(inner)
+        names += (unquote(item.strip()).strip() for item in re.split(separator, inner))
+    return [name for name in names if name]
+
+
+def parse_id(value: object) -> int:
+    """Read one id, such as ``1317``, ``"#1317"``, ``"job 1317"``, ``"id=1317"`` or ``"1,317"``."""
+    number = value
+    if isinstance(value, str):
+        text = _LABEL.sub("", _unwrap(clean_text(value).rstrip(".,;: ")), count=2)
+        if _THOUSANDS.fullmatch(text):
+            text = text.replace(",", "")
+        number = int(text) if text.isdecimal() else None
+    if not isinstance(number, int) or isinstance(number, bool) or not 0 < number < _ID_LIMIT:
+        raise ParseError(
+            gettext_noop("%(value)s is not an id. An id is a positive whole number."), value
+        )
+    return int(number)
+
+
+def parse_ids(value: object) -> list[int]:
+    """Read ids from a number, from text with commas or spaces, or from several of these.
+
+    The order is kept, and duplicates are left out.
+    """
+    ids: list[int] = []
+    for item in _items_of(value):
+        if not isinstance(item, str):
+            ids.append(parse_id(item))
+            continue
+        for word in re.split(r"[;\s]+", _LABEL.sub("#", _unwrap(item))):
+            if _THOUSANDS.fullmatch(digits := word.strip("#,.")):
+                raise ParseError(
+                    gettext_noop(
+                        "%(value)s is ambiguous. Write %(one)s for one id, or %(several)s for "
+                        "several."
+                    ),
+                    digits,
+                    one=digits.replace(",", "")[:40],
+                    several=digits.replace(",", " ")[:40],
+                )
+            ids += (parse_id(one) for one in word.split(",") if one)
+    return list(dict.fromkeys(ids))
+
+
+def _items_of(value: object) -> Iterable[object]:
+    if isinstance(value, Iterable) and not isinstance(value, str | bytes | dict):
+        return value
+    return () if value is None else (value,)
+
+
+def _unwrap(text: str) -> str:
+    text = text.strip()
+    return text[1:-1].strip() if text[:1] + text[-1:] in {"[]", "()"} else text
