@@ -15,6 +15,7 @@ from .bulk_acts import BulkAct
 from .config import QueueConfig, TenantConfig
 from .cursors import JobCursor
 from .database import DatabaseState
+from .job_names import JobPause
 from .jobs import ActiveJob, CompletedJob, JobAttempt, JobHistory, JobQuerySet
 from .limits import Limit
 from .quotas import Quota
@@ -33,6 +34,7 @@ __all__ = [
     "JobBatch",
     "JobCursor",
     "JobHistory",
+    "JobPause",
     "JobQuerySet",
     "JobWorker",
     "Limit",

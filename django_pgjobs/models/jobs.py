@@ -146,6 +146,8 @@ class ActiveJob(BaseJob):
             ("redrive_job", _("Can redrive dead and cancelled jobs")),
             ("reschedule_job", _("Can reschedule jobs and change their priority")),
             ("clone_job", _("Can clone jobs")),
+            ("enqueue_job", _("Can enqueue any job with any arguments")),
+            ("move_job", _("Can move jobs to another queue or job name")),
             ("purge_job", _("Can permanently delete jobs")),
             ("erase_job", _("Can erase personal data from jobs")),
             ("view_payload", _("Can view payloads and results")),
