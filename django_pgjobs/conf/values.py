@@ -139,6 +139,9 @@ class PgJobsSettings:
     celery_app: str | None = None
     #: Queues whose jobs are forwarded to the broker of ``CELERY_APP``.
     celery_queues: tuple[str, ...] = ()
+    #: Names of limits that are slow on purpose. Jobs that wait for one of them longer than their
+    #: queue's target are not reported as a problem, unless the limit is 0 or held by a hung job.
+    slow_limits: tuple[str, ...] = ()
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
     #: run an old one. Use the same value in all processes: an error is muted for one release.
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,
