@@ -34,6 +34,11 @@ a thread when the handler runs in an event loop.
     A schedule has not fired within a minute of its scheduled time, or cannot fire. ``schedule`` is
     a LateSchedule with ``name``, ``tenant_id``, ``due_at``, ``late_by`` and ``problem``. Each
     maintenance process sends it once per scheduled time.
+``problem_started(sender, alert)``
+    A problem has lasted long enough to alert on. It is sent once, by one of the worker and
+    maintenance processes, in a background thread. ``alert`` is a ``django_pgjobs.alerts.Alert``.
+``problem_ended(sender, alert)``
+    That problem is over. ``alert.id`` is the same as when it started.
 """
 
 from __future__ import annotations
@@ -51,3 +56,5 @@ jobs_cancelled = Signal()
 lease_lost = Signal()
 maintenance_ran = Signal()
 schedule_late = Signal()
+problem_started = Signal()
+problem_ended = Signal()

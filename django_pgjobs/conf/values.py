@@ -158,6 +158,22 @@ class PgJobsSettings:
     #: Whether the maintenance process creates and drops partitions and rebuilds indexes. None
     #: leaves partitions alone as long as adding one would break logical replication.
     maintenance_ddl: bool | None = None
+    #: Whether partitions older than ``HISTORY_RETENTION`` are detached for archiving instead of
+    #: dropped. Erasure and key rotation don't reach a detached table.
+    detach_partitions: bool = False
+    #: Addresses that get an email when a problem begins and when it ends.
+    alert_emails: tuple[str, ...] = ()
+    #: URL of a Slack-compatible webhook that gets the same alerts.
+    alert_webhook_url: str | None = dataclasses.field(default=None, repr=False)
+    #: URL that is requested once a minute while maintenance runs, for an outside monitor.
+    alert_heartbeat_url: str | None = dataclasses.field(default=None, repr=False)
+    #: Time between checks for problems. An alert is sent after three intervals, and its recovery
+    #: after six.
+    alert_interval: timedelta = timedelta(seconds=10)
+    #: Whether jobs are reported to Sentry if the project has called ``sentry_sdk.init()``.
+    sentry: bool = True
+    #: Whether schedules declared in code send check-ins to Sentry's cron monitoring.
+    sentry_check_ins: bool = False
 
     @property
     def keeps_state(self) -> bool:
