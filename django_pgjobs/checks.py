@@ -18,6 +18,7 @@ from .conf import find_function, get_settings, get_shards
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
 from .definitions.registry import registry
+from .definitions.schedules.mistakes import find_mistakes
 from .shards import on_shard
 
 _ROUTER_HINT = "Put 'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
@@ -128,6 +129,36 @@ def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
     )
 
 
+@register()
+def check_schedules(
+    app_configs: Sequence[AppConfig] | None = None,
+    databases: Sequence[str] | None = None,
+    **kwargs: Any,
+) -> list[CheckMessage]:
+    """Warn of likely mistakes in declared schedules, and with ``--database`` in stored ones."""
+    # The app registry is not ready when this module is imported.
+    from .administration.schedule_warnings import find_warnings  # noqa: PLC0415
+
+    # Every command runs the checks, and most have no need to import the tasks modules.
+    declared = registry.schedules if databases else registry.peek_schedules()
+    problems: list[CheckMessage] = [
+        Warning(text, obj=f"Schedule {one.name!r} ({one.options.cron})", id="pgjobs.W020")
+        for one in declared
+        if one.options.cron
+        for text in find_mistakes(one.options.cron)
+    ]
+    try:
+        aliases = [alias for alias in databases or () if alias in get_shards()]
+    except ImproperlyConfigured:
+        # check_settings reports this.
+        return problems
+    return problems + [
+        Warning(text, obj=subject, id="pgjobs.W021")
+        for alias in aliases
+        for subject, text in find_warnings(alias)
+    ]
+
+
 @register(Tags.database, deploy=True)
 def check_row_security(
     app_configs: Sequence[AppConfig] | None = None,
@@ -135,7 +166,7 @@ def check_row_security(
     **kwargs: Any,
 ) -> list[CheckMessage]:
     """Warn if row-level security is enabled but does not apply to this process's role."""
-    # This is the only check that queries the database, and it runs only on request.
+    # Checks query the database only on request.
     from .store.monitoring.server import read_schema_owner  # noqa: PLC0415
 
     return [

@@ -130,6 +130,10 @@ class Registry:
     def schedules(self) -> list[Schedule]:
         """Every schedule that is declared in code."""
         self.discover()
+        return self.peek_schedules()
+
+    def peek_schedules(self) -> list[Schedule]:
+        """Like ``schedules``, but never import anything."""
         return list(self._schedules.values())
 
     def _check_breaker(self, definition: JobDefinition) -> None:

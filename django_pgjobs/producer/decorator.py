@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import fields
-from datetime import timedelta
+from datetime import datetime, timedelta, tzinfo
 from typing import (
     Any,
     Concatenate,
@@ -102,12 +102,14 @@ def job(
     pool: str | None = None,
     encrypt: bool | str | Iterable[str] | None = None,
     cron: str = ...,
-    timezone: str | None = None,
+    every: timedelta | float | str | None = None,
+    start_at: datetime | None = None,
+    timezone: str | tzinfo | None = None,
     catch_up: str = "skip",
     catch_up_limit: int = 100,
     overlap: str = "allow",
-    jitter: timedelta = timedelta(0),
-    expires: timedelta | None = None,
+    jitter: timedelta | float | str = timedelta(0),
+    expires: timedelta | float | str | None = None,
 ) -> Decorator: ...
 
 
@@ -158,7 +160,9 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         pool: where a worker runs it: ``"threads"``, ``"async"`` or ``"processes"``.
         encrypt: True, or the names of the arguments to encrypt at rest. Defaults to
             ``PGJOBS["ENCRYPT"]``.
-        cron: run it on a schedule, such as ``"0 6 * * *"``. The options below require this one.
+        cron: run it on a schedule, such as ``"0 6 * * *"``.
+        every: run it at this interval instead. The options below require ``cron`` or ``every``.
+        start_at: the first run of ``every``. Without it, runs are counted from January 1, 1970.
         timezone: the schedule's time zone, such as ``"Europe/Berlin"``. Defaults to the project's.
         catch_up: what to do about missed runs: ``"skip"``, ``"catch_up"`` or ``"collapse"``.
         catch_up_limit: the most missed runs to catch up on.
@@ -180,12 +184,12 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
 def schedule(
     job: Job[..., Any],
     *,
-    cron: str,
+    cron: str | None = None,
     name: str | None = None,
     arguments: Mapping[str, Any] | None = None,
     **options: Any,
 ) -> None:
-    """Declare a cron schedule for a job, next to ``@job`` declarations. A job may have several.
+    """Declare a schedule for a job, next to ``@job`` declarations. A job may have several.
 
     ``manage.py migrate`` writes it to the database.
 
@@ -194,8 +198,9 @@ def schedule(
         cron: five fields, or six with the seconds last, or a shortcut such as ``@daily``.
         name: unique among a tenant's schedules. Defaults to the job's name.
         arguments: the handler's arguments, by name.
-        **options: the other fields of :class:`ScheduleOptions`: timezone, tenant, queue, priority,
-            max_attempts, catch_up, catch_up_limit, overlap, jitter, expires.
+        **options: the other fields of :class:`ScheduleOptions`: every (in place of ``cron``),
+            start_at, timezone, tenant, queue, priority, max_attempts, catch_up, catch_up_limit,
+            overlap, jitter, expires.
 
     Raises:
         InvalidSchedule: an option is invalid, the arguments don't match the handler, or another
