@@ -15,6 +15,7 @@ from ...definitions.registry import Registry
 from ...store.finish import Ending
 from ..attempts import Attempt
 from ..run.endings import abandoned
+from ..run.reporting import report_abandoned
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -58,8 +59,15 @@ class StuckHandlers:
         if definition.timeout is not None:
             attempt.seconds = definition.timeout.total_seconds()
         for one in attempt.together:
-            self.finish(one, abandoned(definition, one, stack, reason))
-        if pool.stuck > pool.size // 2:
+            ending = abandoned(definition, one, stack, reason)
+            self.finish(one, ending)
+            report_abandoned(one, ending)
+        self.check(attempt.pool)
+
+    def check(self, name: str) -> None:
+        """Report a pool if more than half of it is stuck."""
+        pool = self.pools.get(name)
+        if pool is not None and pool.stuck > pool.size // 2:
             self.on_stuck()
 
     def note_stuck_loop(self, attempt: Attempt | None) -> None:

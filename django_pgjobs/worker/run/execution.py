@@ -42,7 +42,7 @@ from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
-from .reporting import areport, asend, report, send
+from .reporting import areport, asend, report, send, sentry_scope
 from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
@@ -135,17 +135,19 @@ class Execution(Steps):
         execute: Callable[[JobDefinition, Attempt], T],
     ) -> T:
         if definition.timeout is None:
-            return execute(definition, attempt)
+            with sentry_scope(definition, attempt):
+                return execute(definition, attempt)
         # A timeout takes two deadlines. The inner one, in _call_in_time, raises JobTimeout in the
         # handler and ends before any commit. This outer one raises nothing: it detects a handler
         # or signal receiver that is stuck and can't be interrupted.
-        with Deadline(
+        deadline = Deadline(
             self._watch,
             definition.timeout.total_seconds(),
             grace=self._grace,
             on_overdue=lambda: self._on_overdue(attempt),
             interrupts=False,
-        ):
+        )
+        with deadline, sentry_scope(definition, attempt):
             return execute(definition, attempt)
 
     def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
@@ -219,6 +221,10 @@ class AsyncExecution(Steps):
             return self._unknown(attempt)
         if definition.chunk is not None:
             return (await self.run_chunk(attempt))[0][1]
+        with sentry_scope(definition, attempt):
+            return await self._execute(definition, attempt)
+
+    async def _execute(self, definition: JobDefinition, attempt: Attempt) -> Success | Ending:
         started = perf_counter()
         try:
             self._enter(attempt)
@@ -247,6 +253,10 @@ class AsyncExecution(Steps):
     async def run_chunk(self, attempt: Attempt) -> list[Ended]:
         """Run the chunk that ``attempt`` leads and return each job's outcome, as in ``run``."""
         definition = self._registry.get(attempt.job.job_name)
+        with sentry_scope(definition, attempt):
+            return await self._execute_chunk(definition, attempt)
+
+    async def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
         chunk = Chunk(self, definition, attempt.together)
         result = error = None
         started = perf_counter()
