@@ -1,4 +1,4 @@
-"""Log lines for signals: lost leases, late schedules, maintenance, misplaced settings.
+"""Log lines for signals: lost leases and jobs, late schedules, maintenance, misplaced settings.
 
 One ``key=value`` line each. Payloads are never logged.
 """
@@ -15,7 +15,10 @@ from django.dispatch import receiver
 from .. import signals
 from ..conf import get_settings, get_shards
 from ..models import Quota, TenantConfig
+from ..sentry import capture_loss
 from ..shards import shard_of_tenant
+from ..states import JobStatus
+from ..store.maintenance.upkeep import ReapedAttempt
 from ..store.schedules import LateSchedule
 
 logger = logging.getLogger("django_pgjobs")
@@ -51,6 +54,27 @@ class _Report(Protocol):
 def log_lease_lost(*, job_id: int, fence_token: int, **kwargs: Any) -> None:
     """Log that a worker lost an attempt."""
     worker_logger.warning("lease lost: id=%s fence_token=%s", job_id, fence_token)
+
+
+@receiver(signals.attempt_lost, dispatch_uid="django_pgjobs.observability.logs")
+def log_death(*, sender: object, attempt: ReapedAttempt, **kwargs: Any) -> None:
+    """Log a job that the reaper has found dead. A worker, which is no sender, logs its own."""
+    if sender is not None and attempt.status == JobStatus.DEAD:
+        cause = "its lease expired"
+        maintenance_logger.error(
+            "job dead: %s. id=%s name=%s attempt=%s queue=%s worker=%s",
+            cause,
+            attempt.id,
+            attempt.job_name,
+            attempt.attempt,
+            attempt.queue_name,
+            attempt.worker_id,
+            extra={
+                "job_id": attempt.id,
+                "job_name": attempt.job_name,
+                **capture_loss(attempt.id, attempt.job_name, attempt.queue_name, cause),
+            },
+        )
 
 
 @receiver(signals.schedule_late, dispatch_uid="django_pgjobs.observability.logs")

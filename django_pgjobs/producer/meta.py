@@ -11,6 +11,7 @@ from ..definitions.arguments.dict_order import with_order
 from ..definitions.arguments.payloads import encode, encode_payload
 from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
+from ..sentry import TRACE_KEY, find_reporter
 from .options import EnqueueOptions
 
 
@@ -22,6 +23,8 @@ def encode_meta(
     Raises:
         InvalidOption: the project's data can't be stored.
     """
+    if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
+        own = {**own, TRACE_KEY: headers}
     if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
         # The common case, which allows the cheaper INSERT.
         return None

@@ -13,16 +13,19 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
 from django.dispatch import Signal
 
 from ... import signals
+from ...conf import get_settings
+from ...definitions.arguments.encryption import MARK
 from ...definitions.attempts.context import JobContext, mark_cancelled
 from ...definitions.definition import JobDefinition
 from ...outcomes import Retry
+from ...sentry import IS_REPORTED, capture_loss, find_reporter
 from ...states import JobStatus, Outcome
 from ...store.execute import WorkerId
 from ...store.finish import Ending
@@ -37,6 +40,9 @@ _EXPECTED: Final = frozenset(
 _REQUEUED: Final = frozenset({Outcome.SNOOZED, Outcome.RELEASED})
 #: The outcomes that count as a failed attempt.
 FAILURES: Final = frozenset({Outcome.FAILED, Outcome.TIMEOUT, Outcome.LOST})
+
+_NO_SCOPE: Final = nullcontext()
+_SENTRY_FAILED: Final = "Reporting to Sentry failed"
 
 
 @dataclass(slots=True)
@@ -69,6 +75,11 @@ class AttemptEnd:
         return self.outcome in _REQUEUED or (self.ending.may_retry and not is_last)
 
     @property
+    def is_death(self) -> bool:
+        """Whether the job is dead after this attempt."""
+        return self.outcome in FAILURES and not self.will_retry
+
+    @property
     def is_expected(self) -> bool:
         """Whether the handler chose this outcome or wasn't at fault, so it needs no attention."""
         return self.outcome in _EXPECTED or (self.has_asked_to_retry and self.will_retry)
@@ -81,8 +92,32 @@ class AttemptEnd:
 
 
 def is_success_observed() -> bool:
-    """Return whether a success would reach a log handler or a signal receiver."""
-    return bool(signals.job_finished.receivers) or logger.isEnabledFor(logging.INFO)
+    """Return whether a success would reach a log handler, a signal receiver or Sentry."""
+    return bool(
+        signals.job_finished.receivers or logger.isEnabledFor(logging.INFO) or find_reporter()
+    )
+
+
+def sentry_scope(definition: JobDefinition, attempt: Attempt) -> AbstractContextManager[None]:
+    """Return the Sentry scope of an attempt, which also covers its signals and its log line."""
+    return _NO_SCOPE if find_reporter() is None else _sentry_scope(definition, attempt)
+
+
+@contextmanager
+def _sentry_scope(definition: JobDefinition, attempt: Attempt) -> Iterator[None]:
+    encrypts = get_settings().encrypt if definition.encrypt is None else definition.encrypt
+    # The payload may be encrypted although this code no longer asks for that.
+    is_private = bool(encrypts) or any(MARK in one.job.payload for one in attempt.together)
+    contexts = [one.context for one in attempt.together]
+    stack = ExitStack()
+    with errors_logged(_SENTRY_FAILED):
+        if reporter := find_reporter():
+            stack.enter_context(reporter.attempt(contexts, is_private=is_private))
+    try:
+        yield
+    finally:
+        with errors_logged(_SENTRY_FAILED):
+            stack.close()
 
 
 def report(end: AttemptEnd) -> None:
@@ -122,7 +157,8 @@ def _signals(end: AttemptEnd) -> list[tuple[Signal, dict[str, Any]]]:
 def _log(end: AttemptEnd) -> None:
     """Log the attempt's one line, with a traceback after an error. Never logs the arguments."""
     outcome = end.outcome
-    level = logging.INFO if end.is_expected else logging.WARNING
+    reported = _tell_sentry(end)
+    level = logging.INFO if end.is_expected else logging.ERROR if end.is_death else logging.WARNING
     if not logger.isEnabledFor(level):
         return
     context = end.context
@@ -146,8 +182,23 @@ def _log(end: AttemptEnd) -> None:
             "queue": context.queue,
             "worker_id": context.worker_id,
             "outcome": outcome.value,
+            **reported,
         },
     )
+
+
+def _tell_sentry(end: AttemptEnd) -> dict[str, bool]:
+    """Report the end of an attempt to Sentry. Return the ``extra`` of its log line."""
+    if reporter := find_reporter():
+        with errors_logged(_SENTRY_FAILED):
+            reporter.note_end(
+                end.context,
+                end.error,
+                has_failed=end.outcome in FAILURES,
+                is_last=not end.will_retry,
+            )
+            return {IS_REPORTED: True} if end.is_death else {}
+    return {}
 
 
 _RAISED: Final = "A signal receiver raised an error that is not a subclass of Exception"
@@ -169,9 +220,24 @@ def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId)
         "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s",
         job.id,
         job.job_name,
+        extra=_capture_loss(attempt, "it was interrupted") if status == JobStatus.DEAD else None,
     )
     lost = ReapedAttempt(job.id, job.job_name, job.queue_name, worker_id, job.attempt, status)
     signals.attempt_lost.send_robust(None, attempt=lost)
+
+
+def report_abandoned(attempt: Attempt, ending: Ending) -> None:
+    """Report the death of a job whose handler is stuck, and so can't report it."""
+    job, cause = attempt.job, "its handler was abandoned"
+    if not (ending.may_retry and job.attempt < job.max_attempts):
+        extra = _capture_loss(attempt, cause)
+        log(logging.ERROR, "job dead: %s. id=%s name=%s", cause, job.id, job.job_name, extra=extra)
+
+
+def _capture_loss(attempt: Attempt, cause: str) -> dict[str, bool]:
+    with errors_logged(_SENTRY_FAILED):
+        return capture_loss(attempt.job.id, attempt.job.job_name, attempt.job.queue_name, cause)
+    return {}
 
 
 def cancel_lost(attempt: Attempt) -> None:

@@ -1,0 +1,49 @@
+"""The Sentry integration. It is active once the project has called ``sentry_sdk.init()``.
+
+This module doesn't import the SDK, so a project without Sentry pays only for a dict lookup.
+"""
+
+from __future__ import annotations
+
+import sys
+from contextlib import AbstractContextManager, nullcontext
+from typing import TYPE_CHECKING, Final
+
+from ..conf import get_settings
+
+if TYPE_CHECKING:
+    from .reporter import Reporter
+
+#: The key of the enqueue's trace headers in a job's meta.
+TRACE_KEY: Final = "sentry"
+
+#: An attribute of log records that Sentry's logging integration must not turn into an event.
+IS_REPORTED: Final = "is_reported_to_sentry"
+
+
+def find_reporter() -> Reporter | None:
+    """Return what reports to Sentry, or None if the project doesn't use it."""
+    if "sentry_sdk" not in sys.modules:
+        return None
+    # Version 1 has neither this function nor isolation scopes.
+    is_initialized = getattr(sys.modules["sentry_sdk"], "is_initialized", None)
+    if not (is_initialized and is_initialized() and get_settings().sentry):
+        return None
+    from .reporter import REPORTER  # noqa: PLC0415
+
+    return REPORTER
+
+
+def capture_loss(job_id: int, name: str, queue: str, cause: str) -> dict[str, bool]:
+    """Report a job that is dead without an exception. Return the ``extra`` of its log line."""
+    reporter = find_reporter()
+    if reporter is None:
+        return {}
+    reporter.note_loss(job_id, name, queue, cause)
+    return {IS_REPORTED: True}
+
+
+def empty_scope() -> AbstractContextManager[None]:
+    """Keep threads that start in a block from inheriting the current request's user and data."""
+    reporter = find_reporter()
+    return reporter.empty_scope() if reporter else nullcontext()

@@ -1,0 +1,73 @@
+"""Check-ins for Sentry's cron monitoring, from the jobs of schedules that are declared in code."""
+
+from __future__ import annotations
+
+import re
+from datetime import timedelta
+from hashlib import sha256
+from math import ceil
+from typing import Any, Final
+
+from django.conf import settings as project
+from sentry_sdk.crons import capture_checkin
+
+from ..conf import get_settings
+from ..definitions.attempts.context import JobContext
+from ..definitions.registry import registry
+from ..definitions.schedules.declaration import ScheduleOptions
+
+_LONGEST_SLUG: Final = 50
+
+#: How late a job may start, besides its schedule's jitter.
+_MARGIN: Final = timedelta(minutes=5)
+
+#: Five fields without the extensions that Sentry might read differently, such as L and #.
+_PLAIN_CRON: Final = re.compile(r"[\d*,/-]+( [\d*,/-]+){2}( ([\d*,/-]|[A-Za-z]{3})+){2}")
+
+_SHORTCUTS: Final = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+}
+
+
+def check_in(context: JobContext, status: str) -> None:
+    """Report the status of a scheduled run. All attempts of its job share one check-in."""
+    slot = context.slot if get_settings().sentry_check_ins and not context.tenant_id else None
+    if slot is None or slot.at is None:
+        return
+    for schedule in registry.schedules():
+        if schedule.key == (slot.schedule, 0):
+            capture_checkin(
+                monitor_slug=slug_of(schedule.name),
+                check_in_id=_digest(f"{context.id} {slot.schedule} {slot.at}")[:32],
+                status=status,
+                monitor_config=config_of(schedule.options),
+            )
+
+
+def slug_of(name: str) -> str:
+    """Return the name of a schedule's monitor. Long names keep their end and stay distinct."""
+    slug = re.sub(r"[^a-z0-9_]+", "-", name.lower()).strip("-")
+    if name.isascii() and 0 < len(slug) <= _LONGEST_SLUG:
+        return slug
+    return f"{slug[9 - _LONGEST_SLUG :]}-{_digest(name)[:8]}".lstrip("-")
+
+
+def config_of(options: ScheduleOptions) -> Any:
+    """Return the definition of a schedule's monitor, or None if Sentry can't express it."""
+    cron = " ".join(str(options.cron).split())
+    cron = _SHORTCUTS.get(cron, cron)
+    if not _PLAIN_CRON.fullmatch(cron):
+        return None
+    return {
+        "schedule": {"type": "crontab", "value": cron},
+        "timezone": str(options.timezone or project.TIME_ZONE),
+        "checkin_margin": ceil((options.jitter + _MARGIN) / timedelta(minutes=1)),
+    }
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode()).hexdigest()

@@ -1,0 +1,187 @@
+"""Report jobs to Sentry: a scope and a transaction for each attempt, and an event at death."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextvars import ContextVar
+from dataclasses import dataclass
+from functools import partial
+from importlib import import_module
+from typing import Any, Final
+
+import sentry_sdk
+from sentry_sdk.scope import Scope, add_global_event_processor, use_isolation_scope, use_scope
+from sentry_sdk.tracing_utils import has_tracing_enabled
+from sentry_sdk.utils import capture_internal_exceptions, current_stacktrace, event_from_exception
+
+from ..definitions.attempts.context import JobContext, claimed_meta
+from . import IS_REPORTED, TRACE_KEY
+from .check_ins import check_in
+from .scrubbing import scrub
+
+#: Versions 2 and 3 have different functions for tracing.
+_sdk: Final[Any] = sentry_sdk
+
+_OPERATION: Final = "queue.process"
+
+#: Baggage comes from the request's headers, so its sender chooses its size.
+_LONGEST_HEADER: Final = 2_000
+
+
+@dataclass(slots=True)
+class _Running:
+    has_failed: bool = False
+
+
+_running: Final[ContextVar[_Running | None]] = ContextVar("pgjobs_sentry", default=None)
+
+
+class Reporter:
+    """Everything that the other layers ask of the SDK."""
+
+    def trace_headers(self) -> dict[str, str] | None:
+        """Return the headers that let a job continue the current trace, if there is one."""
+        if not (has_tracing_enabled(_sdk.get_client().options) and _current_span()):
+            return None
+        headers = dict(Scope.get_current_scope().iter_trace_propagation_headers())
+        return {name: text for name, text in headers.items() if len(text) <= _LONGEST_HEADER}
+
+    @contextmanager
+    def empty_scope(self) -> Iterator[None]:
+        """Run a block with nothing but the global scope."""
+        with use_isolation_scope(Scope()), use_scope(Scope()):
+            yield
+
+    @contextmanager
+    def attempt(self, contexts: Sequence[JobContext], *, is_private: bool) -> Iterator[None]:
+        """Give an attempt, or the attempts of a chunk, their own scope and transaction.
+
+        Args:
+            is_private: whether the jobs have encrypted arguments.
+        """
+        first, running = contexts[0], _Running()
+        # The jobs of a chunk come from different traces.
+        headers = claimed_meta(first).get(TRACE_KEY) if len(contexts) == 1 else None
+        with ExitStack() as stack:
+            stack.callback(_running.reset, _running.set(running))
+            scope = stack.enter_context(_sdk.isolation_scope())
+            _describe(scope, first)
+            if is_private:
+                scope.add_event_processor(partial(_protect, contexts))
+            with _transaction(first, headers if isinstance(headers, dict) else {}) as span:
+                for context in contexts:
+                    if context.claims == 1:
+                        check_in(context, "in_progress")
+                yield
+                if hasattr(span, "set_status"):
+                    span.set_status("internal_error" if running.has_failed else "ok")
+                elif running.has_failed:
+                    span.status = "error"
+
+    def note_end(
+        self, context: JobContext, error: BaseException | None, *, has_failed: bool, is_last: bool
+    ) -> None:
+        """Record the outcome of an attempt, and send its error if the job is dead."""
+        running = _running.get()
+        if running and has_failed:
+            running.has_failed = True
+        if not is_last:
+            return
+        # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
+        with _sdk.isolation_scope() as scope:
+            _describe(scope, context, is_new=running is None)
+            if has_failed and error is not None:
+                mechanism = {"type": "django_pgjobs", "handled": False}
+                event, hint = event_from_exception(error, mechanism=mechanism)
+                if running is None:
+                    # These errors have no traceback, which would tell the jobs apart.
+                    event["fingerprint"] = ["{{ default }}", context.name]
+                _sdk.capture_event(event, hint=hint)
+            check_in(context, "error" if has_failed else "ok")
+
+    def note_loss(self, job_id: int, name: str, queue: str, cause: str) -> None:
+        """Send an event for a job that is dead although its handler raised nothing."""
+        _sdk.capture_event(
+            {
+                "level": "error",
+                "message": f"Job {name} is dead: {cause}",
+                "transaction": name,
+                "fingerprint": ["django_pgjobs", name, cause],
+                "tags": {"job.name": name, "job.queue": queue},
+                "contexts": {"job": {"id": job_id}},
+                # Otherwise attach_stacktrace would add the worker's variables, with arguments.
+                "threads": {"values": []},
+            }
+        )
+
+
+def _describe(scope: Scope, context: JobContext, *, is_new: bool = True) -> None:
+    if is_new:
+        scope.clear_breadcrumbs()
+        scope.set_user(None)
+        Scope.get_current_scope().set_transaction_name(context.name, source="task")
+    scope.set_tag("job.name", context.name)
+    scope.set_tag("job.queue", context.queue)
+    if context.tenant_id:
+        scope.set_tag("job.tenant", context.tenant_id)
+    scope.set_context(
+        "job", {"id": context.id, "attempt": context.attempt, "max_attempts": context.max_attempts}
+    )
+
+
+def _streaming_api() -> Any:
+    """Return the module for streamed spans: always in version 3, and on request in version 2."""
+    is_streaming = _sdk.get_client().options.get("trace_lifecycle") == "stream"
+    if is_streaming or not hasattr(_sdk, "start_transaction"):
+        return import_module("sentry_sdk.traces")
+    return None
+
+
+def _current_span() -> Any:
+    return (_streaming_api() or _sdk).get_current_span()
+
+
+@contextmanager
+def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
+    data = {
+        "messaging.system": "django_pgjobs",
+        "messaging.message.id": str(context.id),
+        "messaging.destination.name": context.queue,
+        "messaging.message.retry.count": context.attempt - 1,
+    }
+    started: AbstractContextManager[Any]
+    if traces := _streaming_api():
+        traces.continue_trace(headers) if headers else traces.new_trace()
+        attributes = {"sentry.op": _OPERATION, "sentry.segment.name.source": "task", **data}
+        started = traces.start_span(name=context.name, attributes=attributes, parent_span=None)
+    else:
+        Scope.get_isolation_scope().set_new_propagation_context()
+        continued = _sdk.continue_trace(headers, op=_OPERATION, name=context.name, source="task")
+        for key, value in data.items():
+            continued.set_data(key, value)
+        started = _sdk.start_transaction(continued)
+    with started as span:
+        yield span
+
+
+def _protect(contexts: Sequence[JobContext], event: Any, hint: Any) -> Any:
+    """Scrub an event. Drop it if that fails, because some versions would send it as it is."""
+    with capture_internal_exceptions():
+        has_stack = event.keys() & {"exception", "stacktrace", "threads", "type"}
+        if _sdk.get_client().options["attach_stacktrace"] and not has_stack:
+            # The SDK would add it after the processors, with its variables.
+            event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
+        scrub(event, [context.arguments for context in contexts])
+        return event
+    return None
+
+
+def _drop_death_log(event: Any, hint: Any) -> Any:
+    """Drop the logging integration's event for a job's death, which has an event of its own."""
+    return None if getattr(hint.get("log_record"), IS_REPORTED, False) else event
+
+
+add_global_event_processor(_drop_death_log)
+
+REPORTER: Final = Reporter()
