@@ -7,14 +7,16 @@ with the cause. Each reader also accepts a value that already has the right type
 from __future__ import annotations
 
 from .datetimes import parse_date, parse_datetime, parse_time, parse_time_zone
-from .durations import Duration, parse_duration
+from .durations import Duration, convert_durations, parse_duration
 from .errors import ParseError, short_repr
+from .json_text import parse_json
 from .lists import parse_id, parse_ids, parse_list
 from .scalars import parse_boolean, parse_decimal, parse_integer, parse_size
 
 __all__ = [
     "Duration",
     "ParseError",
+    "convert_durations",
     "parse_boolean",
     "parse_date",
     "parse_datetime",
@@ -23,6 +25,7 @@ __all__ = [
     "parse_id",
     "parse_ids",
     "parse_integer",
+    "parse_json",
     "parse_list",
     "parse_size",
     "parse_time",

@@ -56,6 +56,18 @@ def parse_duration(value: object) -> timedelta:
         raise ParseError(gettext_noop("The duration %(value)s is too long."), value) from None
 
 
+def convert_durations(options: object, *names: str) -> list[str]:
+    """Turn these fields of a frozen dataclass into timedeltas, and return the error messages."""
+    problems = []
+    for name in names:
+        if (value := getattr(options, name)) is not None:
+            try:
+                object.__setattr__(options, name, parse_duration(value))
+            except ParseError as error:
+                problems.append(f"{name}: {error}")
+    return problems
+
+
 def _read_seconds(text: str, value: object) -> Decimal:
     if clock := _CLOCK.fullmatch(text):
         days, minus, *parts = clock.groups("0")

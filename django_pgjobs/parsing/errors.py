@@ -36,7 +36,8 @@ class ParseError(ValueError):
     @property
     def translated(self) -> str:
         """The message in the active language, for a form."""
-        return gettext(self._template) % self._details
+        details = {key: getattr(one, "translated", one) for key, one in self._details.items()}
+        return gettext(self._template) % details
 
 
 def gettext_noop(message: str) -> str:

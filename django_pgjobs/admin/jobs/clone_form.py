@@ -1,8 +1,9 @@
-"""The form for cloning a job: one field per handler parameter, validated by the signature."""
+"""Forms for arguments: one field per handler parameter, validated by the signature."""
 
 from __future__ import annotations
 
 import inspect
+from collections.abc import Collection, Mapping
 from typing import Any, Final
 
 from django import forms
@@ -11,35 +12,38 @@ from django.utils.translation import gettext as _
 
 from ...definitions.arguments.encryption import upcast_arguments
 from ...definitions.arguments.files import files_of
-from ...definitions.arguments.typed_text import kinds_of, text_of, value_of
+from ...definitions.arguments.typed_text import read_argument, text_of
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import registry
 from ...exceptions import AttemptError, EncryptionKeyMissing, InvalidPayload, UndecodablePayload
 from ...models.jobs import BaseJob
+from ...parsing import ParseError
 
 #: Longer values get a textarea.
 _LINE: Final = 60
 
 
-class CloneForm(forms.Form):
-    """Edits a job's arguments. ``cleaned_data["arguments"]`` has the result, by name."""
+class ArgumentsForm(forms.Form):
+    """Edits arguments. ``cleaned_data["arguments"]`` has the result, by name."""
 
     prefix = "arg"
 
-    def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
+    #: Arguments that are too large to edit.
+    in_files: Collection[str] = ()
+
+    def __init__(
+        self,
+        definition: JobDefinition | None,
+        original: Mapping[str, Any] | None = None,
+        data: QueryDict | None = None,
+    ) -> None:
         super().__init__(data)
-        self.definition = registry.load(job.job_name)
-        self.job = job
-        self.in_files = files_of(job.payload).keys()
-        self.original = _arguments_of(job)
-        names = list(self.original)
-        if self.definition is not None:
-            function = self.definition.function
-            self.kinds = kinds_of(function, self.original)
-            names = list(dict.fromkeys([*_parameters_of(self.definition), *names]))
-        for name in names:
+        self.definition = definition
+        self.original = dict(original or {})
+        parameters = _parameters_of(definition) if definition else []
+        for name in dict.fromkeys([*parameters, *self.original]):
             if name not in self.in_files:
-                self.fields[name] = _field_of(name, self.original, self.definition)
+                self.fields[name] = _field_of(name, self.original, definition)
 
     def clean(self) -> dict[str, Any]:
         """Parse each value by its type, then validate all of them against the signature."""
@@ -50,7 +54,10 @@ class CloneForm(forms.Form):
         arguments = self._read_files()
         for name in self.fields:
             if name not in self.errors:
-                self._read(name, arguments)
+                try:
+                    arguments |= self._read(self.definition, name)
+                except ParseError as error:
+                    self.add_error(name, error.translated)
         if not self.errors:
             try:
                 self.definition.bind((), arguments)
@@ -59,26 +66,36 @@ class CloneForm(forms.Form):
         return {"arguments": arguments}
 
     def _read_files(self) -> dict[str, Any]:
+        return {}
+
+    def _read(self, definition: JobDefinition, name: str) -> dict[str, Any]:
+        """Return the field's argument, or nothing if the handler's default applies."""
+        text = self.cleaned_data[name].replace("\r\n", "\n")
+        current = self.original.get(name)
+        # Text has no room for a time zone's name, and the annotation may not fit the value.
+        if name in self.original and text == self.fields[name].initial.replace("\r\n", "\n"):
+            return {name: current}
+        if not text:
+            return {name: ""} if isinstance(current, str) else {}
+        function = definition.schema or definition.function
+        return {name: read_argument(function, name, text, current)}
+
+
+class CloneForm(ArgumentsForm):
+    """Edits the arguments of an existing job."""
+
+    def __init__(self, job: BaseJob, data: QueryDict | None = None) -> None:
+        self.job = job
+        self.in_files = files_of(job.payload).keys()
+        super().__init__(registry.load(job.job_name), _arguments_of(job), data)
+
+    def _read_files(self) -> dict[str, Any]:
         """Return the arguments stored in files. They are too large to edit, so they are copied."""
         try:
             stored = upcast_arguments(self.job) if self.in_files else {}
         except AttemptError as error:
             raise forms.ValidationError(str(error)) from None
         return {name: value for name, value in stored.items() if name not in self.original}
-
-    def _read(self, name: str, arguments: dict[str, Any]) -> None:
-        text = self.cleaned_data[name].replace("\r\n", "\n")
-        kind = self.kinds[name]
-        if not text and not (kind is str and self.original.get(name) is not None):
-            # An empty field keeps an original None; otherwise the handler's default applies.
-            if name in self.original and self.original[name] is None:
-                arguments[name] = None
-            return
-        try:
-            arguments[name] = value_of(text, kind)
-        except ValueError:
-            wanted = kind.__name__ if kind else "JSON"
-            self.add_error(name, _("Enter a valid %(type)s value.") % {"type": wanted})
 
 
 def _arguments_of(job: BaseJob) -> dict[str, Any]:

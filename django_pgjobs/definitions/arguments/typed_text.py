@@ -1,23 +1,38 @@
-"""Convert arguments to and from the text in a form field, using the parameter's type.
+"""Read arguments from a form, a command line or JSON, by the handler's annotations.
 
 ``88412`` is a number for ``order_id: int`` and a string for ``code: str``. Without an annotation,
-the type of the current value is used. Without either, valid JSON is parsed as JSON.
+the type of the current value or the default is used. Without these, valid JSON is read as JSON.
 """
 
 from __future__ import annotations
 
 import inspect
 import json
+import re
+import sys
 import types
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import date, datetime, time, timedelta
-from decimal import Decimal, InvalidOperation
-from typing import Any, Final, Union, get_args, get_origin, get_type_hints
+from decimal import Decimal
+from enum import Enum
+from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 from uuid import UUID
 
-from django.utils.dateparse import parse_duration
+from django.conf import settings
+from django.utils.timezone import get_current_timezone
 
-from .payloads import encode_value
+from ... import parsing
+from ...exceptions import UndecodablePayload
+from ...parsing import ParseError
+from ...parsing import parse_json as read_json
+from ...parsing.errors import clean_text, gettext_noop
+from .payloads import decode_stored, encode_value
+
+__all__ = ["read_argument", "read_arguments", "read_json", "text_of"]
+
+_LISTS: Final = (list, Sequence, Collection, Iterable)
+_NULLS: Final = ("null", "None")
 
 
 def text_of(value: Any) -> str:
@@ -31,73 +46,189 @@ def text_of(value: Any) -> str:
     return json.dumps(json.loads(encode_value(value, "value")), ensure_ascii=False)
 
 
-def value_of(text: str, kind: type | None) -> Any:
-    """Parse user input as ``kind`` (None if unknown), or raise ValueError."""
-    if kind is str:
-        return text
-    reader = _READERS.get(kind) if kind else None
-    if reader is not None:
+def read_argument(function: Callable[..., Any], name: str, text: str, current: Any = None) -> Any:
+    """Read the text of one argument, or raise ParseError. ``function`` may be a schema."""
+    options = _options_of(_annotation_of(function, name))
+    if not options:
+        parameter = inspect.signature(function).parameters.get(name)
+        kind = type(parameter.default if parameter and current is None else current)
+        options = _options_of(kind)
+    if not options:
+        return _guess(text)
+    if type(current) in options and len(options) > 1:
+        options.sort(key=lambda option: option is not type(current))
+    if str in options and type(current) is not str:
+        # In a union with str, 7 is a number, but 007 would lose its zeros.
+        with suppress(ParseError):
+            value = _read(text, [one for one in options if one not in {str, types.NoneType}])
+            if text_of(value) == text:
+                return value
+    return _read(text, options)
+
+
+def read_arguments(function: Callable[..., Any], values: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert values from JSON to the annotated types, or raise ParseError with the name."""
+    arguments = {}
+    for name, value in values.items():
         try:
-            return reader(text.strip())
-        except InvalidOperation:
-            raise ValueError(text) from None
+            arguments[name] = _convert(value, _annotation_of(function, name))
+        except ParseError as error:
+            raise ParseError("%(value)s: %(cause)s", name, cause=error) from None
+    return arguments
+
+
+def _annotation_of(function: Callable[..., Any], name: str) -> Any:
+    parameters = inspect.signature(function).parameters
+    others = (one for one in parameters.values() if one.kind is one.VAR_KEYWORD)
+    parameter = parameters.get(name) or next(others, None)
+    if parameter is None:
+        return None
+    holder = types.SimpleNamespace(__annotations__={name: parameter.annotation})
     try:
-        value = json.loads(text)
-    except (ValueError, RecursionError):
-        if kind is None:
-            return text
-        raise ValueError(text) from None
-    if kind is not None and not _is_of(value, kind):
-        raise ValueError(text)
+        module = vars(sys.modules[function.__module__])
+        return get_type_hints(holder, getattr(inspect.unwrap(function), "__globals__", module))[
+            name
+        ]
+    except Exception:
+        # An annotation may use a name imported only for type checking, or run code that raises.
+        return None
+
+
+def _options_of(annotation: Any) -> list[Any]:
+    """Return the members of a union, or the one type. Empty unless we can read all of them."""
+    # A NewType, or the alias of a type statement.
+    for link in ("__supertype__", "__value__"):
+        if not isinstance(annotation, type) and hasattr(annotation, link):
+            return _options_of(getattr(annotation, link))
+    origin, members = get_origin(annotation), get_args(annotation)
+    if origin is Annotated:
+        return _options_of(members[0])
+    if origin in {Union, types.UnionType}:
+        nested = [[one] if one is types.NoneType else _options_of(one) for one in members]
+        return [one for options in nested for one in options] if all(nested) else []
+    kind = origin or annotation
+    is_known = kind in (*_READERS, *_LISTS, dict, Mapping, Literal) or _is_enum(kind)
+    return [annotation] if is_known else []
+
+
+def _is_enum(kind: Any) -> bool:
+    return isinstance(kind, type) and issubclass(kind, Enum)
+
+
+def _convert(value: Any, annotation: Any) -> Any:
+    options = _options_of(annotation)
+    # A parameter with a default of None often lacks "| None".
+    return _read(value, options) if options and value is not None else value
+
+
+def _read(value: Any, options: list[Any]) -> Any:
+    if type(value) in options and (type(value) is not datetime or value.tzinfo):
+        return value
+    if types.NoneType in options and isinstance(value, str) and value.strip() in _NULLS:
+        return None
+    errors = []
+    for option in options:
+        try:
+            if option is not types.NoneType:
+                return _read_as(value, option)
+        except ParseError as error:
+            errors.append(error)
+    raise errors[0] if errors else _mismatch(value, "None")
+
+
+def _read_as(value: Any, annotation: Any) -> Any:
+    kind, members = get_origin(annotation) or annotation, get_args(annotation)
+    if kind in _READERS:
+        return _READERS[kind](value)
+    if kind is Literal or _is_enum(kind):
+        return _choose(value, members or tuple(kind))
+    member = members[-1] if members else None
+    if kind in _LISTS:
+        items = _split(value, member) if isinstance(value, str) else value
+        if not isinstance(items, list):
+            raise _mismatch(value, "list")
+        return [_convert(item, member) for item in items]
+    items = _decode(value) if isinstance(value, str) else value
+    if not isinstance(items, dict):
+        raise _mismatch(value, "dict")
+    return {key: _convert(item, member) for key, item in items.items()}
+
+
+def _split(text: str, member: Any) -> Any:
+    """Read a JSON list, or items with commas where a comma cannot be part of an item."""
+    has_thousands = member is int and re.search(r"(?<!\d)\d\d?,\d{3}(?!\d)", text)
+    if text.lstrip().startswith("[") or member not in (str, int, UUID) or has_thousands:
+        return _decode(text)
+    return parsing.parse_list(text, spaces=member is not str)
+
+
+def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
+    values = [one.value if isinstance(one, Enum) else one for one in choices]
+    text = str(value).strip()
+    for fold in (str, str.casefold):
+        for choice, plain in zip(choices, values, strict=True):
+            if fold(text) in {fold(str(plain)), fold(getattr(choice, "name", str(plain)))}:
+                return plain
+    template = gettext_noop("%(value)s is not one of %(choices)s.")
+    raise ParseError(template, value, choices=", ".join(map(repr, values[:20])))
+
+
+def _decode(text: str) -> Any:
+    """Read JSON, including the type tags that ``text_of`` writes."""
+    value = read_json(text)
+    with suppress(UndecodablePayload):
+        return decode_stored(value)
     return value
 
 
-def kinds_of(function: Callable[..., Any], now: Mapping[str, Any]) -> dict[str, type | None]:
-    """Return the type of each handler parameter, and of each current argument in ``now``."""
-    declared = _hints_of(function)
-    names = [*inspect.signature(function).parameters, *now]
-    return {name: _kind_of(declared.get(name), now.get(name)) for name in names}
-
-
-def _hints_of(function: Callable[..., Any]) -> dict[str, Any]:
+def _guess(text: str) -> Any:
     try:
-        return get_type_hints(function)
-    except Exception:
-        # An annotation may use a name imported only for type checking, or run code that raises.
-        return {}
+        return _decode(text)
+    except ParseError:
+        # A mistake in a list or dict must not turn it into a string. "[urgent] Call" is text.
+        if re.match(
+            r"""\s*(?:\{\s*(?:["'\u201c\u2018]|\w+\s*:)|\[\s*["'\u201c\u2018{\[])""", text
+        ):
+            raise
+        return text
 
 
-def _kind_of(annotation: Any, value: Any) -> type | None:
-    if get_origin(annotation) in {Union, types.UnionType}:
-        options = [one for one in get_args(annotation) if one is not types.NoneType]
-        annotation = options[0] if len(options) == 1 and value is not None else None
-    kind = get_origin(annotation) or annotation
-    if kind in _TYPES:
-        return kind  # type: ignore[no-any-return]
-    return type(value) if type(value) in _TYPES else None
+def _mismatch(value: Any, kind: str) -> ParseError:
+    return ParseError(gettext_noop("%(value)s is not a valid %(type)s."), value, type=kind)
 
 
-def _is_of(value: Any, kind: type) -> bool:
-    if kind is float:
-        return type(value) in {int, float}
-    return type(value) is kind
+def _read_string(value: Any) -> str:
+    if type(value) not in {str, int, UUID}:
+        raise _mismatch(value, "str")
+    return str(value)
 
 
-def _read_duration(text: str) -> timedelta:
-    duration = parse_duration(text)
-    if duration is None:
-        raise ValueError(text)
-    return duration
+def _read_float(value: Any) -> float:
+    return value if type(value) is int else float(parsing.parse_decimal(value))
 
 
-_READERS: Final[dict[type, Callable[[str], Any]]] = {
-    datetime: datetime.fromisoformat,
-    date: date.fromisoformat,
-    time: time.fromisoformat,
-    timedelta: _read_duration,
-    Decimal: Decimal,
-    UUID: UUID,
+def _read_uuid(value: Any) -> UUID:
+    try:
+        return UUID(clean_text(value).lower())
+    except ValueError:
+        raise _mismatch(value, "UUID") from None
+
+
+def _read_datetime(value: Any) -> datetime:
+    instant = parsing.parse_datetime(value)
+    is_local = not settings.USE_TZ and instant.tzinfo is get_current_timezone()
+    return instant.replace(tzinfo=None) if is_local else instant
+
+
+_READERS: Final[dict[type, Callable[[Any], Any]]] = {
+    str: _read_string,
+    int: parsing.parse_integer,
+    float: _read_float,
+    bool: parsing.parse_boolean,
+    datetime: _read_datetime,
+    date: parsing.parse_date,
+    time: parsing.parse_time,
+    timedelta: parsing.parse_duration,
+    Decimal: parsing.parse_decimal,
+    UUID: _read_uuid,
 }
-
-#: Types of arguments that can be stored.
-_TYPES: Final = frozenset({str, int, float, bool, list, dict, *_READERS})
