@@ -44,9 +44,14 @@ from typing import Any
 
 from django.core.exceptions import PermissionDenied
 
+from .parsing.errors import shorten
+
 
 class PgJobsError(Exception):
     """Base class of all django-pgjobs errors. Do not raise it directly."""
+
+    def __init__(self, *args: object) -> None:
+        super().__init__(*(shorten(one) if isinstance(one, str) else one for one in args))
 
     def __reduce__(self) -> tuple[Any, ...]:
         # The default would call __init__ again without the keyword arguments.

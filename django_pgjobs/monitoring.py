@@ -10,6 +10,7 @@ from .observability import diagnosis, errors
 from .observability.diagnosis import Diagnosis
 from .observability.health_report import report_health
 from .observability.scaling import read_wanted_slots
+from .parsing import Duration, parse_duration, parse_id
 from .producer.enqueued import EnqueuedJob
 from .producer.jobs import Job
 from .store.monitoring.errors import ErrorGroup
@@ -45,12 +46,13 @@ def diagnose(job: int | str | EnqueuedJob, *, shows_errors: bool = True) -> Diag
     It never waits for a lock. Error messages may contain private data, and
     ``shows_errors=False`` leaves them out.
     """
-    job_id = job.id if isinstance(job, EnqueuedJob) else int(job)
+    found = job.id if isinstance(job, EnqueuedJob) else job
+    job_id = parse_id(found) if isinstance(found, str) else int(found)
     return diagnosis.diagnose(job_id, shows_errors=shows_errors)
 
 
 def error_groups(
-    within: timedelta = timedelta(days=1),
+    within: Duration = timedelta(days=1),
     *,
     job: Job[..., Any] | str | None = None,
     tenants: Collection[int] | None = None,
@@ -61,7 +63,8 @@ def error_groups(
     Errors are in the same group if they have the same class and passed through the same functions.
     """
     name = job.name if isinstance(job, Job) else job
-    return errors.error_groups(within=within, job=name, tenants=tenants, limit=limit)
+    period = parse_duration(within)
+    return errors.error_groups(within=period, job=name, tenants=tenants, limit=limit)
 
 
 def register_prometheus(registry: CollectorRegistry | None = None) -> None:

@@ -11,11 +11,10 @@ if one is open. ``jobs`` is one id, handle or job model instance, or an iterable
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
-from datetime import datetime, timedelta
+from collections.abc import Callable, Iterable, Mapping
+from datetime import datetime
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast
 
 from .administration import (
     bulk,
@@ -32,7 +31,6 @@ from .administration import (
     workers,
 )
 from .administration.actors import Actor
-from .administration.all_shards import is_id
 from .administration.bulk import Pace, Preview
 from .administration.erasure import Erasure, Person
 from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
@@ -44,6 +42,7 @@ from .administration.tenant_moves import Moved, TenantMove
 from .definitions.gates.limits import Limit
 from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
+from .parsing import Duration, ParseError, parse_datetime, parse_id, parse_ids
 from .producer.enqueued import EnqueuedJob
 
 if TYPE_CHECKING:
@@ -100,6 +99,7 @@ OneJob: TypeAlias = int | str | EnqueuedJob | ActiveJob | CompletedJob
 Jobs: TypeAlias = OneJob | Iterable[OneJob]
 Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
 F = TypeVar("F", bound=Filter)
+T = TypeVar("T")
 
 #: The kind of filter that each bulk action takes; None for either.
 _FILTERS: dict[str, type[Filter] | None] = {
@@ -123,8 +123,8 @@ def redrive(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Redrive:
 def reschedule(
     jobs: Jobs,
     *,
-    at: datetime | None = None,
-    delay: timedelta | None = None,
+    at: datetime | str | None = None,
+    delay: Duration | None = None,
     reason: str = "",
     user: Actor = None,
 ) -> Rescheduling:
@@ -188,7 +188,7 @@ def start_bulk_action(
     action: Literal["cancel", "redrive", "reschedule", "purge"],
     matching: Filter,
     *,
-    at: datetime | None = None,
+    at: datetime | str | None = None,
     pace: Pace = bulk.ALL_AT_ONCE,
     reason: str = "",
     user: Actor = None,
@@ -199,6 +199,7 @@ def start_bulk_action(
     """
     if action not in _FILTERS:
         raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
+    at = _instant(at)
     if at is not None and not (
         action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
     ):
@@ -218,13 +219,13 @@ def stop_bulk_action(action_id: int, *, user: Actor = None) -> bool:
 
 
 def pause(
-    queue: str, *, until: datetime | None = None, reason: str = "", user: Actor = None
+    queue: str, *, until: datetime | str | None = None, reason: str = "", user: Actor = None
 ) -> bool:
     """Stop starting a queue's jobs; running ones continue. The queue doesn't have to exist yet.
 
     Returns False if it was already paused. Nothing changes then, including ``until``.
     """
-    return operations.pause(user, queue, reason=reason, until=until)
+    return operations.pause(user, queue, reason=reason, until=_instant(until))
 
 
 def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
@@ -232,7 +233,7 @@ def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
     return operations.resume(user, queue, reason=reason)
 
 
-def set_target(queue: str, target: timedelta | None, *, user: Actor = None) -> None:
+def set_target(queue: str, target: Duration | None, *, user: Actor = None) -> None:
     """Set how long a queue's jobs may wait before that is a problem. None means five minutes."""
     targets.set_target(user, queue, target)
 
@@ -330,19 +331,27 @@ def unmute_error(fingerprint: str, *, user: Actor = None) -> None:
 
 
 def _ids(jobs: Jobs) -> list[int]:
-    if isinstance(jobs, Iterable) and not isinstance(jobs, str | bytes):
+    if isinstance(jobs, str):
+        return _read(parse_ids, jobs) or [_id(jobs)]
+    if isinstance(jobs, Iterable) and not isinstance(jobs, bytes):
         return [_id(job) for job in jobs]
     return [_id(jobs)]
 
 
 def _id(value: object) -> int:
-    """Read an id from a number, from its digits as a URL delivers them, or from a job."""
-    found = value.id if isinstance(value, EnqueuedJob | ActiveJob | CompletedJob) else value
-    if isinstance(found, str) and re.fullmatch("[0-9]{1,19}", found):
-        found = int(found)
-    if not (isinstance(found, int) and is_id(found)):
-        raise OperationError(f"An id must be a positive whole number, not {value!r}.")
-    return found
+    is_job = isinstance(value, EnqueuedJob | ActiveJob | CompletedJob)
+    return _read(parse_id, cast("EnqueuedJob", value).id if is_job else value)
+
+
+def _instant(value: datetime | str | None) -> datetime | None:
+    return _read(parse_datetime, value) if isinstance(value, str) else value
+
+
+def _read(parse: Callable[[object], T], value: object) -> T:
+    try:
+        return parse(value)
+    except ParseError as error:
+        raise OperationError(str(error)) from None
 
 
 def _filter(matching: F, kind: type[Filter] | None = None) -> F:

@@ -29,8 +29,10 @@ from ..models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
 from ..shards import on_shard, shard_of_tenant
 from ..store.administer import limit_lock_wait
 from ..store.maintenance.sequences import advance_sequence
+from ..store.pauses import read_job_pauses
 from ..store.shards import moves
 from ..store.shards.ids import find_known_ids
+from ..parsing import convert_durations
 from .actors import Actor, require
 from .audit import record
 from .operations.selection import BATCH, batched
@@ -95,6 +97,8 @@ class TenantMove:
 
     def __post_init__(self) -> None:
         require(self.actor, MOVE_TENANT)
+        for problem in convert_durations(self, "patience"):
+            raise OperationError(problem)
         is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
         if not (is_tenant and is_own(self.actor, self.tenant)):
             raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
@@ -171,6 +175,11 @@ class TenantMove:
             f"queue {name!r} is paused"
             for name in sorted(_paused_queues(self.source) - _paused_queues(self.target))
             if jobs.filter(queue_name=name).exists()
+        ]
+        stops += [
+            f"job {name!r} is paused"
+            for name in sorted(_paused_jobs(self.source) - _paused_jobs(self.target))
+            if jobs.filter(job_name=name).exists()
         ]
         opened_there = _opened_manually(self.target)
         stops += [
@@ -331,6 +340,10 @@ def _pinned_queues() -> list[str]:
 
 def _paused_queues(alias: str) -> set[str]:
     return set(QueueConfig.objects.using(alias).filter(paused=True).values_list("pk", flat=True))
+
+
+def _paused_jobs(alias: str) -> set[str]:
+    return {name for pause in read_job_pauses(connections[alias]) for name in pause.job_names}
 
 
 def _opened_manually(alias: str) -> dict[str, list[str]]:

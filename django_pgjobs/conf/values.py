@@ -11,6 +11,7 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 from ..suggestions import suggest
+from .reading import read_settings
 from .validation import LONGEST_DURATION, MAX_RELEASE_LENGTH, check_fields, check_values
 
 #: Environment variables that name the deployed version. The first one that is set is used.
@@ -216,11 +217,7 @@ class PgJobsSettings:
                 raise ImproperlyConfigured(
                     f"Unknown PGJOBS key {key!r}. {suggest(str(key).upper(), sorted(known))}"
                 )
-        values: dict[str, Any] = {known[key]: value for key, value in mapping.items()}
-        for field in dataclasses.fields(cls):
-            if field.default == () and isinstance(values.get(field.name), list):
-                values[field.name] = tuple(values[field.name])
-        return cls(**values)
+        return cls(**read_settings(dataclasses.fields(cls), mapping))
 
 
 def _derive_defaults(values: PgJobsSettings) -> None:
