@@ -6,8 +6,10 @@ They are control flow, not errors, so they do not derive from ``PgJobsError``.
 from __future__ import annotations
 
 from datetime import timedelta
+from decimal import Decimal
 
 from .conf import LONGEST_DURATION
+from .parsing import Duration, parse_duration, short_repr
 
 
 class Retry(Exception):
@@ -17,13 +19,13 @@ class Retry(Exception):
 
     Args:
         reason: recorded as the attempt's error message.
-        delay: how long to wait, at most 36,525 days. Defaults to the job's backoff.
+        delay: a timedelta, seconds or text, at most 36,525 days. Defaults to the job's backoff.
     """
 
     #: A class attribute, for subclasses that do not call super().__init__().
     delay: timedelta | None = None
 
-    def __init__(self, reason: str = "", *, delay: timedelta | None = None) -> None:
+    def __init__(self, reason: str = "", *, delay: Duration | None = None) -> None:
         super().__init__(reason)
         self.delay = _checked(delay) if delay is not None else None
 
@@ -31,9 +33,9 @@ class Retry(Exception):
 class Snooze(Exception):
     """Run the job again after ``delay`` (0 to 36,525 days), without counting the attempt."""
 
-    def __init__(self, delay: timedelta) -> None:
-        super().__init__(f"Snoozed for {delay}.")
+    def __init__(self, delay: Duration) -> None:
         self.delay = _checked(delay)
+        super().__init__(f"Snoozed for {self.delay}.")
 
     def __reduce__(self) -> tuple[type[Snooze], tuple[timedelta]]:
         return type(self), (self.delay,)
@@ -46,9 +48,10 @@ class Cancel(Exception):
         super().__init__(reason)
 
 
-def _checked(delay: timedelta) -> timedelta:
-    if not isinstance(delay, timedelta):
-        raise TypeError(f"delay must be a timedelta, not {delay!r}.")
+def _checked(value: Duration) -> timedelta:
+    if isinstance(value, bool) or not isinstance(value, timedelta | int | float | Decimal | str):
+        raise TypeError(f"delay must be a timedelta, seconds or text, not {short_repr(value)}.")
+    delay = parse_duration(value)
     if delay < timedelta(0):
         raise ValueError(f"delay must not be negative, but is {delay!r}.")
     if delay > LONGEST_DURATION:

@@ -20,6 +20,7 @@ from django.views.decorators.http import require_safe
 
 from .definitions.attempts.progress import percent_of
 from .exceptions import JobNotFound
+from .parsing import Duration, parse_duration, parse_id
 from .producer.enqueued import Batch, EnqueuedJob, get_job
 from .states import JobStatus
 
@@ -54,7 +55,7 @@ class ShownProgress:
 
 
 def progress_url(
-    job: EnqueuedJob | Batch | int | str, *, expires: timedelta = timedelta(days=1)
+    job: EnqueuedJob | Batch | int | str, *, expires: Duration = timedelta(days=1)
 ) -> str:
     """Return the signed URL of a progress bar, which serves HTML or JSON.
 
@@ -65,8 +66,8 @@ def progress_url(
     Raises:
         ImproperlyConfigured: the project's URLconf does not include ``django_pgjobs.urls``.
     """
-    subject = [isinstance(job, Batch), int(job if isinstance(job, int | str) else job.id)]
-    token = signing.dumps([*subject, int(expires.total_seconds())], salt=_SALT)
+    subject = [isinstance(job, Batch), parse_id(job if isinstance(job, int | str) else job.id)]
+    token = signing.dumps([*subject, int(parse_duration(expires).total_seconds())], salt=_SALT)
     try:
         return reverse("pgjobs:progress", args=[token])
     except NoReverseMatch as error:

@@ -12,6 +12,7 @@ from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..exceptions import InvalidOption, OperationError
+from ..parsing import Duration
 from ..producer.after_commit import unblock_after_commit
 from ..producer.options import EnqueueOptions, aware
 from ..producer.waking import wake_queues
@@ -46,8 +47,8 @@ def reschedule(
     actor: Actor,
     ids: Iterable[int],
     *,
-    at: datetime | None = None,
-    delay: timedelta | None = None,
+    at: datetime | str | None = None,
+    delay: Duration | None = None,
     reason: str = "",
 ) -> Rescheduling:
     """Change when waiting jobs may start. Without ``at`` or ``delay``, they may start now.
@@ -70,7 +71,7 @@ def reschedule(
     instant = None if options.at is None else aware(options.at)
     answers = retry_locked(
         within_reach(actor, wanted),
-        lambda missing: _reschedule(actor, missing, instant, delay, reason),
+        lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
     )
     return Rescheduling(
         rescheduled=[job_id for job_id in answers if answers[job_id].is_rescheduled],
@@ -107,8 +108,8 @@ def _time(at: datetime | None, delay: timedelta | None) -> dict[str, str]:
     return {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
 
 
-def _options(at: datetime | None, delay: timedelta | None) -> EnqueueOptions:
+def _options(at: datetime | str | None, delay: Duration | None) -> EnqueueOptions:
     try:
-        return EnqueueOptions(at=at, delay=delay)
+        return EnqueueOptions().changed(at=at, delay=delay)
     except InvalidOption as error:
         raise OperationError(str(error)) from None

@@ -11,6 +11,7 @@ from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..exceptions import OperationError
 from ..models import QueueConfig
+from ..parsing import Duration, ParseError, parse_duration
 from .actors import Actor, require
 from .all_shards import on_all_shards
 from .audit import record
@@ -23,7 +24,7 @@ LONGEST: Final = timedelta(days=365_000)
 
 
 @on_all_shards
-def set_target(actor: Actor, queue_name: str, target: timedelta | None) -> None:
+def set_target(actor: Actor, queue_name: str, target: Duration | None) -> None:
     """Set how long a job may stay pending in a queue before it is reported as a problem.
 
     A ``target`` of None restores the default of five minutes.
@@ -35,11 +36,13 @@ def set_target(actor: Actor, queue_name: str, target: timedelta | None) -> None:
     require(actor, CHANGE_QUEUE)
     for problem in queue_problems(queue_name):
         raise OperationError(problem)
-    if target is not None and not (
-        isinstance(target, timedelta) and SHORTEST <= target <= LONGEST
-    ):
+    try:
+        target = None if target is None else parse_duration(target)
+    except ParseError as error:
+        raise OperationError(f"target: {error}") from None
+    if target is not None and not SHORTEST <= target <= LONGEST:
         raise OperationError(
-            f"The target must be a timedelta from 1 millisecond to 1,000 years, not {target}."
+            f"The target must be from 1 millisecond to 1,000 years, not {target}."
         )
     alias = get_settings().database
     with transaction.atomic(using=alias):

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, ParamSpec, TypeVar
 
-from django.utils import timezone
-
 from ..exceptions import InvalidHandler, InvalidOption
+from ..parsing import Duration, ParseError, parse_duration
 from ..producer.enqueued import EnqueuedJob
 from ..producer.jobs import Job
 
@@ -53,9 +52,9 @@ class CeleryJob(Job[P, R]):
         args: Iterable[Any] | None = None,
         kwargs: Mapping[str, Any] | None = None,
         *,
-        countdown: float | None = None,
+        countdown: Duration | None = None,
         eta: datetime | None = None,
-        expires: float | timedelta | datetime | None = None,
+        expires: Duration | datetime | None = None,
         queue: str | None = None,
         priority: int | None = None,
         **others: Any,
@@ -66,7 +65,7 @@ class CeleryJob(Job[P, R]):
             args: The handler's positional arguments.
             kwargs: The handler's keyword arguments.
             countdown: Seconds to wait before the job may start.
-            eta: The earliest time at which the job may start.
+            eta: The earliest time at which the job may start. A naive one is in UTC, as in Celery.
             expires: The latest time at which it may start, or the seconds from now until then.
             queue: Overrides the job's queue.
             priority: Jobs with a higher priority are claimed first, as with RabbitMQ.
@@ -81,13 +80,13 @@ class CeleryJob(Job[P, R]):
             raise InvalidOption(
                 f"{self.name}.apply_async() does not support the option {option!r}. {instead}"
             )
-        if isinstance(countdown, int | float) and countdown < 0:
-            # The caller probably computed it from a time that has just passed.
-            countdown = 0
+        # A negative countdown was probably computed from a time that has just passed.
+        delay = None if countdown is None else max(_duration("countdown", countdown), timedelta(0))
+        eta, expires = naive_as_utc(eta), naive_as_utc(expires)
         request = self.using(
-            delay=None if countdown is None else _duration("countdown", countdown),
+            delay=delay,
             at=eta,
-            expires=_latest_start(expires, countdown=countdown, eta=eta),
+            expires=_latest_start(expires, delay=delay, eta=eta),
             queue=queue,
             priority=priority,
         )
@@ -111,6 +110,12 @@ def with_delay(job: Job[P, R]) -> CeleryJob[P, R]:
     return CeleryJob(job.definition)
 
 
+def naive_as_utc(value: Any) -> Any:
+    """Read a naive datetime as Celery does. Other values are returned unchanged."""
+    is_naive = isinstance(value, datetime) and value.utcoffset() is None
+    return value.replace(tzinfo=UTC) if is_naive else value
+
+
 def _listed(value: Any) -> Any:
     """Convert tuples to lists, as Celery's JSON serializer does."""
     if isinstance(value, list | tuple):
@@ -120,18 +125,18 @@ def _listed(value: Any) -> Any:
     return value
 
 
-def _latest_start(expires: Any, *, countdown: float | None, eta: datetime | None) -> Any:
+def _latest_start(expires: Any, *, delay: timedelta | None, eta: datetime | None) -> Any:
     """Convert ``expires``: Celery counts it from now, and we from the earliest start."""
     if expires is None or isinstance(expires, datetime):
         return expires
-    duration = expires if isinstance(expires, timedelta) else _duration("expires", expires)
+    duration = _duration("expires", expires)
     if eta is not None:
-        return timezone.now() + duration
-    return duration - timedelta(seconds=countdown or 0)
+        return datetime.now(UTC) + duration
+    return duration - (delay or timedelta(0))
 
 
 def _duration(name: str, seconds: Any) -> timedelta:
     try:
-        return timedelta(seconds=seconds)
-    except (TypeError, ValueError, OverflowError):
-        raise InvalidOption(f"{name} must be a number of seconds, not {seconds!r}.") from None
+        return parse_duration(seconds)
+    except ParseError as error:
+        raise InvalidOption(f"{name}: {error}") from None

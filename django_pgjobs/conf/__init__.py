@@ -14,6 +14,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
+from ..parsing import ParseError, parse_integer, parse_list, short_repr
 from ..suggestions import suggest
 from .validation import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
 from .values import PgJobsSettings
@@ -101,10 +102,16 @@ def get_shards() -> Mapping[str, Shard]:
 def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -> Shard:
     name = f"PGJOBS['SHARDS'][{alias!r}]"
     if not isinstance(given, Mapping):
-        raise ImproperlyConfigured(f"{name} must be a dict with a 'NUMBER', not {given!r}.")
+        raise ImproperlyConfigured(
+            f"{name} must be a dict with a 'NUMBER', not {short_repr(given)}."
+        )
     for key in given.keys() - _SHARD_KEYS:
         hint = suggest(str(key).upper(), _SHARD_KEYS)
         raise ImproperlyConfigured(f"{name} has the unknown key {key!r}. {hint}")
+    try:
+        given = _read_texts(given)
+    except ParseError as error:
+        raise ImproperlyConfigured(f"{name}: {error}") from None
     is_first, number = alias == project.database, given.get("NUMBER", 0)
     if type(number) is not int or not 0 <= number < MAX_SHARDS or (number == 0) != is_first:
         raise ImproperlyConfigured(
@@ -117,12 +124,25 @@ def _read_shard(project: PgJobsSettings, alias: str, given: Mapping[str, Any]) -
         is_list = isinstance(values, list | tuple | set | frozenset | range)
         if not (is_list and all(type(value) is kind for value in values)):
             raise ImproperlyConfigured(
-                f"{name}[{key!r}] must be a list of {kind.__name__}, not {values!r}."
+                f"{name}[{key!r}] must be a list of {kind.__name__}, not {short_repr(values)}."
             )
         lists.append(frozenset(values))
     listen = given.get("LISTEN_DATABASE", project.listen_database if is_first else None)
     own = dataclasses.replace(project, database=alias, listen_database=listen)
     return Shard(own, number, *lists)
+
+
+def _read_texts(shard: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert the values of a shard that come from environment variables."""
+    values = {key: one.strip() if isinstance(one, str) else one for key, one in shard.items()}
+    values = {key: one for key, one in values.items() if one != ""}
+    if isinstance(values.get("NUMBER"), str):
+        values["NUMBER"] = parse_integer(values["NUMBER"])
+    for key, read in (("TENANTS", parse_integer), ("QUEUES", str)):
+        items = values.get(key) or ()
+        if isinstance(items, str | list | tuple) and all(isinstance(one, str) for one in items):
+            values[key] = [read(one) for one in parse_list(items, spaces=True)]
+    return values
 
 
 @cache

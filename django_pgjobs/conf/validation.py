@@ -10,15 +10,17 @@ from typing import TYPE_CHECKING, Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 
+from ..parsing import short_repr
+
 if TYPE_CHECKING:
     from .values import PgJobsSettings
 
-#: Valid queue names: up to 63 letters, digits, ``_``, ``.`` and ``-``.
-QUEUE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+#: Valid queue names: up to 63 letters, digits, ``_``, ``.``, ``:`` and ``-``.
+QUEUE_NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.:-]{0,62}")
 
 #: The same rule in words, for error messages.
 QUEUE_NAME_RULE: Final = (
-    "1 to 63 letters, digits, '_', '.' or '-', starting with a letter or digit"
+    "1 to 63 letters, digits, '_', '.', ':' or '-', starting with a letter or digit"
 )
 
 #: Upper bound of ``max_attempts``.
@@ -37,8 +39,12 @@ _MIN_RETENTION: Final = timedelta(hours=1)
 
 _MAX_OWNER_BYTES: Final = 63
 
-#: Limits of specific columns. Other numbers must fit a PostgreSQL integer.
-_MAXIMUMS: Final = {"default_max_attempts": MAX_ATTEMPTS, "default_quota_weight": 1000}
+#: Numbers that are not listed must fit a PostgreSQL integer.
+_MAXIMUMS: Final = {
+    "default_max_attempts": MAX_ATTEMPTS,
+    "default_quota_weight": 1000,
+    "process_max_memory_bytes": 2**63 - 1,
+}
 _MAX_INTEGER: Final = 2**31 - 1
 
 _ZERO_ALLOWED: Final = frozenset({"shutdown_timeout", "history_retention", "backoff_base"})
@@ -82,7 +88,9 @@ def check_values(values: PgJobsSettings) -> None:
 
 
 def _invalid(name: str, expected: str, value: object) -> ImproperlyConfigured:
-    return ImproperlyConfigured(f"PGJOBS[{name.upper()!r}] must be {expected}, not {value!r}.")
+    return ImproperlyConfigured(
+        f"PGJOBS[{name.upper()!r}] must be {expected}, not {short_repr(value)}."
+    )
 
 
 def _check_range(name: str, value: Any, zero: int | timedelta, maximum: int | timedelta) -> None:

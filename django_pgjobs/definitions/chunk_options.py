@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, Final
 
 from ..exceptions import InvalidHandler
+from ..parsing import short_repr
 from .pools import PROCESSES
 
 if TYPE_CHECKING:
@@ -43,7 +44,7 @@ def chunk_problems(definition: JobDefinition) -> list[str]:
     if size is None:
         return []
     if type(size) is not int or size not in SIZES:
-        return [f"chunk must be an integer from 2 to 500, not {size!r}."]
+        return [f"chunk must be an integer from 2 to 500, not {short_repr(size)}."]
     others = {
         "atomic": definition.atomic,
         "progress_timeout": definition.progress_timeout is not None,

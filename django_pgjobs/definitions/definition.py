@@ -9,6 +9,7 @@ from datetime import timedelta
 from typing import Any
 
 from ..exceptions import InvalidHandler, InvalidPayload
+from ..parsing import convert_durations
 from ..store.enqueue import KeyPolicy
 from ..suggestions import suggest
 from .arguments.protection import encrypt_option, encrypt_problems
@@ -49,6 +50,8 @@ __all__ = [
     "queue_problems",
 ]
 
+
+_DURATIONS = ("timeout", "progress_timeout", "unique_for", "debounce", "debounce_at_most")
 
 #: Converts the arguments of an older payload version to the current version.
 Upcaster = Callable[[dict[str, Any], int], dict[str, Any]]
@@ -114,6 +117,9 @@ class JobDefinition:
         check_function(self.name, self.function)
         signature, context_parameter = _signature_of(self)
         check_signature(self.name, signature)
+        _reject(self, convert_durations(self, *_DURATIONS))
+        if isinstance(self.backoff, int | float | str):
+            _reject(self, convert_durations(self, "backoff"))
         object.__setattr__(self, "retry_on", exceptions_of(self.retry_on))
         object.__setattr__(self, "discard_on", exceptions_of(self.discard_on))
         object.__setattr__(self, "breaker", breaker_of(self.breaker))

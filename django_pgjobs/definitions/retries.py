@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import django.core.exceptions
 import django.db
@@ -22,6 +22,7 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..outcomes import Retry
+from ..parsing import Duration, convert_durations, parse_duration, short_repr
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -94,12 +95,18 @@ class Backoff:
     base: timedelta
     cap: timedelta
 
+    if TYPE_CHECKING:
+
+        def __init__(self, *, base: Duration, cap: Duration) -> None: ...
+
     def __post_init__(self) -> None:
+        for problem in convert_durations(self, "base", "cap"):
+            raise InvalidHandler(f"Invalid Backoff: {problem}")
         for value in (self.base, self.cap):
             if not _is_delay(value):
                 raise InvalidHandler(
-                    "Invalid Backoff: base and cap must be timedeltas of 0 to 36525 days, "
-                    f"not {value!r}."
+                    "Invalid Backoff: base and cap must be durations of 0 to 36525 days, "
+                    f"not {short_repr(value)}."
                 )
         if self.base > self.cap:
             raise InvalidHandler(
@@ -109,7 +116,7 @@ class Backoff:
 
 #: The delay before a retry: exponential, fixed, or a function of the failed attempt's number
 #: (starting at 1) and its error.
-BackoffPolicy = Backoff | timedelta | Callable[[int, BaseException], timedelta]
+BackoffPolicy = Backoff | Duration | Callable[[int, BaseException], Duration]
 
 
 def may_succeed(
@@ -142,17 +149,13 @@ def chosen_delay(
 ) -> timedelta | None:
     """Return the delay of a fixed or callable policy, or None for exponential backoff.
 
-    If the callable raises or does not return a timedelta, this is logged and the default backoff
+    If the callable raises or does not return a duration, this is logged and the default backoff
     applies. The delay is clamped to between zero and 36,525 days.
     """
     if policy is None or isinstance(policy, Backoff):
         return None
-    if isinstance(policy, timedelta):
-        return policy
     try:
-        delay = policy(attempt, error)
-        if not isinstance(delay, timedelta):
-            raise TypeError(f"A backoff function must return a timedelta, not {delay!r}.")
+        delay = parse_duration(policy(attempt, error) if callable(policy) else policy)
     except Exception:
         logger.exception("The backoff function %r failed; using the default backoff", policy)
         return None
@@ -169,7 +172,7 @@ def exceptions_of(value: Any) -> Exceptions:
 def retry_problems(retry_on: Exceptions, discard_on: Exceptions, backoff: object) -> list[str]:
     """Validate a job's retry options."""
     problems = [
-        f"{option} must contain only Exception subclasses, not {item!r}."
+        f"{option} must contain only Exception subclasses, not {short_repr(item)}."
         for option, items in (("retry_on", retry_on), ("discard_on", discard_on))
         for item in items
         if not (isinstance(item, type) and issubclass(item, Exception))
@@ -182,8 +185,8 @@ def retry_problems(retry_on: Exceptions, discard_on: Exceptions, backoff: object
     is_policy = backoff is None or isinstance(backoff, Backoff) or callable(backoff)
     if not is_policy and not _is_delay(backoff):
         problems.append(
-            "backoff must be a Backoff, a timedelta of 0 to 36525 days, or a function, "
-            f"not {backoff!r}."
+            "backoff must be a Backoff, a duration of 0 to 36525 days, or a function, "
+            f"not {short_repr(backoff)}."
         )
     return problems
 

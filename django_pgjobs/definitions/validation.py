@@ -8,6 +8,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Final
 
 from ..conf import LOGS_KEPT, LONGEST_DURATION, MAX_ATTEMPTS, QUEUE_NAME, QUEUE_NAME_RULE
+from ..parsing import short_repr
 from .arguments.signatures import (
     context_parameter_of,
 )
@@ -43,13 +44,13 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems += limit_problems(definition.limits)
     if not isinstance(definition.group_by, tuple):
         problems.append(
-            f"group_by must be an argument name or a list of them, not {definition.group_by!r}."
+            f"group_by must be an argument name or a list of them, not {short_repr(definition.group_by)}."
         )
     problems += unique_problems(definition)
     problems += _hook_problems(definition)
     problems += _version_problems(definition.payload_version, definition.upcast)
     if type(definition.atomic) is not bool:
-        problems.append(f"atomic must be True or False, not {definition.atomic!r}.")
+        problems.append(f"atomic must be True or False, not {short_repr(definition.atomic)}.")
     if definition.atomic and inspect.iscoroutinefunction(definition.function):
         problems.append(
             "atomic=True requires a synchronous handler, because Django has no async transactions."
@@ -58,11 +59,13 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems += chunk_problems(definition)
     if definition.keep_logs not in (None, *LOGS_KEPT):
         problems.append(
-            f"keep_logs must be 'failed', 'all' or 'none', not {definition.keep_logs!r}."
+            f"keep_logs must be 'failed', 'all' or 'none', not {short_repr(definition.keep_logs)}."
         )
     schema = definition.schema
     if schema is not None and not _is_schema(schema):
-        problems.append(f"schema must be a pydantic model or a dataclass, not {schema!r}.")
+        problems.append(
+            f"schema must be a pydantic model or a dataclass, not {short_repr(schema)}."
+        )
     return problems
 
 
@@ -71,7 +74,7 @@ def _former_name_problems(definition: JobDefinition) -> list[str]:
     if not (isinstance(names, tuple) and all(is_text(name, MAX_NAME_BYTES) for name in names)):
         return [
             f"former_names must be a list of strings of 1 to {MAX_NAME_BYTES} bytes without NUL, "
-            f"not {names!r}."
+            f"not {short_repr(names)}."
         ]
     return [
         f"former_names repeats the name {name!r}."
@@ -82,11 +85,11 @@ def _former_name_problems(definition: JobDefinition) -> list[str]:
 
 def _version_problems(version: object, upcast: object) -> list[str]:
     if type(version) is not int or version not in range(1, 32_768):
-        return [f"payload_version must be an integer from 1 to 32767, not {version!r}."]
+        return [f"payload_version must be an integer from 1 to 32767, not {short_repr(version)}."]
     if upcast is None:
         return []
     if not callable(upcast) or inspect.iscoroutinefunction(upcast):
-        return [f"upcast must be a synchronous function, not {upcast!r}."]
+        return [f"upcast must be a synchronous function, not {short_repr(upcast)}."]
     if version == 1:
         return ["upcast requires payload_version=2 or higher, because 1 is the oldest version."]
     return []
@@ -98,7 +101,7 @@ def _hook_problems(definition: JobDefinition) -> list[str]:
         return []
     # Not by name: the module of JobDefinition imports this one.
     if not isinstance(hook, type(definition)):
-        return [f"on_failure must be a function decorated with @job, not {hook!r}."]
+        return [f"on_failure must be a function decorated with @job, not {short_repr(hook)}."]
     if hook.group_by or hook.unique_by is not None:
         return [f"on_failure cannot be {hook.name!r}, because it uses group_by or is unique."]
     if hook.upcast is not None and hook.payload_version != definition.payload_version:
@@ -131,7 +134,7 @@ def _required(signature: inspect.Signature) -> set[str]:
 
 def _timeout_problems(definition: JobDefinition) -> list[str]:
     problems = [
-        f"{option} must be a positive timedelta, such as timedelta(seconds=30), not {timeout!r}."
+        f"{option} must be a positive duration, not {short_repr(timeout)}."
         for option in ("timeout", "progress_timeout")
         if (timeout := getattr(definition, option)) is not None
         and not (isinstance(timeout, timedelta) and timeout > timedelta(0))
@@ -149,7 +152,9 @@ def _pool_problems(definition: JobDefinition) -> list[str]:
     if definition.pool is None:
         return []
     if definition.pool not in POOLS:
-        return [f"pool must be one of {', '.join(map(repr, POOLS))}, not {definition.pool!r}."]
+        return [
+            f"pool must be one of {', '.join(map(repr, POOLS))}, not {short_repr(definition.pool)}."
+        ]
     if definition.pool == ASYNC and not inspect.iscoroutinefunction(definition.function):
         return [
             "pool='async' requires an async def handler. A synchronous one would block the event "
@@ -160,7 +165,7 @@ def _pool_problems(definition: JobDefinition) -> list[str]:
 
 def is_text(value: object, max_bytes: int) -> bool:
     """Return whether ``value`` is a string of 1 to ``max_bytes`` that PostgreSQL can store."""
-    if not isinstance(value, str) or "\x00" in value:
+    if not isinstance(value, str) or len(value) > max_bytes or "\x00" in value:
         return False
     try:
         return 1 <= len(value.encode()) <= max_bytes
@@ -172,27 +177,31 @@ def queue_problems(queue: object) -> list[str]:
     """Validate a queue name."""
     if isinstance(queue, str) and QUEUE_NAME.fullmatch(queue):
         return []
-    return [f"queue must be {QUEUE_NAME_RULE}, not {queue!r}."]
+    return [f"queue must be {QUEUE_NAME_RULE}, not {short_repr(queue)}."]
 
 
 def priority_problems(priority: object) -> list[str]:
     """Validate a priority."""
     if type(priority) is int and priority in PRIORITIES:
         return []
-    return [f"priority must be an integer from -32767 to 32767, not {priority!r}."]
+    return [f"priority must be an integer from -32767 to 32767, not {short_repr(priority)}."]
 
 
 def _max_attempts_problems(max_attempts: object) -> list[str]:
     if type(max_attempts) is int and 1 <= max_attempts <= MAX_ATTEMPTS:
         return []
-    return [f"max_attempts must be an integer from 1 to {MAX_ATTEMPTS}, not {max_attempts!r}."]
+    return [
+        f"max_attempts must be an integer from 1 to {MAX_ATTEMPTS}, not {short_repr(max_attempts)}."
+    ]
 
 
 def expiry_problems(expires: object) -> list[str]:
     """Validate an expiry that is relative to the job's scheduled time."""
     if isinstance(expires, timedelta) and timedelta(0) < expires <= LONGEST_DURATION:
         return []
-    return [f"expires must be a positive timedelta of at most 36525 days, not {expires!r}."]
+    return [
+        f"expires must be a positive duration of at most 36525 days, not {short_repr(expires)}."
+    ]
 
 
 def override_problems(

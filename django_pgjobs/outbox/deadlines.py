@@ -18,6 +18,7 @@ from typing import Final
 
 from ..definitions.attempts.chunks import ChunkedJob
 from ..outcomes import Snooze
+from ..parsing import Duration, parse_duration
 from .events import Event
 
 #: The timeout of the jobs that deliver events.
@@ -68,10 +69,12 @@ def note_accepted(event: Event) -> None:
         chunk.jobs[event.id].complete()
 
 
-def seconds_of(timeout: float | None) -> float:
+def seconds_of(timeout: Duration | None) -> float:
     """Return the seconds to wait for a ``TIMEOUT`` option. Raises ValueError if it is invalid."""
     if timeout is None:
         return _LONGEST_SECONDS
+    if isinstance(timeout, str | timedelta):
+        timeout = parse_duration(timeout or DEFAULT_SECONDS).total_seconds()
     if isinstance(timeout, bool) or not isinstance(timeout, (int, float)) or not timeout > 0:
         raise ValueError(f"TIMEOUT must be a positive number of seconds, not {timeout!r}.")
     return min(timeout, _LONGEST_SECONDS)

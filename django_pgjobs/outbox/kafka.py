@@ -10,6 +10,7 @@ from typing import Any, Final
 from aiokafka import AIOKafkaProducer
 from aiokafka.errors import KafkaTimeoutError
 
+from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
@@ -32,7 +33,7 @@ class Kafka(AsyncTarget):
         name: str,
         *,
         servers: str | Sequence[str],
-        timeout: float = DEFAULT_SECONDS,
+        timeout: Duration = DEFAULT_SECONDS,
         **options: Any,
     ) -> None:
         super().__init__(name)

@@ -13,6 +13,7 @@ from amqp.exceptions import NotFound  # type: ignore[import-untyped]
 from kombu import Connection, Exchange, Producer, Queue
 
 from ..exceptions import EventRefused
+from ..parsing import Duration
 from ..producer.brokers import connect, default_transport_options, disconnect
 from .deadlines import (
     DEFAULT_SECONDS,
@@ -53,7 +54,7 @@ class MessageQueue(Target):
         exchange: str = "",
         exchange_type: str = "topic",
         transport_options: Mapping[str, Any] | None = None,
-        timeout: float = DEFAULT_SECONDS,
+        timeout: Duration = DEFAULT_SECONDS,
     ) -> None:
         super().__init__(name)
         if exchange and not url.startswith(("amqp", "pyamqp")):

@@ -12,6 +12,7 @@ import nats
 from nats.aio.client import Client
 
 from ..exceptions import EventRefused
+from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, deadline, seconds_of, send_concurrently
 from .events import CONTENT_TYPE, Event
 from .targets import AsyncTarget, PerLoop
@@ -41,7 +42,7 @@ class JetStream(AsyncTarget):
         name: str,
         *,
         servers: str | list[str],
-        timeout: float = DEFAULT_SECONDS,
+        timeout: Duration = DEFAULT_SECONDS,
         **options: Any,
     ) -> None:
         super().__init__(name)

@@ -14,6 +14,7 @@ from django.core.signals import setting_changed
 from django.utils.module_loading import import_string
 
 from ..conf import get_settings
+from ..parsing import parse_integer
 from ..suggestions import suggest
 from .events import Event
 
@@ -158,10 +159,12 @@ def _make(name: str, configured: Mapping[str, Any]) -> Target | AsyncTarget:
     own = {
         "source": options.pop("source", get_settings().schedule_owner),
         "address": options.pop("address", None),
-        "queue": options.pop("queue", None),
+        "queue": options.pop("queue", None) or None,
         "max_attempts": options.pop("max_attempts", _ATTEMPTS),
     }
     try:
+        if isinstance(attempts := own["max_attempts"], str):
+            own["max_attempts"] = parse_integer(attempts.strip() or _ATTEMPTS)
         backend = import_string(options.pop("backend"))
         target = backend(name, **options)
     except ImportError as error:

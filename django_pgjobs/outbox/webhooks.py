@@ -17,6 +17,7 @@ import urllib3
 
 from ..exceptions import EventRefused
 from ..outcomes import Cancel, Retry
+from ..parsing import Duration
 from .deadlines import DEFAULT_SECONDS, has_time_for, note_accepted, postponed, seconds_of
 from .events import CONTENT_TYPE, Event
 from .http_requests import Request, new_pools
@@ -67,7 +68,7 @@ class Webhooks(Target):
         *,
         secret: str | Sequence[str] = (),
         allow_private: bool = False,
-        timeout: float = DEFAULT_SECONDS,
+        timeout: Duration = DEFAULT_SECONDS,
     ) -> None:
         super().__init__(name)
         self._secrets = [secret] if isinstance(secret, str) else list(secret)

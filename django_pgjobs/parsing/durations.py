@@ -28,6 +28,9 @@ _UNITS: Final = {
     for name in names.split()
 }
 
+#: From 2020 to 2065. As a delay, this would be 50 years or more.
+_UNIX_TIMES: Final = (1_600_000_000, 3_000_000_000)
+
 _PART: Final = re.compile(rf"({NUMBER}|an?(?= )) ?([^\W\d_]+)(?:\.(?!\d))?,? ?(?:and |und )?")
 _CLOCK: Final = re.compile(
     r"(?:(-?\d+) ?(?:days?,? |d | ))?([+-]?)(\d+):(\d\d?):(\d\d?(?:[.,]\d+)?)"
@@ -51,6 +54,13 @@ def parse_duration(value: object) -> timedelta:
             seconds = parse_decimal(value)
         else:
             seconds = _read_seconds(clean_text(value).lower(), value)
+        if _UNIX_TIMES[0] <= seconds < _UNIX_TIMES[1] and re.fullmatch(
+            r"\s*[\d.]+\s*", str(value)
+        ):
+            template = gettext_noop(
+                "%(value)s looks like a Unix time, not a number of seconds to wait."
+            )
+            raise ParseError(template, value)
         return timedelta(microseconds=round(seconds * 1_000_000))
     except ArithmeticError:
         raise ParseError(gettext_noop("The duration %(value)s is too long."), value) from None

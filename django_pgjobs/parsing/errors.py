@@ -11,11 +11,15 @@ from django.utils.translation import gettext
 #: The most characters of a value that an error message quotes.
 MAX_QUOTED: Final = 120
 
+#: A longer error message is shortened.
+MAX_MESSAGE: Final = 2_000
+
 #: No scalar is longer, and the bound keeps the regular expressions fast.
 _MAX_TEXT: Final = 200
 
 _REPR: Final = reprlib.Repr()
 _REPR.maxstring = _REPR.maxother = MAX_QUOTED
+_REPR.maxlist = _REPR.maxtuple = _REPR.maxdict = 10
 _REPR.maxlevel = 3
 
 #: Characters that come along unseen when text is pasted, and the typographic minus.
@@ -53,6 +57,11 @@ def short_repr(value: object) -> str:
         # Python refuses to print an integer with thousands of digits.
         return f"<a very large {type(value).__name__}>"
     return text if len(text) <= MAX_QUOTED else f"{text[: MAX_QUOTED - 3]}..."
+
+
+def shorten(message: str) -> str:
+    """Cut the middle out of a message that is far too long, as when it quotes a huge value."""
+    return message if len(message) <= MAX_MESSAGE else f"{message[:300]} ... {message[-180:]}"
 
 
 def clean_text(value: object) -> str:

@@ -22,6 +22,7 @@ from ..definitions.gates.limits import Limit
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
 from ..exceptions import InvalidHandler, InvalidSchedule
+from ..parsing import Duration
 from ..suggestions import suggest
 from .jobs import ContextJob, Job
 from .schedules import SCHEDULE_OPTIONS, declare_schedule
@@ -77,8 +78,8 @@ def job(
     queue: str | None = None,
     priority: int = 0,
     max_attempts: int | None = None,
-    timeout: timedelta | None = None,
-    progress_timeout: timedelta | None = None,
+    timeout: Duration | None = None,
+    progress_timeout: Duration | None = None,
     retry_on: type[Exception] | Iterable[type[Exception]] = (),
     discard_on: type[Exception] | Iterable[type[Exception]] = (),
     backoff: BackoffPolicy | None = None,
@@ -89,9 +90,9 @@ def job(
     at_a_time: int | None = None,
     group_by: str | Iterable[str] = (),
     unique_by: str | Iterable[str] | None = None,
-    unique_for: timedelta | None = None,
-    debounce: timedelta | None = None,
-    debounce_at_most: timedelta | None = None,
+    unique_for: Duration | None = None,
+    debounce: Duration | None = None,
+    debounce_at_most: Duration | None = None,
     on_failure: Job[..., Any] | None = None,
     payload_version: int = 1,
     upcast: Upcaster | None = None,
@@ -116,6 +117,8 @@ def job(
 def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
     """Declare a function as a job: ``@job`` or ``@job(queue="email")``.
 
+    A duration is a timedelta, a number of seconds, or text such as ``"5 min"``.
+
     Args:
         function: the handler, sync or async. Its first parameter may be a JobContext.
         name: unique in the project. Defaults to the function's import path.
@@ -130,7 +133,7 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
             ``context.progress()`` doesn't change for this long.
         retry_on: exceptions to retry that are not retried by default.
         discard_on: exceptions that make the job dead at once, because a retry can't succeed.
-        backoff: the delay before a retry: an exponential Backoff, a fixed timedelta, or a function
+        backoff: the delay before a retry: an exponential Backoff, a fixed duration, or a function
             of the attempt number and the exception.
         breaker: a circuit breaker or its name. While it is open, the job is blocked.
         retry_budget: a RetryBudget, or the allowed ratio of retries to successes. Retries beyond

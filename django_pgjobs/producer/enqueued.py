@@ -5,12 +5,11 @@ A handle holds an id and reads the database lazily, so returning one costs an en
 
 from __future__ import annotations
 
-import re
 import time
 from asyncio import sleep
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import timedelta
+from math import inf
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
 from asgiref.sync import sync_to_async
@@ -21,6 +20,7 @@ from ..conf import get_settings
 from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.progress import JobProgress, progress_of
 from ..exceptions import JobNotFound
+from ..parsing import Duration, ParseError, parse_duration, parse_id, short_repr
 from ..shards import ask_for, on_shard_of
 from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
@@ -145,13 +145,13 @@ class EnqueuedJob(_StateCache):
         """Reload the job from async code, so that its attributes can be read there."""
         await sync_to_async(self.refresh, thread_sensitive=True)()
 
-    def wait(self, timeout: timedelta | float) -> bool:
+    def wait(self, timeout: Duration) -> bool:
         """Wait until the job is finished, and return whether it is.
 
         It polls the job's row, at first every few milliseconds and later once a second.
 
         Args:
-            timeout: seconds or a timedelta.
+            timeout: seconds, a timedelta, or text such as ``"5 min"``.
 
         Raises:
             TransactionManagementError: a transaction is open, so the wait might never end.
@@ -163,7 +163,7 @@ class EnqueuedJob(_StateCache):
             time.sleep(pause)
         return self._poll()
 
-    async def async_wait(self, timeout: timedelta | float) -> bool:
+    async def async_wait(self, timeout: Duration) -> bool:
         """Wait as ``wait`` does, without blocking the event loop."""
         poll = sync_to_async(self._poll, thread_sensitive=True)
         for pause in _pauses(timeout):
@@ -232,9 +232,10 @@ def get_job(job_id: int | str) -> EnqueuedJob:
         JobNotFound: there is no such job, or its history is past its retention.
     """
     try:
-        job_id = int(job_id)
-    except (TypeError, ValueError):
-        raise JobNotFound(f"There is no job {job_id!r}: ids are numbers.", job_id=0) from None
+        job_id = parse_id(job_id) if isinstance(job_id, str | bool) else int(job_id)
+    except (TypeError, ValueError, OverflowError):
+        message = f"There is no job {short_repr(job_id)}: ids are positive whole numbers."
+        raise JobNotFound(message, job_id=0) from None
     state = _read_state(job_id)
     job = EnqueuedJob(JobId(job_id), state.name, created=False)
     job._remember(state)
@@ -257,11 +258,13 @@ class Batch:
 
     def progress(self) -> BatchProgress:
         """Count its jobs by outcome. Finished jobs count only while they are in the history."""
-        # The id may come from a URL, and a database error would abort the caller's transaction.
-        if not re.fullmatch("[0-9]{1,19}", str(self.id)) or int(self.id) >= 2**63:
+        try:
+            batch_id = parse_id(self.id)
+        except ParseError:
+            # The id may come from a URL, and a database error would abort the transaction.
             return BatchProgress(0, 0, 0, 0)
-        with on_shard_of(self.id):
-            return count_batch(connections[get_settings().database], self.id)
+        with on_shard_of(batch_id):
+            return count_batch(connections[get_settings().database], batch_id)
 
     async def aprogress(self) -> BatchProgress:
         """Call ``progress`` from async code."""
@@ -297,9 +300,9 @@ def _find_state(job_id: int) -> JobState | None:
     )
 
 
-def _pauses(timeout: timedelta | float) -> Iterator[float]:
+def _pauses(timeout: Duration) -> Iterator[float]:
     """Yield growing pauses, in seconds, until the timeout is over."""
-    seconds = timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
+    seconds = inf if timeout == inf else parse_duration(timeout).total_seconds()
     deadline = time.monotonic() + seconds
     pause = _FIRST_PAUSE
     while (left := deadline - time.monotonic()) > 0:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import update_wrapper
 from typing import (
     TYPE_CHECKING,
     Any,
+    Final,
     Generic,
     ParamSpec,
     TypeVar,
@@ -24,6 +24,7 @@ from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload
+from ..parsing import short_repr
 from ..store.enqueue import NewJob
 from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
 from .enqueued import Batch, EnqueuedJob
@@ -34,6 +35,8 @@ from .unique import as_callback
 
 P = ParamSpec("P")
 R = TypeVar("R")
+
+MAX_BATCH_NAME_BYTES: Final = 10_000
 
 
 # Not frozen: that doubles the construction time, and a bulk insert makes thousands.
@@ -183,8 +186,11 @@ def enqueue_batch(
         TypeError: a job is not a result of ``prepare``. Nothing was written.
         InvalidOption: the name cannot be stored. Nothing was written.
     """
-    if not isinstance(name, str) or (name and not is_text(name, sys.maxsize)):
-        raise InvalidOption(f"The name of a batch must be text without NUL, not {name!r}.")
+    if not isinstance(name, str) or (name and not is_text(name, MAX_BATCH_NAME_BYTES)):
+        raise InvalidOption(
+            f"The name of a batch must be text of at most {MAX_BATCH_NAME_BYTES:,} bytes without "
+            f"NUL, not {short_repr(name)}."
+        )
     rows = [_row_of(prepared) for prepared in jobs]
     callbacks = [
         (_row_of(prepared), wants)
@@ -224,4 +230,4 @@ def _by_name(name: str, arguments: Mapping[str, Any] | None) -> dict[str, Any]:
 def _row_of(prepared: PreparedJob) -> NewJob:
     if isinstance(prepared, PreparedJob):
         return prepared.row
-    raise TypeError(f"Expected the result of my_job.prepare(…), not {prepared!r}.")
+    raise TypeError(f"Expected the result of my_job.prepare(…), not {short_repr(prepared)}.")

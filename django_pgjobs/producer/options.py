@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 import warnings
 from collections.abc import Iterable, Mapping
 from datetime import UTC, datetime, timedelta
+from itertools import islice
 from typing import Any, Final, Literal, TypeAlias, TypedDict, get_args
 
 from django.conf import settings
@@ -15,11 +17,15 @@ from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
 from ..definitions.gates.keys import plain
 from ..exceptions import InvalidOption
+from ..parsing import Duration, ParseError, parse_datetime, parse_duration, short_repr
 from ..store.gates.dependencies import Dependency
 from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
 
 MAX_KEY_BYTES: Final = 255
+
+#: The most tags of one job.
+MAX_TAGS: Final = 1_000
 
 #: The most jobs that one job can wait for. For more, use a batch.
 MAX_PARENTS: Final = 1_000
@@ -36,6 +42,11 @@ _IDS: Final = range(1, 2**63)
 _EARLIEST: Final = datetime(1900, 1, 1, tzinfo=UTC)
 _LATEST: Final = datetime(9800, 1, 1, tzinfo=UTC)
 
+#: What tells a point in time from a duration, in the text of ``expires``.
+_INSTANT: Final = re.compile(
+    r"\d{4}[-/.]\d\d?[-/.]|[-/., ]\d{4}\b|^\s*(?:in |to|now)|from now", re.I
+)
+
 
 Parent: TypeAlias = "EnqueuedJob | Batch | int"
 IfStarted: TypeAlias = Literal["enqueue", "skip", "raise"]
@@ -47,8 +58,8 @@ class EnqueueValues(TypedDict, total=False):
     queue: str | None
     priority: int | None
     max_attempts: int | None
-    delay: timedelta | None
-    at: datetime | None
+    delay: Duration | None
+    at: datetime | str | None
     tenant: int | None
     idempotency_key: str | None
     replace: bool
@@ -58,7 +69,7 @@ class EnqueueValues(TypedDict, total=False):
     after: Parent | Iterable[Parent] | None
     after_ended: Parent | Iterable[Parent] | None
     after_failed: Parent | Iterable[Parent] | None
-    expires: datetime | timedelta | None
+    expires: datetime | Duration | None
     tags: Iterable[str]
     meta: Mapping[str, Any] | None
 
@@ -71,7 +82,8 @@ class EnqueueOptions:
         queue: overrides the declared queue.
         priority: overrides the declared priority.
         max_attempts: overrides the declared number of attempts.
-        delay: start no earlier than this long from now, by the database server's clock.
+        delay: start no earlier than this long from now, by the database server's clock: a
+            timedelta, a number of seconds, or text such as ``"5 min"``.
         at: start no earlier than this time. A naive datetime is in the default time zone.
         tenant: the tenant whose share of the workers it uses, or 0 for none. Defaults to the
             result of ``PGJOBS["CURRENT_TENANT"]``.
@@ -115,6 +127,10 @@ class EnqueueOptions:
     meta: Mapping[str, Any] | None = None
 
     def __post_init__(self) -> None:
+        for name in ("delay", "at", "expires"):
+            value = getattr(self, name)
+            if value is not None and not isinstance(value, timedelta | datetime):
+                object.__setattr__(self, name, _read_time(name, value))
         for problem in _problems(self):
             raise InvalidOption(problem)
 
@@ -184,15 +200,34 @@ def aware(value: datetime) -> datetime:
 
 def _tuple_of_tags(tags: Any) -> tuple[str, ...]:
     if isinstance(tags, str) or not isinstance(tags, Iterable):
-        raise InvalidOption(f"tags must be a list of strings, not {tags!r}.")
-    return tuple(tags)
+        raise InvalidOption(f"tags must be a list of strings, not {short_repr(tags)}.")
+    found = tuple(islice(tags, MAX_TAGS + 1))
+    if len(found) > MAX_TAGS:
+        raise InvalidOption(f"A job can have at most {MAX_TAGS:,} tags. Put other data in meta.")
+    return found
+
+
+def _read_time(name: str, value: object) -> object:
+    """Read text or seconds. Other types are left for ``_time_problems`` to report."""
+    is_instant = name == "at" or (name == "expires" and _INSTANT.search(str(value)[:50]))
+    try:
+        if is_instant and isinstance(value, str):
+            return parse_datetime(value, zone=timezone.get_default_timezone())
+        return value if is_instant else parse_duration(value)
+    except ParseError as error:
+        raise InvalidOption(f"{name}: {error}") from None
 
 
 def _dependencies(name: str, value: Any) -> tuple[Dependency, ...]:
     if value is None:
         return ()
     parents = value if isinstance(value, Iterable) and not isinstance(value, str) else [value]
-    return tuple(dict.fromkeys(_dependency(name, parent) for parent in parents))
+    found: dict[Dependency, None] = {}
+    for parent in parents:
+        found[_dependency(name, parent)] = None
+        if len(found) > MAX_PARENTS:
+            break
+    return tuple(found)
 
 
 def _dependency(name: str, parent: Any) -> Dependency:
@@ -200,7 +235,7 @@ def _dependency(name: str, parent: Any) -> Dependency:
     if type(parent_id) is not int or parent_id not in _IDS:
         raise InvalidOption(
             f"{name} takes the result of enqueue() or enqueue_batch(), a job id, or a list of "
-            f"them, not {parent!r}."
+            f"them, not {short_repr(parent)}."
         )
     return Dependency(parent_id, isinstance(parent, Batch), _WANTS[name])
 
@@ -215,7 +250,9 @@ def _replace_problems(options: EnqueueOptions) -> list[str]:
     if options.if_started is None:
         return []
     if options.if_started not in get_args(IfStarted):
-        return [f"if_started must be 'enqueue', 'skip' or 'raise', not {options.if_started!r}."]
+        return [
+            f"if_started must be 'enqueue', 'skip' or 'raise', not {short_repr(options.if_started)}."
+        ]
     return [] if options.replace else ["if_started has no effect without replace=True."]
 
 
@@ -233,8 +270,8 @@ def _parent_problems(options: EnqueueOptions) -> list[str]:
         problems.append("A job can appear in only one of after, after_ended and after_failed.")
     if len(parents) > MAX_PARENTS:
         problems.append(
-            f"A job can wait for at most {MAX_PARENTS:,} others, not {len(parents):,}. Put them "
-            "in a batch and wait for that."
+            f"A job can wait for at most {MAX_PARENTS:,} others. Put them in a batch and wait for "
+            "that."
         )
     return problems
 
@@ -247,22 +284,22 @@ def _time_problems(options: EnqueueOptions) -> list[str]:
     if delay is not None and not (
         isinstance(delay, timedelta) and timedelta(0) <= delay <= LONGEST_DURATION
     ):
-        problems.append(f"delay must be a timedelta of 0 to 36525 days, not {delay!r}.")
+        problems.append(f"delay must be a duration of 0 to 36525 days, not {short_repr(delay)}.")
     if at is not None:
         problems += _instant_problems("at", at, "a datetime")
     if isinstance(expires, timedelta):
         problems += expiry_problems(expires)
     elif expires is not None:
-        problems += _instant_problems("expires", expires, "a datetime or a timedelta")
+        problems += _instant_problems("expires", expires, "a datetime or a duration")
     return problems
 
 
 def _instant_problems(name: str, value: object, wanted: str) -> list[str]:
     if not isinstance(value, datetime):
-        return [f"{name} must be {wanted}, not {value!r}."]
+        return [f"{name} must be {wanted}, not {short_repr(value)}."]
     naive = value.replace(tzinfo=UTC)
     if not _EARLIEST < naive < _LATEST:
-        return [f"{name} must be between the years 1900 and 9800, not {value!r}."]
+        return [f"{name} must be between the years 1900 and 9800, not {short_repr(value)}."]
     return []
 
 
@@ -270,7 +307,7 @@ def _tenant_problems(tenant: object) -> list[str]:
     if tenant is None or (type(tenant) is int and tenant in _BIGINT):
         return []
     return [
-        f"tenant must be a whole number of at most 63 bits, not {tenant!r}. "
+        f"tenant must be a whole number of at most 63 bits, not {short_repr(tenant)}. "
         "Use tenant_number() to convert a string or a UUID."
     ]
 
@@ -278,15 +315,15 @@ def _tenant_problems(tenant: object) -> list[str]:
 def _key_problems(options: EnqueueOptions) -> list[str]:
     problems = _tenant_problems(options.tenant)
     problems += [
-        f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {key!r}."
+        f"{name} must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(key)}."
         for name in ("idempotency_key", "group")
         if (key := getattr(options, name)) is not None and not is_text(key, MAX_KEY_BYTES)
     ]
     problems += [
-        f"A tag must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {tag!r}."
+        f"A tag must be text of 1 to {MAX_KEY_BYTES} bytes without NUL, not {short_repr(tag)}."
         for tag in options.tags
         if not is_text(tag, MAX_KEY_BYTES)
     ]
     if options.meta is not None and not isinstance(options.meta, Mapping):
-        problems.append(f"meta must be a dict, not {options.meta!r}.")
+        problems.append(f"meta must be a dict, not {short_repr(options.meta)}.")
     return problems

@@ -6,7 +6,6 @@ get the current time.
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 from typing import Any, Final
@@ -25,18 +24,12 @@ from ..models import (
     Quota,
 )
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation
+from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
 from ..shards import ask_each
 from ..store.quotas import count_backlogs, count_pending_jobs
 from .frozen_clock import stopwatch
 from .schedules import find_schedules, fire_schedules
-
-_PART: Final = re.compile(
-    r"\s*(\d+)\s*(s|m|h|d|w|seconds?|minutes?|hours?|days?|weeks?)(?![a-z])\s*"
-)
-
-_UNITS: Final = {"s": "seconds", "m": "minutes", "h": "hours", "d": "days", "w": "weeks"}
-
 
 _AGING: Final = (
     ActiveJob,
@@ -52,14 +45,14 @@ _AGING: Final = (
 )
 
 
-def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | str] = ()) -> None:
+def advance(duration: Duration, *, schedules: Iterable[JobRequest[...] | str] = ()) -> None:
     """Simulate the passage of time, so that delays, backoffs, leases and expiry times elapse.
 
     No jobs run; call ``run_jobs`` to run those that are now due. Python's clock is not changed.
     If the test also moves a frozen clock by the same duration, that time passes only once.
 
     Args:
-        duration: A positive timedelta, or a string like ``"90s"``, ``"2 hours"`` or ``"1d 12h"``.
+        duration: A positive timedelta, seconds, or text like ``"2 hours"`` or ``"1d 12h"``.
         schedules: The cron schedules that enqueue a job for each scheduled time in that period,
             given as schedule names or as the jobs that declare them. Other schedules don't fire,
             so that a test never sees unrelated jobs.
@@ -69,6 +62,8 @@ def advance(duration: timedelta | str, *, schedules: Iterable[JobRequest[...] | 
         LookupError: There is no such schedule.
     """
     passed = parse_duration(duration)
+    if passed <= timedelta(0):
+        raise ValueError(f"advance() takes a positive duration, not {duration!r}.")
     ids = [pk for schedule in schedules for pk in find_schedules(schedule)]
     twice = stopwatch.counted_twice(passed)
     since, advanced = stopwatch.started_at, stopwatch.advanced + passed
@@ -125,21 +120,3 @@ def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
         if isinstance(field, models.DateTimeField)
     ]
     rows.update(**{name: models.F(name) - duration for name in instants})
-
-
-def parse_duration(duration: timedelta | str) -> timedelta:
-    """Parse a positive duration from a timedelta or a string, or raise ValueError."""
-    parsed = duration if isinstance(duration, timedelta) else _read(duration)
-    if parsed is None or parsed <= timedelta(0):
-        raise ValueError(
-            f"A duration must be a positive timedelta, or a string such as '90s' or '2h 30m', "
-            f"not {duration!r}."
-        )
-    return parsed
-
-
-def _read(text: object) -> timedelta | None:
-    if not isinstance(text, str) or not re.fullmatch(f"(?:{_PART.pattern})+", text):
-        return None
-    parts = [(_UNITS[unit[0]], int(number)) for number, unit in _PART.findall(text)]
-    return sum((timedelta(**{unit: number}) for unit, number in parts), timedelta(0))

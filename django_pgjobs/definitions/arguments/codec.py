@@ -16,6 +16,7 @@ from django.utils.datastructures import MultiValueDict
 from django.utils.functional import LazyObject, Promise
 
 from ...exceptions import InvalidPayload
+from ...parsing import short_repr
 
 #: Maximum nesting depth.
 MAX_DEPTH: Final = 64
@@ -198,8 +199,8 @@ def _check_depth(path: Path) -> None:
 def _invalid(path: Path, problem: str) -> InvalidPayload:
     name = str(path[0])
     # With **kwargs, the caller can choose names that are not identifiers.
-    start = name if name.isidentifier() else repr(name)
-    argument = start + "".join(f"[{part!r}]" for part in path[1:])
+    start = name if name.isidentifier() else short_repr(name)
+    argument = start + "".join(f"[{short_repr(part)}]" for part in path[1:])
     return InvalidPayload(f"The argument {argument} {problem}", argument=argument)
 
 

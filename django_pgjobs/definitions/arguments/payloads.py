@@ -23,13 +23,15 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final
 
 from ...exceptions import InvalidPayload, PayloadTooLarge, UndecodablePayload
+from ...parsing import short_repr
 from .codec import MAX_DEPTH, UNKEPT, checked_text, from_json, to_json
 from .dict_order import restore_order
 
 _CONTAINERS: Final = (list, dict)
+_SIZED: Final = (str, list, dict)
 
-#: A value above this multiple of the size limit is rejected without being encoded.
-_FAR_TOO_LARGE: Final = 16
+#: A value that is this many bytes above the size limit is rejected without being encoded.
+_FAR_TOO_LARGE: Final = 256 * 1024
 
 
 #: What the decoders raise for malformed input.
@@ -57,9 +59,10 @@ def encode_payload(
         InvalidPayload: a value cannot be restored exactly. The error contains its path.
         PayloadTooLarge: the UTF-8 size exceeds ``max_bytes``. The error names ``setting``.
     """
-    containers = [value for value in arguments.values() if isinstance(value, _CONTAINERS)]
-    if containers:
-        _reject_huge("The arguments take", containers, max_bytes, setting)
+    for value in arguments.values():
+        if isinstance(value, _CONTAINERS) or (isinstance(value, str) and len(value) > max_bytes):
+            _reject_huge(arguments, max_bytes, setting)
+            break
     text = encode(
         {checked_text(name, (name,)): to_json(item, (name,)) for name, item in arguments.items()}
     )
@@ -76,30 +79,37 @@ def encode_payload(
     return text
 
 
-def _reject_huge(start: str, values: list[Any], max_bytes: int, setting: str) -> None:
-    """Raise PayloadTooLarge before encoding if the values are far above the limit.
+def _reject_huge(arguments: Mapping[str, Any], max_bytes: int, setting: str) -> None:
+    size = 0
+    for name, value in arguments.items():
+        size += _measure(value, max_bytes)
+        if size > max_bytes + _FAR_TOO_LARGE:
+            raise PayloadTooLarge(
+                f"The arguments take at least {size} bytes up to {short_repr(name)}, but "
+                f"PGJOBS[{setting!r}] allows only {max_bytes}. Store the data in your own table "
+                "and pass its primary key.",
+                size=size,
+                limit=max_bytes,
+            )
+
+
+def _measure(value: Any, max_bytes: int) -> int:
+    """Return a lower bound of the encoded size. Counting stops when it is far above the limit.
 
     Nested lists that each contain the same list twice use little memory, but their encoded size
     grows exponentially.
     """
-    size, limit = 0, max_bytes * _FAR_TOO_LARGE
-    waiting = [(value, 1) for value in values]
+    size, waiting = 0, [(value, 1)]
     while waiting:
         value, depth = waiting.pop()
-        if isinstance(value, str):
-            size += len(value)
-        elif isinstance(value, _CONTAINERS):
-            size += len(value)
-            items = value.values() if isinstance(value, dict) else value
-            if depth <= MAX_DEPTH:
+        if isinstance(value, _SIZED):
+            size += len(value) if isinstance(value, str) else 2 * len(value)
+            if size > max_bytes + _FAR_TOO_LARGE:
+                break
+            if not isinstance(value, str) and depth <= MAX_DEPTH:
+                items = value.values() if isinstance(value, dict) else value
                 waiting.extend((item, depth + 1) for item in items)
-        if size > limit:
-            raise PayloadTooLarge(
-                f"{start} more than {limit} bytes, but PGJOBS[{setting!r}] allows only "
-                f"{max_bytes}. Store the data in your own table and pass its primary key.",
-                size=size,
-                limit=max_bytes,
-            )
+    return size
 
 
 def describe_invalid_arguments(arguments: object) -> str:
@@ -109,22 +119,27 @@ def describe_invalid_arguments(arguments: object) -> str:
 
 def encode_result(result: Any, *, max_bytes: int) -> str:
     """Encode a handler's result as JSON. Raises the same errors as :func:`encode_payload`."""
-    _reject_huge("The result takes", [result], max_bytes, "MAX_PAYLOAD_BYTES")
-    try:
-        text = encode_value(result, "result")
-    except InvalidPayload as error:
-        message = str(error).replace("The argument result", "The result", 1)
-        raise InvalidPayload(message, argument=error.argument) from None
-    size = len(text.encode())
-    if size > max_bytes:
-        raise PayloadTooLarge(
-            f"The result takes {size} bytes, more than the {max_bytes} that "
-            "PGJOBS['MAX_PAYLOAD_BYTES'] allows. Store it in your own table and return its "
-            "primary key.",
-            size=size,
-            limit=max_bytes,
-        )
-    return text
+    return encode_bounded(result, "result", max_bytes, "that PGJOBS['MAX_PAYLOAD_BYTES'] allows")
+
+
+def encode_bounded(value: Any, name: str, max_bytes: int, source: str) -> str:
+    """Encode a result or a cursor. In an error, ``source`` says where the limit comes from."""
+    size = _measure(value, max_bytes)
+    is_huge = size > max_bytes + _FAR_TOO_LARGE
+    if not is_huge:
+        try:
+            text = encode_value(value, name)
+        except InvalidPayload as error:
+            message = str(error).replace(f"The argument {name}", f"The {name}", 1)
+            raise InvalidPayload(message, argument=error.argument) from None
+        if (size := len(text.encode())) <= max_bytes:
+            return text
+    raise PayloadTooLarge(
+        f"The {name} takes {'at least ' * is_huge}{size} bytes, more than the {max_bytes} "
+        f"{source}. Store it in your own table and use its primary key.",
+        size=size,
+        limit=max_bytes,
+    )
 
 
 def encode_unkept(reason: str) -> str:

@@ -129,7 +129,7 @@ class JobContext:
         Raises:
             LeaseLost: This attempt lost its lease. Don't catch it, so that your transaction is
                 rolled back.
-            InvalidPayload: The value cannot be serialized.
+            InvalidPayload: The value cannot be serialized, or takes more than 1 MB.
         """
         with on_shard(self.database):
             move_cursor(self.id, self._fence_token, value)

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
-from typing import Any
+from typing import Any, Final
 
 from django.db import connections
 
 from ...conf import get_settings
 from ...exceptions import LeaseLost
 from ...store.cursors import save_cursor, take_cursor
-from ..arguments.payloads import decode_value, encode_value
+from ..arguments.payloads import decode_value, encode_bounded
+
+#: The size limit of a cursor, unless ``MAX_PAYLOAD_BYTES`` is higher.
+MAX_CURSOR_BYTES: Final = 1024 * 1024
 
 
 def cursor_of(job_id: int, fence_token: int) -> Any:
@@ -29,10 +32,12 @@ def move_cursor(job_id: int, fence_token: int, value: Any) -> None:
 
     Raises:
         LeaseLost: this attempt no longer owns the job. The transaction must be rolled back.
-        InvalidPayload: the value cannot be stored.
+        InvalidPayload: the value cannot be stored, or is too large.
     """
-    connection = connections[get_settings().database]
-    text = encode_value(value, "cursor")
+    settings = get_settings()
+    connection = connections[settings.database]
+    limit = max(MAX_CURSOR_BYTES, settings.max_payload_bytes)
+    text = encode_bounded(value, "cursor", limit, "that a cursor may take")
     if save_cursor(connection, job_id, fence_token, text):
         return
     # An attempt that has not read the cursor yet has to take it over first.

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final
 
+from ...parsing import short_repr
 from .errors import storable
 
 #: Maximum message length, in characters.
@@ -99,9 +100,11 @@ class Progress:
 def _check(current: float, total: float | None, message: str) -> None:
     for number in (current,) if total is None else (current, total):
         if type(number) not in (int, float):
-            raise TypeError(f"Progress must be an int or float, not {number!r}.")
+            raise TypeError(f"Progress must be an int or float, not {short_repr(number)}.")
         # This also rejects NaN and infinity.
         if not -_LARGEST <= number <= _LARGEST:
-            raise ValueError(f"Progress must be a number of at most 10^15, not {number!r}.")
+            raise ValueError(
+                f"Progress must be a number of at most 10^15, not {short_repr(number)}."
+            )
     if not isinstance(message, str):
-        raise TypeError(f"A progress message must be a string, not {message!r}.")
+        raise TypeError(f"A progress message must be a string, not {short_repr(message)}.")

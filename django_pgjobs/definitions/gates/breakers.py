@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass
 from datetime import timedelta
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from ...exceptions import InvalidHandler
+from ...parsing import Duration, convert_durations, short_repr
 from .keys import names_of, plain, shared_key
 
 #: How long outcome counts are kept.
@@ -53,10 +54,25 @@ class Breaker:
     cooldown: timedelta = timedelta(seconds=30)
     probes: int = 1
 
+    if TYPE_CHECKING:
+
+        def __init__(
+            self,
+            name: str,
+            *,
+            by: str | Sequence[str] = ...,
+            per_tenant: bool = ...,
+            failure_ratio: float = ...,
+            minimum: int = ...,
+            period: Duration = ...,
+            cooldown: Duration = ...,
+            probes: int = ...,
+        ) -> None: ...
+
     def __post_init__(self) -> None:
         object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "by", names_of(self.by))
-        for problem in _problems(self):
+        for problem in convert_durations(self, "period", "cooldown") or _problems(self):
             raise InvalidHandler(f"Invalid breaker {self.name!r}: {problem}")
 
     @property
@@ -90,10 +106,19 @@ class RetryBudget:
     minimum: int = 10
     period: timedelta = timedelta(minutes=1)
 
+    if TYPE_CHECKING:
+
+        def __init__(
+            self, *, ratio: float = ..., minimum: int = ..., period: Duration = ...
+        ) -> None: ...
+
     def __post_init__(self) -> None:
-        problems = _period_problems(self.period) + _count_problems("minimum", self.minimum)
+        problems = convert_durations(self, "period")
+        problems += _period_problems(self.period) + _count_problems("minimum", self.minimum)
         if not _is_number(self.ratio) or not 0 < self.ratio <= _MOST:
-            problems.append(f"ratio must be above 0 and at most {_MOST}, not {self.ratio!r}.")
+            problems.append(
+                f"ratio must be above 0 and at most {_MOST}, not {short_repr(self.ratio)}."
+            )
         for problem in problems:
             raise InvalidHandler(f"Invalid RetryBudget: {problem}")
 
@@ -129,9 +154,11 @@ def guard_problems(breaker: object, budget: object) -> list[str]:
     """Validate a job's ``breaker`` and ``retry_budget`` options."""
     problems = []
     if breaker is not None and not isinstance(breaker, Breaker):
-        problems.append(f"breaker must be a name or a Breaker, not {breaker!r}.")
+        problems.append(f"breaker must be a name or a Breaker, not {short_repr(breaker)}.")
     if budget is not None and not isinstance(budget, RetryBudget):
-        problems.append(f"retry_budget must be a number or a RetryBudget, not {budget!r}.")
+        problems.append(
+            f"retry_budget must be a number or a RetryBudget, not {short_repr(budget)}."
+        )
     return problems
 
 
@@ -144,14 +171,18 @@ def _problems(breaker: Breaker) -> list[str]:
     elif breaker.has_keys and "/" in name:
         problems.append("the name must not contain '/' when by or per_tenant is set.")
     if not isinstance(breaker.by, tuple) or not all(isinstance(one, str) for one in breaker.by):
-        problems.append(f"by must be an argument name or a list of them, not {breaker.by!r}.")
+        problems.append(
+            f"by must be an argument name or a list of them, not {short_repr(breaker.by)}."
+        )
     if not _is_number(breaker.failure_ratio) or not 0 < breaker.failure_ratio <= 1:
         problems.append(
-            f"failure_ratio must be above 0 and at most 1, not {breaker.failure_ratio!r}."
+            f"failure_ratio must be above 0 and at most 1, not {short_repr(breaker.failure_ratio)}."
         )
     cooldown = breaker.cooldown
     if not isinstance(cooldown, timedelta) or not timedelta(0) < cooldown <= timedelta(days=1):
-        problems.append(f"cooldown must be a positive timedelta of up to a day, not {cooldown!r}.")
+        problems.append(
+            f"cooldown must be above zero and at most a day, not {short_repr(cooldown)}."
+        )
     problems += _count_problems("minimum", breaker.minimum)
     return problems + _count_problems("probes", breaker.probes)
 
@@ -159,13 +190,13 @@ def _problems(breaker: Breaker) -> list[str]:
 def _period_problems(period: object) -> list[str]:
     if isinstance(period, timedelta) and timedelta(seconds=1) <= period <= LONGEST_PERIOD:
         return []
-    return [f"period must be a timedelta between one second and one hour, not {period!r}."]
+    return [f"period must be between one second and one hour, not {short_repr(period)}."]
 
 
 def _count_problems(name: str, count: object) -> list[str]:
     if type(count) is int and 1 <= count <= _MOST:
         return []
-    return [f"{name} must be an integer from 1 to {_MOST}, not {count!r}."]
+    return [f"{name} must be an integer from 1 to {_MOST}, not {short_repr(count)}."]
 
 
 def _is_number(value: object) -> bool:

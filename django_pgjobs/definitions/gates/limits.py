@@ -10,6 +10,7 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
+from ...parsing import short_repr
 from ...store.gates.admission import DeclaredLimit
 from ...store.gates.names import LIMIT
 from .keys import decoded, names_of, plain, shared_key
@@ -120,7 +121,7 @@ def limits_of(limits: Any, at_a_time: Any, job_name: str) -> Any:
 def limit_problems(limits: object) -> list[str]:
     """Validate a job's ``limits`` option."""
     if not isinstance(limits, tuple) or not all(isinstance(limit, Limit) for limit in limits):
-        return [f"limits must be a list of Limit objects, not {limits!r}."]
+        return [f"limits must be a list of Limit objects, not {short_repr(limits)}."]
     names = [limit.name for limit in limits]
     return [f"the limit {name!r} is listed twice." for name in names if names.count(name) > 1][:1]
 
@@ -132,16 +133,16 @@ def _problems(limit: Limit) -> Iterator[str]:
         yield f"the name must be a string of 1 to {_MAX_NAME_LENGTH} characters without '/'."
     yield from _capacity_problems(limit)
     if not isinstance(limit.by, tuple) or not all(isinstance(part, str) for part in limit.by):
-        yield f"by must be an argument name or a list of them, not {limit.by!r}."
+        yield f"by must be an argument name or a list of them, not {short_repr(limit.by)}."
     if not isinstance(limit.cost, str) and not _is_count(limit.cost):
-        yield f"cost must be a non-negative integer or an argument name, not {limit.cost!r}."
+        yield f"cost must be a non-negative integer or an argument name, not {short_repr(limit.cost)}."
 
 
 def _capacity_problems(limit: Limit) -> Iterator[str]:
     for option in ("concurrency", "at_a_time", *_PERIODS):
         number = getattr(limit, option)
         if number is not None and not _is_count(number):
-            yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {number!r}."
+            yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {short_repr(number)}."
     changed = {limit.concurrency, limit.at_a_time} - {limit._original}
     if len(changed) > 1:
         yield (

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any
 
 from ...conf import LONGEST_DURATION
+from ...parsing import short_repr
 from ...store.enqueue import KeyPolicy
 from .keys import names_of
 
@@ -39,13 +40,13 @@ def unique_problems(options: JobDefinition) -> list[str]:
     if names is not None and not (
         isinstance(names, tuple) and all(isinstance(name, str) for name in names)
     ):
-        return [f"unique_by must be an argument name or a list of them, not {names!r}."]
+        return [f"unique_by must be an argument name or a list of them, not {short_repr(names)}."]
     durations = {
         name: getattr(options, name) for name in ("unique_for", "debounce", "debounce_at_most")
     }
     given = {name: value for name, value in durations.items() if value is not None}
     problems = [
-        f"{name} must be a positive timedelta of at most 36525 days, not {value!r}."
+        f"{name} must be a positive duration of at most 36525 days, not {short_repr(value)}."
         for name, value in given.items()
         if not (isinstance(value, timedelta) and timedelta(0) < value <= LONGEST_DURATION)
     ]

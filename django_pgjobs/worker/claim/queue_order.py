@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Mapping
 from time import monotonic
 from typing import Final
 
 from ...definitions.definition import queue_problems
+from ...parsing import parse_list, short_repr
 
 #: The weight of a queue that was not given one.
 DEFAULT_WEIGHT: Final = 1
@@ -115,18 +117,18 @@ def undeclared(queues: Iterable[str], declared: Iterable[str]) -> list[str]:
 def parse_queues(text: str) -> dict[str, int]:
     """Parse ``critical=5,default=3,bulk`` into weights. Raise ValueError if it is invalid."""
     weights: dict[str, int] = {}
-    for part in text.split(","):
-        name, equals, weight = part.strip().partition("=")
+    for part in parse_list(re.sub(r"\s*=\s*", "=", text), spaces=True) or [""]:
+        name, equals, weight = part.partition("=")
         for problem in queue_problems(name):
             raise ValueError(problem)
         if name in weights:
-            raise ValueError(f"The queue {name!r} is listed twice in {text!r}.")
+            raise ValueError(f"The queue {name!r} is listed twice in {short_repr(text)}.")
         if equals and not (
             weight.isascii() and weight.isdigit() and 1 <= int(weight) <= MAX_WEIGHT
         ):
             raise ValueError(
                 f"The weight of queue {name!r} must be a whole number from 1 to {MAX_WEIGHT}, "
-                f"not {weight!r}."
+                f"not {short_repr(weight)}."
             )
         weights[name] = int(weight) if equals else DEFAULT_WEIGHT
     return weights

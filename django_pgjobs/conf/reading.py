@@ -1,0 +1,77 @@
+"""Convert settings from the text that ``os.environ`` and django-environ deliver."""
+
+from __future__ import annotations
+
+import dataclasses
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+
+from .. import parsing
+from ..parsing import ParseError
+
+_READERS: Final[dict[str, Callable[[Any], Any]]] = {
+    "bool": parsing.parse_boolean,
+    "int": parsing.parse_integer,
+    "float": lambda value: float(parsing.parse_decimal(value)),
+    "timedelta": parsing.parse_duration,
+}
+
+#: Settings whose values are lowercase words.
+_CHOICES: Final = frozenset({"secrets", "tracing", "keep_logs"})
+
+
+def read_settings(
+    fields: Iterable[dataclasses.Field[Any]], given: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return the settings that are set, by field name. ``validation`` checks the results."""
+    values: dict[str, Any] = {}
+    for field in fields:
+        key, annotation = field.name.upper(), str(field.type)
+        kind, value = annotation.removesuffix(" | None"), given.get(key, "")
+        value = value.strip() if isinstance(value, str) else value
+        if kind != annotation and (value is None or value in ("None", "none", "null")):
+            values[field.name] = None
+        elif value is not None and value != "":
+            try:
+                values[field.name] = _read(field.name, kind, value)
+            except ParseError as error:
+                raise ImproperlyConfigured(f"PGJOBS[{key!r}]: {error}") from None
+    return values
+
+
+def _read(name: str, kind: str, value: Any) -> Any:
+    if kind == "int" and name.endswith("_bytes"):
+        return parsing.parse_size(value)
+    if kind in _READERS:
+        return _READERS[kind](value)
+    if kind.startswith("tuple"):
+        return _read_list(name, value)
+    if kind.startswith("Mapping"):
+        return _read_dict(kind, value)
+    return value.lower() if name in _CHOICES and isinstance(value, str) else value
+
+
+def _read_list(name: str, value: Any) -> Any:
+    if isinstance(value, str):
+        # The name of a limit and "Ann <ann@example.com>" can contain spaces.
+        return tuple(parsing.parse_list(value, spaces=not name.endswith(("_limits", "_emails"))))
+    if not isinstance(value, list | tuple):
+        return value
+    items = [one for one in value if one is not None and str(one).strip()]
+    # Stored arguments name their key by a hash of its exact text, including any line break.
+    if name == "encryption_keys":
+        return tuple(items)
+    return tuple(one.strip() if isinstance(one, str) else one for one in items)
+
+
+def _read_dict(kind: str, value: Any) -> Any:
+    if isinstance(value, str):
+        # The error would quote the text, which may contain a password.
+        with suppress(ParseError):
+            value = parsing.parse_json(value)
+    if kind.endswith(", timedelta]") and isinstance(value, Mapping):
+        return {name: parsing.parse_duration(one) for name, one in value.items()}
+    return value
