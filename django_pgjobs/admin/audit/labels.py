@@ -11,6 +11,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration.actors import shown
 from ...models import AuditEntry
+from ...states import JobStatus
 
 #: The most job ids that are shown in place of a missing subject.
 _IDS_SHOWN: Final = 3
@@ -90,8 +91,23 @@ def sentence_of(entry: AuditEntry) -> str:
             label = str(_FOR_ONE_JOB.get(entry.act, label))
         # Without "#", an id reads like a count.
         is_ids = subject[0].isdecimal()
-        subject = re.sub(r"\d+", r"#\g<0>", subject) if is_ids else f"({subject})"
+        subject = re.sub(r"\d+", r"#\g<0>", subject) if is_ids else _describe_filter(subject)
     return _("%(action)s %(subject)s") % {"action": label, "subject": subject}
+
+
+def _describe_filter(subject: str) -> str:
+    """Shorten ``status:dead job:a.b since:…`` to "(dead, a.b)". The entry's page has all of it."""
+    given = dict(re.findall(r"(\w+):(\S+)", subject))
+    texts = {
+        "job": given.get("job"),
+        "queue": f"{_('Queue')} {given.get('queue')}",
+        "tenant": f"{_('Tenant')} {given.get('tenant')}",
+        "batch": f"{_('Batch')} {given.get('batch')}",
+        "fingerprint": _("with one error"),
+    }
+    parts = [label for status, label in JobStatus.choices if status == given.get("status")]
+    parts += [text for name, text in texts.items() if name in given]
+    return f"({', '.join(map(str, parts)) or subject})"
 
 
 def reason_to_stop(stopped: Mapping[str, Any]) -> str:
