@@ -54,6 +54,9 @@ class PgJobsSettings:
     default_queue: str = "default"
     #: Attempts before a job is dead, for jobs that do not declare ``max_attempts``.
     default_max_attempts: int = 3
+    #: Timeout for jobs that declare neither ``timeout`` nor ``progress_timeout``. None means no
+    #: limit. A job opts out with ``timeout=False``.
+    default_timeout: timedelta | None = None
     #: Fair-share weight of a tenant that has no row in ``tenant_config``.
     default_quota_weight: int = 10
     #: Maximum delay before the first retry. It doubles with each further failure.

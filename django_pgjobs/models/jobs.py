@@ -134,6 +134,8 @@ class ActiveJob(BaseJob):
     is_probe = models.BooleanField(_("is a probe"), default=False)
     held_by = models.TextField(_("blocked by"), null=True, db_collation="C")
     held_cost = models.IntegerField(_("permits needed"), null=True)
+    inspect_until = models.DateTimeField(editable=False, null=True)
+    inspection = models.JSONField(editable=False, null=True)
 
     objects = JobManager()
 
