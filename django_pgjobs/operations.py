@@ -20,6 +20,7 @@ from .administration import (
     bulk,
     cloning,
     erasure,
+    inspections,
     limits,
     mutes,
     operations,
@@ -39,10 +40,11 @@ from .administration.operations.reasons import check_reason
 from .administration.priorities import Prioritization
 from .administration.rescheduling import Rescheduling
 from .administration.tenant_moves import Moved, TenantMove
+from .definitions.attempts.inspections import Inspection
 from .definitions.gates.limits import Limit
 from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
-from .parsing import Duration, ParseError, parse_datetime, parse_id, parse_ids
+from .parsing import Duration, ParseError, parse_datetime, parse_duration, parse_id, parse_ids
 from .producer.enqueued import EnqueuedJob
 
 if TYPE_CHECKING:
@@ -53,6 +55,7 @@ __all__ = [
     "Actor",
     "Cancellation",
     "Erasure",
+    "Inspection",
     "Moved",
     "Pace",
     "Person",
@@ -72,6 +75,8 @@ __all__ = [
     "count_matching",
     "drain_worker",
     "erase",
+    "force_stop",
+    "inspect_job",
     "mute_error",
     "open_breaker",
     "pause",
@@ -113,6 +118,19 @@ _FILTERS: dict[str, type[Filter] | None] = {
 def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
     """Cancel unfinished jobs. Those that are running are asked to stop."""
     return operations.cancel(user, _ids(jobs), reason=reason)
+
+
+def force_stop(job: OneJob, *, reason: str = "", user: Actor = None) -> bool:
+    """Cancel a running job at once, even if it is hung. Return False if it isn't running.
+
+    A handler's process is killed and its coroutine cancelled. An abandoned thread may still run.
+    """
+    return operations.force_stop(user, _id(job), reason=reason)
+
+
+def inspect_job(job: OneJob, *, timeout: Duration = 10, user: Actor = None) -> Inspection:
+    """Wait for a running job's worker to send its stack and log. Not inside a transaction."""
+    return inspections.inspect_job(user, _id(job), timeout=_read(parse_duration, timeout))
 
 
 def redrive(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Redrive:

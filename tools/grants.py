@@ -97,6 +97,7 @@ PRIVATE: Final = frozenset(
         "group_key",
         "held_by",
         "idempotency_key",
+        "inspection",
         "log",
         "meta",
         "origin",

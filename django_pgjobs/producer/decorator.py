@@ -8,6 +8,7 @@ from datetime import datetime, timedelta, tzinfo
 from typing import (
     Any,
     Concatenate,
+    Literal,
     ParamSpec,
     Protocol,
     TypeVar,
@@ -78,7 +79,7 @@ def job(
     queue: str | None = None,
     priority: int = 0,
     max_attempts: int | None = None,
-    timeout: Duration | None = None,
+    timeout: Duration | Literal[False] | None = None,
     progress_timeout: Duration | None = None,
     retry_on: type[Exception] | Iterable[type[Exception]] = (),
     discard_on: type[Exception] | Iterable[type[Exception]] = (),
@@ -128,7 +129,8 @@ def job(function: Callable[..., Any] | None = None, /, **options: Any) -> Any:
         priority: among the jobs of one tenant, higher values are claimed first.
         max_attempts: attempts before the job is dead. Defaults to
             ``PGJOBS["DEFAULT_MAX_ATTEMPTS"]``.
-        timeout: the longest that one attempt may run.
+        timeout: the longest that one attempt may run. Defaults to ``PGJOBS["DEFAULT_TIMEOUT"]``,
+            unless the job has a ``progress_timeout``. False means no limit.
         progress_timeout: the attempt counts as lost if the value reported by
             ``context.progress()`` doesn't change for this long.
         retry_on: exceptions to retry that are not retried by default.

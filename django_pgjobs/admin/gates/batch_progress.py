@@ -14,15 +14,10 @@ from django.utils.translation import gettext as _
 from ...observability.durations import duration
 from ...states import JobStatus
 from ...store.monitoring.lists import BatchRow, StepRow
+from ..common.graphs import NODES_AT_MOST, Graph, Node, draw_graph
 
-#: The size of a step's box in the graph and the grid spacing, in pixels.
-_WIDTH: Final = 190
-_HEIGHT: Final = 44
-_COLUMN: Final = 250
-_ROW: Final = 58
-
-#: A graph with more steps is unreadable.
-_STEPS_AT_MOST: Final = 20
+#: After this long without a finished job, and five times the usual gap, the rate says nothing.
+_QUIET_AT_MOST: Final = timedelta(seconds=30)
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,9 +54,12 @@ class BatchLine:
     @property
     def time_left(self) -> timedelta | None:
         """The time left at the average rate so far, or None if it cannot be estimated."""
-        if not self.finished or self.row.paused or not self.row.unfinished:
+        row, now = self.row, timezone.now()
+        if not self.finished or row.last_at is None or row.paused or not row.unfinished:
             return None
-        return (timezone.now() - self.row.created_at) / self.finished * self.row.unfinished
+        pace = (row.last_at - row.created_at) / self.finished
+        is_stalled = now - row.last_at > max(_QUIET_AT_MOST, 5 * pace)
+        return None if is_stalled else pace * row.unfinished
 
     @property
     def took(self) -> timedelta | None:
@@ -133,71 +131,14 @@ class StepLine:
         return urlencode({"q": f'batch:{self.batch_id} job:"{self.row.job_name}"'})
 
 
-@dataclass(frozen=True, slots=True)
-class StepBox:
-    """A step's position and labels in the graph."""
-
-    x: int
-    y: int
-    name: str
-    text: str
-    state: str
-
-
-@dataclass(frozen=True, slots=True)
-class StepGraph:
-    """A batch's steps from left to right, with a line from each step to its dependents."""
-
-    width: int
-    height: int
-    boxes: Sequence[StepBox]
-    lines: Sequence[str]
-
-
-def draw_steps(steps: Sequence[StepLine]) -> StepGraph | None:
+def draw_steps(steps: Sequence[StepLine]) -> Graph | None:
     """Lay out the graph. Return None if the steps have no dependencies or are too many."""
-    rows = [step.row for step in steps]
-    if len(rows) > _STEPS_AT_MOST or not any(row.waits_for for row in rows):
+    if len(steps) > NODES_AT_MOST or not any(step.row.waits_for for step in steps):
         return None
-    columns = _columns_of(rows)
-    positions: dict[str, tuple[int, int]] = {}
-    for name, column in columns.items():
-        above = sum(columns[other] == column for other in positions)
-        positions[name] = (column * _COLUMN + 1, above * _ROW + 1)
-    lines = [
-        _line(positions[parent], positions[row.job_name])
-        for row in rows
-        for parent in row.waits_for
-        if parent in positions and parent != row.job_name
-    ]
-    boxes = [
-        StepBox(
-            *positions[step.row.job_name], _last_part(step.row.job_name), step.text, step.state
-        )
-        for step in steps
-    ]
-    width = max(x for x, _y in positions.values()) + _WIDTH + 1
-    return StepGraph(width, max(y for _x, y in positions.values()) + _HEIGHT + 1, boxes, lines)
+    # Steps are in enqueue order, so parents come first.
+    return draw_graph([_node_of(step) for step in steps])
 
 
-def _columns_of(steps: Sequence[StepRow]) -> dict[str, int]:
-    """Return each step's column, which is to the right of all the steps it depends on."""
-    columns = {step.job_name: 0 for step in steps}
-    # Steps are in enqueue order, so parents are placed first. A step that depends on its own
-    # job name stays in the first column.
-    for step in steps:
-        before = [columns[name] for name in step.waits_for if name in columns]
-        if step.waits_for and before and step.job_name not in step.waits_for:
-            columns[step.job_name] = max(before) + 1
-    return columns
-
-
-def _line(start: tuple[int, int], end: tuple[int, int]) -> str:
-    x1, y1 = start[0] + _WIDTH, start[1] + _HEIGHT // 2
-    x2, y2 = end[0], end[1] + _HEIGHT // 2
-    middle = (x1 + x2) // 2
-    return f"M{x1} {y1}C{middle} {y1} {middle} {y2} {x2} {y2}"
-
-
-def _last_part(name: str) -> str:
-    return name.rpartition(".")[2]
+def _node_of(step: StepLine) -> Node:
+    name = step.row.job_name
+    return Node(name, step.row.waits_for, name.rpartition(".")[2], step.text, step.state)

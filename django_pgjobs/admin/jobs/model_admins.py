@@ -7,18 +7,22 @@ from typing import Any, ClassVar
 from django.contrib import admin
 from django.core.exceptions import PermissionDenied
 from django.db import models
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import URLPattern, path
+from django.utils.translation import gettext
 
 from ...administration import operations
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
-from ..common.base import ReadOnlyAdmin, is_key, may_see_payloads
+from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_key, may_see_payloads
+from ..common.home_link import add_overview_link
 from ..confirmations.bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
+from ..overview.page import overview_title
 from .actions import ACTIONS
 from .detail_page import show_job
 from .list_page import show_jobs
+from .search import IDS, SearchError, parse
 from .tables import ungrouped
 
 
@@ -39,6 +43,14 @@ class JobAdmin(ReadOnlyAdmin):
         """Return a job from this table only, for Django's history and delete views."""
         jobs = {self.model: ungrouped(self.get_queryset(request))}
         return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
+
+    def read_searched_ids(self, text: str) -> tuple[int, ...]:
+        """Return the job ids that a search asks for, which identify its shard."""
+        try:
+            ids: tuple[int, ...] = parse(text).columns.get(IDS, ())
+        except SearchError:
+            return ()
+        return ids
 
     def get_urls(self) -> list[URLPattern]:
         """Add a URL for each action on a single job."""
@@ -71,6 +83,14 @@ class JobAdmin(ReadOnlyAdmin):
         return show_job(self, request, object_id)
 
 
+def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Return the title of the overview, such as "5 problems", for the admin's home page."""
+    if not page.has_module_permission(request):
+        raise PermissionDenied
+    title = overview_title(request)
+    return JsonResponse({"title": "" if title == gettext("Overview") else title})
+
+
 @admin.register(ActiveJob)
 class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     """Unfinished jobs."""
@@ -79,7 +99,16 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     direct_actions: ClassVar[Any] = {
         "cancel_jobs": DirectAction(operations.CANCEL_JOB, operations.cancel)
     }
-    private_fields = ("payload", "meta")
+    private_fields = ("payload", "meta", "inspection")
+
+    def __init__(self, model: type[models.Model], admin_site: admin.AdminSite) -> None:
+        super().__init__(model, admin_site)
+        add_overview_link(admin_site)
+
+    def get_urls(self) -> list[URLPattern]:
+        """Add the URL of the problem count."""
+        view = self._guarded(_count_problems)
+        return [path("problems/", view, name=f"{self._url_prefix}_problems"), *super().get_urls()]
 
 
 @admin.register(CompletedJob)
