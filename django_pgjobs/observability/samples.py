@@ -35,8 +35,9 @@ from ..store.monitoring.statistics import (
     Statistic,
     read_statistics,
 )
+from .database_samples import samples_of_database
 from .health import Health, read_health
-from .problems import COUNT_AT_MOST
+from .problems import COUNT_AT_MOST, Problem
 from .scaling import wanted_slots
 from .tenants import read_tenants
 
@@ -86,6 +87,12 @@ _JOB: Final = ("queue", "job_name")
 METRICS: Final[dict[str, Metric]] = {
     UP: Metric("Whether the database responded. If it did not, all other metrics are absent."),
     "pgjobs_problems": Metric("Problems that pgjobs_health reports.", ("severity",)),
+    "pgjobs_problem": Metric(
+        "1 for each problem that is not the symptom of another.", ("kind", "name", "severity")
+    ),
+    "pgjobs_queue_oldest_blocked_seconds": Metric(
+        "How long the oldest job at a limit, group, breaker or pause has been due.", ("queue",)
+    ),
     "pgjobs_queue_pending_jobs": Metric("Jobs ready to be claimed, up to 10,000.", ("queue",)),
     "pgjobs_queue_running_jobs": Metric("Running jobs.", ("queue",)),
     "pgjobs_queue_waiting_jobs": Metric(
@@ -141,6 +148,12 @@ METRICS: Final[dict[str, Metric]] = {
     "pgjobs_late_schedules": Metric("Schedules that are overdue or cannot fire, up to 10."),
     "pgjobs_default_partition_rows": Metric(
         "History rows in a DEFAULT partition instead of a daily one, up to 1,000 per table."
+    ),
+    "pgjobs_table_rows": Metric("Estimated live and dead rows in jobs_active.", ("state",)),
+    "pgjobs_vacuum_age_seconds": Metric("Time since jobs_active was last vacuumed."),
+    "pgjobs_transaction_id_age": Metric("Age of the server's oldest unfrozen transaction id."),
+    "pgjobs_replication_lag_seconds": Metric(
+        "Time until the slowest standby has flushed or replayed a commit.", ("stage",)
     ),
     "pgjobs_vacuum_held_back_transactions": Metric(
         "Transactions started since the oldest one that holds back vacuum."
@@ -205,6 +218,11 @@ def _samples_of_health(health: Health) -> Iterator[Sample]:
     errors = sum(problem.is_error for problem in health.problems)
     yield "pgjobs_problems", ("error",), errors
     yield "pgjobs_problems", ("warning",), len(health.problems) - errors
+    # Schedules of different tenants, for example, share their labels.
+    for labels in dict.fromkeys(map(_labels_of_problem, health.problems)):
+        yield "pgjobs_problem", labels, 1
+    for queue_name, age in health.blocked_for.items():
+        yield "pgjobs_queue_oldest_blocked_seconds", (queue_name,), age.total_seconds()
     yield "pgjobs_workers", (), vitals.workers
     yield "pgjobs_maintenance_alive", (), vitals.leader_id is not None
     yield "pgjobs_expired_leases", (), vitals.expired_leases
@@ -212,12 +230,17 @@ def _samples_of_health(health: Health) -> Iterator[Sample]:
     yield "pgjobs_late_schedules", (), len(health.late)
     yield "pgjobs_default_partition_rows", (), sum(rows or 0 for rows in health.strays.values())
     yield "pgjobs_vacuum_held_back_transactions", (), epochs.next_xid - epochs.oldest_xid
+    yield from samples_of_database(health.database)
     for queue in health.queues:
         yield from _samples_of_queue(queue)
     for breaker in health.breakers:
         yield from _samples_of_breaker(breaker, health.held_by(breaker).jobs)
     for limit, jobs in health.waiting.items():
         yield "pgjobs_limit_waiting_jobs", (limit,), jobs
+
+
+def _labels_of_problem(problem: Problem) -> tuple[str, ...]:
+    return problem.kind.value, problem.name, "error" if problem.is_error else "warning"
 
 
 def _samples_of_tenants(rows: Iterable[TenantRow]) -> Iterator[Sample]:

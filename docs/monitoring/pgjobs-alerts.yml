@@ -56,6 +56,55 @@ groups:
         annotations:
           summary: One or more {{ $labels.job_name }} jobs failed permanently in the last 15 minutes.
 
+      - alert: JobsBlockedTooLong
+        expr: pgjobs_problem{kind=~"blocked|paused_job"}
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Jobs have been blocked by {{ $labels.name }} for longer than their target. Run pgjobs_health.
+
+      - alert: JobRunsTooLong
+        expr: pgjobs_problem{kind="long_running"}
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: A {{ $labels.name }} job has been running for far longer than usual. Run pgjobs_health.
+
+      - alert: JobKeepsFailing
+        expr: pgjobs_problem{kind="failing"}
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "{{ $labels.name }} jobs keep failing. Run pgjobs_health."
+
+      - alert: JobUnknown
+        # Workers refuse new jobs for a while during each deploy.
+        expr: pgjobs_problem{kind="unknown_job"}
+        for: 10m
+        labels:
+          severity: page
+        annotations:
+          summary: No worker can run the jobs of {{ $labels.name }}. Run pgjobs_health.
+
+      - alert: BatchStalled
+        expr: pgjobs_problem{kind="stalled_batch"}
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: Batch {{ $labels.name }} is stalled. Run pgjobs_health.
+
+      - alert: ScheduleSkipped
+        expr: pgjobs_problem{kind="skipped_schedule"}
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Schedule {{ $labels.name }} keeps being skipped, because its last job has not finished.
+
       - alert: TargetMissed
         # Assumes a five-minute target. For another target, set le to one of the bucket bounds.
         expr: >
@@ -109,6 +158,33 @@ groups:
           severity: ticket
         annotations:
           summary: The 99th percentile of claim latency is {{ $value | humanizeDuration }}.
+
+      - alert: AutovacuumLags
+        expr: >
+          pgjobs_table_rows{state="dead"} > 10000
+          and ignoring (state) (pgjobs_table_rows{state="dead"} > ignoring (state) 0.2 * pgjobs_table_rows{state="live"})
+          unless ignoring (state) pgjobs_vacuum_age_seconds < 900
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: jobs_active has {{ $value | humanize }} dead rows, and autovacuum has not processed it.
+
+      - alert: TransactionIdsOld
+        expr: pgjobs_transaction_id_age > 5e8
+        for: 30m
+        labels:
+          severity: ticket
+        annotations:
+          summary: The oldest transaction id is {{ $value | humanize }} transactions old. Writes stop at about 2.1 billion.
+
+      - alert: ReplicationLags
+        expr: pgjobs_replication_lag_seconds{stage="replay"} > 60
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: A standby is {{ $value | humanizeDuration }} behind.
 
       - alert: VacuumHeldBack
         expr: pgjobs_vacuum_held_back_transactions > 1e6

@@ -142,3 +142,34 @@ tests:
           - exp_labels: {severity: ticket, shard: one, breaker: bank, state: open, reason: errors}
             exp_annotations:
               summary: "Circuit breaker bank is open: errors"
+  - name: autovacuum lags only where there are many dead rows and no recent vacuum
+    interval: 1m
+    input_series:
+      - {series: 'pgjobs_table_rows{shard="never", state="dead"}', values: 50000x40}
+      - {series: 'pgjobs_table_rows{shard="never", state="live"}', values: 100x40}
+      - {series: 'pgjobs_table_rows{shard="busy", state="dead"}', values: 50000x40}
+      - {series: 'pgjobs_table_rows{shard="busy", state="live"}', values: 100x40}
+      - {series: 'pgjobs_vacuum_age_seconds{shard="busy"}', values: 30x40}
+      - {series: 'pgjobs_table_rows{shard="large", state="dead"}', values: 50000x40}
+      - {series: 'pgjobs_table_rows{shard="large", state="live"}', values: 1000000x40}
+      - {series: 'pgjobs_transaction_id_age{shard="large"}', values: 600000000x40}
+      - {series: 'pgjobs_replication_lag_seconds{shard="large", stage="replay"}', values: 120x40}
+    alert_rule_test:
+      - eval_time: 35m
+        alertname: AutovacuumLags
+        exp_alerts:
+          - exp_labels: {severity: ticket, shard: never, state: dead}
+            exp_annotations:
+              summary: jobs_active has 50k dead rows, and autovacuum has not processed it.
+      - eval_time: 35m
+        alertname: TransactionIdsOld
+        exp_alerts:
+          - exp_labels: {severity: ticket, shard: large}
+            exp_annotations:
+              summary: The oldest transaction id is 600M transactions old. Writes stop at about 2.1 billion.
+      - eval_time: 35m
+        alertname: ReplicationLags
+        exp_alerts:
+          - exp_labels: {severity: ticket, shard: large, stage: replay}
+            exp_annotations:
+              summary: A standby is 2m 0s behind.
