@@ -7,8 +7,9 @@ from concurrent.futures import FIRST_COMPLETED, ThreadPoolExecutor, wait
 from datetime import timedelta
 from typing import Any, Final, NoReturn
 
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
+from ...alerts.watcher import alert_threads
 from ...conf import PgJobsSettings, get_shards
 from ...definitions.registry import registry
 from ...maintenance.maintainer import Maintainer
@@ -17,14 +18,14 @@ from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
 from ..preflight import wait_for_schemas, warn_of_other_schedules
-from ..shard_command import add_shard_option, chosen_shards
+from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
 
 #: Extra time after the statement timeout for the current step to finish.
 SLACK: Final = timedelta(seconds=15)
 
 
-class Command(BaseCommand):
+class Command(ParsingCommand):
     help = (
         "Run the maintenance process, which recovers jobs from lost workers, makes due jobs "
         "pending, fires schedules and manages partitions."
@@ -73,7 +74,8 @@ def _run_until_stopped(shards: list[PgJobsSettings]) -> NoReturn:
             maintainer.stop()
 
     def run() -> None:
-        with ThreadPoolExecutor(len(shards), "pgjobs-maintenance") as executor:
+        executor = ThreadPoolExecutor(len(shards), "pgjobs-maintenance")
+        with alert_threads(shards), executor:
             pairs = zip(maintainers, shards, strict=True)
             loops = [executor.submit(run_maintenance, *pair) for pair in pairs]
             # If one loop dies, exit, so that the process manager starts a new process.
