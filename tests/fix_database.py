@@ -46,6 +46,8 @@ _TABLES = (
     "pgjobs_batch_outcomes",
     "pgjobs_gate_changes",
     "pgjobs_reservations",
+    "pgjobs_job_pauses",
+    "pgjobs_job_periods",
     "job_keys",
     "enqueue_quotas",
     "enqueue_counts",
@@ -58,6 +60,7 @@ _TABLES = (
     "cron_runs",
     "job_workers",
     "maintenance_leader",
+    "pgjobs_alerts",
 )
 
 #: Resets the sequences, which no transaction rolls back.

@@ -233,6 +233,16 @@ class JobHook(InternalModel):
         db_table = "job_hooks"
 
 
+class AlertState(InternalModel):
+    id = models.SmallIntegerField(primary_key=True)
+    watcher_id = models.TextField()
+    expires_at = models.DateTimeField()
+    state = models.JSONField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_alerts"
+
+
 class MaintenanceLeader(InternalModel):
     name = models.TextField(primary_key=True)
     leader_id = models.TextField()
