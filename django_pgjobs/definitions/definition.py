@@ -6,8 +6,9 @@ import dataclasses
 import inspect
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any
+from typing import Any, cast
 
+from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
 from ..parsing import convert_durations
 from ..store.enqueue import KeyPolicy
@@ -107,6 +108,7 @@ class JobDefinition:
     is_async: bool = dataclasses.field(init=False)
     signature: inspect.Signature = dataclasses.field(init=False)
     key_policy: KeyPolicy | None = dataclasses.field(init=False, repr=False)
+    _takes_default_timeout: bool = dataclasses.field(init=False, repr=False)
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
 
@@ -117,6 +119,10 @@ class JobDefinition:
         check_function(self.name, self.function)
         signature, context_parameter = _signature_of(self)
         check_signature(self.name, signature)
+        is_unlimited = self.timeout is None and self.progress_timeout is None
+        object.__setattr__(self, "_takes_default_timeout", is_unlimited)
+        if cast(object, self.timeout) is False:
+            object.__setattr__(self, "timeout", None)
         _reject(self, convert_durations(self, *_DURATIONS))
         if isinstance(self.backoff, int | float | str):
             _reject(self, convert_durations(self, "backoff"))
@@ -143,6 +149,11 @@ class JobDefinition:
     def names(self) -> tuple[str, ...]:
         """Every name that its jobs may be stored under, the current one first."""
         return (self.name, *self.former_names)
+
+    @property
+    def effective_timeout(self) -> timedelta | None:
+        """The job's own timeout, or ``PGJOBS["DEFAULT_TIMEOUT"]`` unless it has opted out."""
+        return get_settings().default_timeout if self._takes_default_timeout else self.timeout
 
     @property
     def takes_context(self) -> bool:

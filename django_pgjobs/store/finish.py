@@ -114,6 +114,7 @@ class Renewal:
     fence_token: FenceToken
     is_owned: bool
     cancel_requested: bool
+    is_inspected: bool = False
 
 
 def complete_jobs(
@@ -267,6 +268,14 @@ def resolve_attempts(
     return fetch_rows(connection, "finish/resolve_attempts", params, ResolvedAttempt)
 
 
+def find_force_stopped(
+    connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]], *, worker_id: WorkerId
+) -> list[FenceToken]:
+    """Return the attempts that were force stopped. See sql/finish/find_force_stopped.sql."""
+    params = _fence_params(attempts, worker_id)
+    return fetch_values(connection, "finish/find_force_stopped", params)
+
+
 def find_row_locked_jobs(connection: Executor, ids: Sequence[JobId]) -> list[JobId]:
     """Return the jobs that another session has locked. See sql/finish/find_row_locked_jobs.sql."""
     return fetch_values(connection, "finish/find_row_locked_jobs", {"ids": list(ids)})
@@ -304,6 +313,6 @@ def check_leases(
     *,
     worker_id: WorkerId,
 ) -> list[Renewal]:
-    """Return the attempts that are lost or cancelled. See sql/finish/check_leases.sql."""
+    """Return the attempts that need attention. See sql/finish/check_leases.sql."""
     params = _fence_params(attempts, worker_id)
     return fetch_rows(connection, "finish/check_leases", params, Renewal)

@@ -27,6 +27,7 @@ class Attempt:
         chunk: The attempts that share one handler call, including this one, or empty if it runs
             alone. The first one represents all of them in the pool.
         is_lost: The lease is lost, so the database will reject the outcome.
+        is_force_stopped: An operator has force stopped it, or another job of its chunk.
         has_begun: The handler may have been called.
         has_ended: An outcome has been submitted. Only the first one counts.
         seconds: The handler's run time, or None until it returns.
@@ -39,6 +40,7 @@ class Attempt:
     pool: str
     chunk: Sequence[Attempt] = ()
     is_lost: bool = False
+    is_force_stopped: bool = False
     has_begun: bool = False
     has_ended: bool = False
     seconds: float | None = None

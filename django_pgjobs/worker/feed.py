@@ -41,6 +41,7 @@ from .finish.measurements import Measurements
 from .finish.tally import Tally
 from .options import WorkerOptions
 from .pools.pool import Routing
+from .run.snapshots import Snapshot
 from .unblocker import Unblocker
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -57,6 +58,7 @@ class FeedDependencies:
         concurrency: The total number of slots in the worker's pools.
         submit: Hands attempts to the pools.
         interrupt: Stops the handler of a lost or cancelled attempt.
+        inspect: Returns the stack and log of an attempt's handler.
         release: Requeues attempts without counting them.
         release_stalled: Requeues the attempts that have waited too long in a pool.
         on_drain: Receives whether an operator has drained the worker.
@@ -74,6 +76,7 @@ class FeedDependencies:
     random: Random
     submit: Callable[[list[Attempt]], None]
     interrupt: Callable[[Attempt], None]
+    inspect: Callable[[Attempt], Snapshot]
     release: Callable[[list[Attempt]], None]
     release_stalled: Callable[[], None]
     on_drain: Callable[[Feed, bool], None]
@@ -170,6 +173,7 @@ class Feed:
             measurements=self._measurements,
             release=settings.current_release,
             on_drain=partial(self._worker.on_drain, self),
+            inspect=self._worker.inspect,
             on_unwanted=self._worker.interrupt,
             on_isolation=self._worker.on_isolation,
             random=self._worker.random,

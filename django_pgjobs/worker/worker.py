@@ -43,6 +43,9 @@ logger = logging.getLogger("django_pgjobs.worker")
 #: Seconds that a stopping worker allows for recording the last outcomes.
 _LAST_WRITE_TIMEOUT: Final = 10.0
 
+#: The most jobs that one line of the log names.
+_JOBS_NAMED: Final = 20
+
 #: Seconds between checks of an empty shard while --until-empty waits for the other shards.
 _RECHECK_EMPTY_EVERY: Final = 0.1
 
@@ -108,6 +111,7 @@ class Worker:
             random=self._random,
             submit=self._submit,
             interrupt=self._interrupt,
+            inspect=lambda attempt: self._pools.inspect(attempt),  # noqa: PLW0108 - no pools yet
             release=self._release,
             release_stalled=self._release_stalled,
             on_drain=self._set_draining,
@@ -261,6 +265,10 @@ class Worker:
             feed.claimer.join(_until(deadline))
         # Requeue the jobs that have not started, so that other workers can run them now.
         self._release(self._pools.begin_drain())
+        in_flight = (attempt for feed in self._feeds for attempt in feed.in_flight.all())
+        if running := [attempt for attempt in in_flight if not attempt.has_ended]:
+            message = "waiting up to %.0f s for running jobs: jobs=%s %s"
+            _log_in_thread(logging.INFO, message, _until(deadline), len(running), _named(running))
         for feed in self._feeds:
             feed.stop_listening()
             feed.in_flight.wait_until_none(timeout=_until(deadline))
@@ -277,7 +285,8 @@ class Worker:
             feed.heartbeat.stop()
         # Last, because a blocked log must not keep the jobs from being requeued.
         if left:
-            logger.info("jobs were unfinished at the shutdown timeout: jobs=%s", len(left))
+            message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
+            logger.info(message, len(left), _named(left))
 
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()
@@ -302,6 +311,12 @@ class Worker:
         self._finisher.submit_all(
             [(one, released(one, delay=one.is_suspect * _SUSPECT_DELAY)) for one in attempts]
         )
+
+
+def _named(attempts: list[Attempt]) -> str:
+    """List jobs for the log. Those that were claimed first are the likeliest to be hung."""
+    names = [f"{one.job.job_name} #{one.job.id}" for one in attempts[:_JOBS_NAMED]]
+    return f"({', '.join(names)}{', …' if len(attempts) > _JOBS_NAMED else ''})"
 
 
 def _until(deadline: float) -> float:

@@ -15,6 +15,7 @@ from django.utils.translation import gettext_lazy
 from ...administration import operations
 from ...administration.actors import User
 from ...administration.cloning import CLONE_JOB, clone
+from ...administration.inspections import VIEW_PAYLOAD, start_inspection
 from ...administration.priorities import prioritize
 from ...administration.rescheduling import RESCHEDULE_JOB, reschedule
 from ...definitions.definition import PRIORITIES
@@ -26,6 +27,7 @@ from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from .clone_form import CloneForm
+from .handler_state import INSPECT_FOR
 from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
@@ -163,6 +165,20 @@ def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return Result(_("The job was cancelled.") if done.cancelled else "", job.pk)
 
 
+def _inspect(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
+    is_asked = start_inspection(user, job.pk, duration=INSPECT_FOR) is not None
+    text = _("The worker has been asked to report the job's stack and log for five minutes.")
+    return Result(text if is_asked else "", job.pk)
+
+
+def _force_stop(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
+    is_stopped = operations.force_stop(user, job.pk, reason=data["reason"])
+    text = _(
+        "The job was force stopped. If its handler runs in a thread, it may still be running."
+    )
+    return Result(text if is_stopped else "", job.pk)
+
+
 def _prioritize(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     done = prioritize(user, [job.pk], data["priority"])
     return Result(_("The job's priority was changed.") if done.changed else "", job.pk)
@@ -194,6 +210,14 @@ ACTIONS: Final = (
         is_asking=False,
     ),
     JobAction(
+        name="inspect",
+        label=gettext_lazy("Show stack and log"),
+        permission=VIEW_PAYLOAD,
+        statuses=frozenset({JobStatus.RUNNING}),
+        run=_inspect,
+        is_asking=False,
+    ),
+    JobAction(
         name="cancel",
         label=gettext_lazy("Cancel job"),
         permission=operations.CANCEL_JOB,
@@ -205,6 +229,27 @@ ACTIONS: Final = (
                 "A waiting job is cancelled at once, and a running one is asked to stop."
             ),
             gettext_lazy("If you give a reason, it is also saved with the job."),
+        ),
+        is_dangerous=True,
+    ),
+    JobAction(
+        name="force-stop",
+        label=gettext_lazy("Force stop"),
+        permission=operations.CANCEL_JOB,
+        statuses=frozenset({JobStatus.RUNNING}),
+        run=_force_stop,
+        form=ReasonForm,
+        paragraphs=(
+            gettext_lazy(
+                "The job is cancelled at once, without waiting for its handler. This frees its "
+                "limits and its group, and rolls back its open transaction. You can redrive it "
+                "later."
+            ),
+            gettext_lazy(
+                "Its worker kills the handler's process, cancels its coroutine, or abandons its "
+                "thread. A thread can't be killed, so an abandoned one may keep running until "
+                "its worker is restarted, even while the next job of its group or limit runs."
+            ),
         ),
         is_dangerous=True,
     ),

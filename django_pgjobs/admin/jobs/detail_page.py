@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
@@ -23,12 +23,11 @@ from ...definitions.arguments.payloads import decode_stored, unkept_reason
 from ...definitions.arguments.typed_text import text_of
 from ...definitions.registry import registry
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
-from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor
+from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...observability.diagnosis import diagnose_row
 from ...observability.obstacles import attempts_of
 from ...observability.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
-from ...store.gates.dependencies import Relative, list_relatives
 from ...store.monitoring.jobs import UsualTime, find_query
 from ...store.monitoring.transactions import read_only
 from ..common.base import LinkedAdmin, may_see_payloads
@@ -42,10 +41,12 @@ from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
 from .actions import actions_for_job
 from .clone_form import CloneForm
-from .columns import error_text, progress_bar, state_badge
+from .columns import error_text, progress_bar
 from .counts import Count, count_jobs
+from .handler_state import read_handler_state
 from .headlines import headline_of
 from .list_page import TITLES
+from .relatives import link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
 
 #: The number of attempts shown, counting from the newest.
@@ -53,9 +54,6 @@ ATTEMPTS_SHOWN: Final = 100
 
 #: The number of finished jobs with the same name that the typical run time is based on.
 _USUAL_OF: Final = 1_000
-
-#: The number of dependencies shown, and the number of dependents.
-_RELATIVES_SHOWN: Final = 20
 
 #: The state whose color an attempt's outcome gets. Other outcomes get the color of ``failed``.
 _COLORS: Final = {"released": "retryable", "snoozed": "retryable", "cancelled": "cancelled"}
@@ -93,6 +91,7 @@ class Event:
         detail: A second line of text.
         took: The attempt's duration.
         worker: The id of the worker that ran the attempt.
+        worker_url: Its page, if it is still running and the user may see it.
         claim: The attempt's claim number, if it has an error to link to.
         log: The handler's log, or None if the user may not see payloads.
     """
@@ -105,6 +104,7 @@ class Event:
     worker: str = ""
     claim: int | None = None
     log: str | None = None
+    worker_url: str = ""
 
 
 def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpResponse:
@@ -124,7 +124,6 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     connection = connections[get_settings().database]
     with read_only(connection):
         newest = list(_newest_attempts(job, shows_payloads=shows))
-        links = list_relatives(connection, job.pk, limit=_RELATIVES_SHOWN)
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
     attempts = newest[:ATTEMPTS_SHOWN][::-1]
     status, tenants = JobStatus(job.status), tenants_of(request.user)
@@ -142,6 +141,10 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
                 "when its lease expires."
             )
         ]
+    conditions = diagnosis.conditions if diagnosis else []
+    texts = [*reasons, *(reason for one in conditions for reason in one.reasons)]
+    linked = link_jobs(page.admin_site, request, job, texts)
+    reasons = [linked(reason) for reason in reasons]
     # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
     return page.render(
@@ -156,15 +159,16 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         acts=list(actions_for_job(job, request)),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
-        conditions=diagnosis.conditions if diagnosis else [],
+        conditions=[replace(one, reasons=[*map(linked, one.reasons)]) for one in conditions],
         others=_count_others(page, request, job),
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
         query=find_query(connection, job.pk) if shows and is_running else None,
-        events=list(_events_of(job, attempts, shows_payloads=shows)),
+        handler=read_handler_state(job) if shows and is_running else None,
+        events=_link_workers(request, list(_events_of(job, attempts, shows_payloads=shows))),
         shows_workers=tenants is None,
         has_older=len(newest) > ATTEMPTS_SHOWN,
         cursor=saved and saved.cursor,
-        relatives=_read_relatives(page, request, job, links),
+        relatives=read_relatives(page.admin_site, request, job),
         shows_payloads=shows,
         **(_private_context(job) if shows else {}),
     )
@@ -261,6 +265,17 @@ def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iter
             yield Event(job.scheduled_at, _("Attempt %(next)d of %(most)d is due") % known)
 
 
+def _link_workers(request: HttpRequest, events: list[Event]) -> list[Event]:
+    ids = {event.worker for event in events if event.worker}
+    if not (ids and may(request.user, "django_pgjobs.view_jobworker")):
+        return events
+    urls = {
+        worker: admin_url(request, "jobworker", "change", worker)
+        for worker in JobWorker.objects.filter(pk__in=ids).values_list("pk", flat=True)
+    }
+    return [replace(event, worker_url=urls.get(event.worker, "")) for event in events]
+
+
 def _count_others(
     page: LinkedAdmin, request: HttpRequest, job: ActiveJob | CompletedJob
 ) -> dict[str, Any] | None:
@@ -285,40 +300,6 @@ def _count_others(
     }
 
 
-@dataclass(frozen=True, slots=True)
-class ShownRelative:
-    """A dependency or dependent. Its name and state are empty if the user may not see it."""
-
-    link: Relative
-    name: str
-    badge: str
-    url: str
-
-
-def _read_relatives(
-    page: LinkedAdmin,
-    request: HttpRequest,
-    job: ActiveJob | CompletedJob,
-    links: Sequence[Relative],
-) -> list[ShownRelative]:
-    ids = [link.id for link in links if not link.is_batch]
-    found: dict[int, Any] = {}
-    if ids:
-        for rows in visible_jobs(page.admin_site, request).values():
-            found |= {one.pk: one for one in rows.filter(pk__in=ids).only("job_name", "status")}
-    return [
-        ShownRelative(
-            link,
-            found[link.id].job_name if link.id in found else "",
-            state_badge(found[link.id].status) if link.id in found else "",
-            admin_url(request, "jobbatch", "change", link.id)
-            if link.is_batch
-            else admin_url(request, job._meta.model_name, "change", link.id),
-        )
-        for link in links
-    ]
-
-
 def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     """Return the context that requires the permission to view payloads."""
     meta = job.meta or {}
@@ -341,7 +322,9 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         "files": list(files.items()),
         "code": None
         if files
-        else code_of(job.job_name, definition, arguments, tenant=job.tenant_id),
+        else code_of(
+            job.job_name, definition, arguments, tenant=job.tenant_id, queue=job.queue_name
+        ),
         "clone_form": CloneForm(job) if definition else None,
     }
 

@@ -74,7 +74,10 @@ def _running(
             left = time * (100 - progress.percent) / progress.percent
             known |= {"left": duration(left)}
             text = _("Running for %(time)s: %(percent)d%% done, about %(left)s left.") % known
-    details = [_("Cancellation has been requested.")] if job.cancel_requested else []
+    details = []
+    if job.cancel_requested:
+        details.append(_("Cancellation has been requested."))
+        details.append(_("If the handler doesn't react, force stop the job."))
     details += [f"{progress_text(job, shows_payloads=shows_payloads)}."] if progress else []
     return Headline(text, [*details, *_usually(usual), *_timeout(job)])
 
@@ -141,9 +144,13 @@ def _usually(usual: UsualTime | None) -> list[str]:
 
 def _timeout(job: ActiveJob) -> list[str]:
     definition = registry.find(job.job_name)
-    if definition is None or definition.timeout is None or job.locked_at is None:
+    if (
+        definition is None
+        or (timeout := definition.effective_timeout) is None
+        or job.locked_at is None
+    ):
         return []
-    end = local_time(job.locked_at + definition.timeout)
+    end = local_time(job.locked_at + timeout)
     return [_("It will time out at %(time)s.") % {"time": end}]
 
 

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 from .breakers import MANAGE_BREAKER, close_breaker, open_breaker
 from .cancellations import CANCEL_JOB, Cancellation, cancel, cancel_matching, iter_cancellations
+from .force_stops import force_stop
+from .job_pauses import pause_job, resume_job
 from .purges import PURGE_JOB, Purge, iter_purges, purge
 from .queues import PAUSE_QUEUE, pause, resume
 from .redrives import (
@@ -36,16 +38,19 @@ __all__ = [
     "cancel_matching",
     "close_breaker",
     "count_matching",
+    "force_stop",
     "iter_cancellations",
     "iter_purges",
     "iter_redrives",
     "keys_unlocked",
     "open_breaker",
     "pause",
+    "pause_job",
     "purge",
     "redrive",
     "redrive_matching",
     "resume",
+    "resume_job",
     "retry_locked",
     "wanted_ids",
 ]

@@ -66,15 +66,18 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
     )
     cancelled = [i for i in answers if answers[i].status != JobStatus.RUNNING]
     if cancelled:
-        send = partial(
-            signals.jobs_cancelled.send_robust, None, job_ids=cancelled, reason="cancelled"
-        )
-        transaction.on_commit(send, using=connection().alias)
+        send_cancelled(cancelled)
     return Cancellation(
         cancelled=cancelled,
         requested=[i for i in answers if answers[i].status == JobStatus.RUNNING],
         skipped=[job_id for job_id in wanted if job_id not in answers],
     )
+
+
+def send_cancelled(ids: list[JobId]) -> None:
+    """Send ``jobs_cancelled`` once the current transaction, if any, has committed."""
+    send = partial(signals.jobs_cancelled.send_robust, None, job_ids=ids, reason="cancelled")
+    transaction.on_commit(send, using=connection().alias)
 
 
 def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[CancelledJob]:

@@ -8,6 +8,7 @@ from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID
 
+from ...conf import get_settings
 from ..definition import JobDefinition
 
 #: Longer calls are split over several lines.
@@ -23,18 +24,26 @@ _IMPORTS: Final = {
 
 
 def code_of(
-    name: str, definition: JobDefinition | None, arguments: Mapping[str, Any], *, tenant: int
+    name: str,
+    definition: JobDefinition | None,
+    arguments: Mapping[str, Any],
+    *,
+    tenant: int,
+    queue: str | None = None,
 ) -> str:
     """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
     imports = _imports_of(list(arguments.values()))
-    options = {"tenant": tenant} if tenant else {}
+    options: dict[str, Any] = {"tenant": tenant} if tenant else {}
+    if queue not in {None, (definition and definition.queue) or get_settings().default_queue}:
+        options["queue"] = queue
     if definition is None or not _is_importable(definition):
         imports.add("from django_pgjobs import enqueue")
         call = _call("enqueue", [repr(name), repr(dict(arguments))], options)
     else:
         function = definition.function
         imports.add(f"from {function.__module__} import {function.__name__}")
-        target = function.__name__ + (f".using(tenant={tenant})" if tenant else "")
+        using = ", ".join(f"{option}={value!r}" for option, value in options.items())
+        target = function.__name__ + (f".using({using})" if using else "")
         call = _call(f"{target}.enqueue", [], arguments)
     if "zoneinfo.ZoneInfo" in call:
         imports.add("import zoneinfo")

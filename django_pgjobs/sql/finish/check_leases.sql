@@ -1,4 +1,4 @@
--- check_leases: find a worker's attempts whose lease is lost or whose job was cancelled.
+-- check_leases: find a worker's attempts whose lease is lost, or whose job is cancelled or inspected.
 --
 -- ids           bigint[]
 -- fence_tokens  bigint[]  one per id
@@ -6,20 +6,22 @@
 --
 -- Cheaper than renew_leases: it writes nothing and locks nothing, so that a worker can poll often.
 --
--- Returns a row for each attempt whose lease is lost or whose cancellation was requested: `id`,
--- `fence_token`, `is_owned` and `cancel_requested`. LIMIT forces one index lookup per attempt.
+-- Returns a row for each such attempt: `id`, `fence_token`, `is_owned`, `cancel_requested` and
+-- `is_inspected`. LIMIT forces one index lookup per attempt.
 -- Index   jobs_active_pkey
 SELECT given.id,
     given.fence_token,
     job.id IS NOT NULL AS is_owned,
-    coalesce(job.cancel_requested, false) AS cancel_requested
+    coalesce(job.cancel_requested, false) AS cancel_requested,
+    coalesce(job.is_inspected, false) AS is_inspected
 FROM unnest(
     %(ids)s::bigint[],
     %(fence_tokens)s::bigint[]
 ) AS given (id, fence_token)
 LEFT JOIN LATERAL (
     SELECT jobs_active.id,
-        jobs_active.cancel_requested
+        jobs_active.cancel_requested,
+        jobs_active.inspect_until > statement_timestamp() AS is_inspected
     FROM jobs_active
     WHERE jobs_active.id = given.id
         AND jobs_active.fence_token = given.fence_token
@@ -29,3 +31,4 @@ LEFT JOIN LATERAL (
 ) AS job ON true
 WHERE job.id IS NULL
     OR job.cancel_requested
+    OR job.is_inspected

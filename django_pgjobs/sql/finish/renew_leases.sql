@@ -11,8 +11,8 @@
 -- No indexed column is written. A row that is locked, because the job is being finished or
 -- cancelled, is skipped: the heartbeat never waits for a lock.
 --
--- Returns a row for each given attempt: `id`, `fence_token`, `is_owned` (false if the lease is lost)
--- and `cancel_requested`.
+-- Returns a row for each given attempt: `id`, `fence_token`, `is_owned` (false if the lease is lost),
+-- `cancel_requested` and `is_inspected`.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
@@ -54,12 +54,14 @@ renewed AS (
         AND jobs_active.status = 'running'
     RETURNING jobs_active.id,
         jobs_active.fence_token,
-        jobs_active.cancel_requested
+        jobs_active.cancel_requested,
+        jobs_active.inspect_until
 )
 SELECT given.id,
     given.fence_token,
     renewed.id IS NOT NULL OR seen.id IS NOT NULL AS is_owned,
-    coalesce(renewed.cancel_requested, seen.cancel_requested, false) AS cancel_requested
+    coalesce(renewed.cancel_requested, seen.cancel_requested, false) AS cancel_requested,
+    coalesce(renewed.inspect_until > statement_timestamp(), false) AS is_inspected
 FROM given
 LEFT JOIN renewed ON renewed.id = given.id AND renewed.fence_token = given.fence_token
 LEFT JOIN LATERAL (

@@ -11,21 +11,26 @@ from random import Random
 from time import monotonic
 from typing import Final
 
+import psycopg
 from psycopg import errors
 
 from ...definitions.attempts.context import mark_cancelled, reported_progress
+from ...definitions.attempts.inspections import encode_inspection
 from ...store.connections.sessions import Session
 from ...store.execute import Executor, FenceToken, JobId, WorkerId
 from ...store.finish import (
     Renewal,
     check_leases,
+    find_force_stopped,
     renew_leases,
     report_progress,
     resolve_attempts,
 )
+from ...store.hung_jobs import report_inspection
 from ...store.maintenance.upkeep import delete_worker, record_worker
 from ..attempts import Attempt, AttemptsInFlight
-from ..run.reporting import cancel_lost
+from ..run.reporting import cancel_lost, errors_logged
+from ..run.snapshots import Snapshot
 from ..service_thread import ServiceThread
 from ..watchdog import resident_bytes
 from .measurements import Measurements
@@ -35,6 +40,9 @@ _LAST_BEAT: Final = 5.0
 
 #: Seconds between progress writes. One small statement covers all of a worker's handlers.
 _REPORT_EVERY: Final = 1.0
+
+#: The most handlers to inspect per check. Each may take a moment, and leases must not run out.
+_INSPECTED_AT_MOST: Final = 10
 
 
 class Heartbeat(ServiceThread):
@@ -46,6 +54,7 @@ class Heartbeat(ServiceThread):
     checks long-running attempts every ``check_interval`` and stores the progress of handlers.
 
     Args:
+        inspect: Returns the stack and log of an attempt that an operator is inspecting.
         on_drain: Called on each beat with whether an operator has drained the worker.
         on_unwanted: Called with a lost or cancelled attempt on each beat and check, until it ends.
         on_isolation: Called on each retry once the server has been unreachable for a whole lease.
@@ -70,6 +79,7 @@ class Heartbeat(ServiceThread):
         on_unwanted: Callable[[Attempt], None],
         on_isolation: Callable[[], None],
         random: Random,
+        inspect: Callable[[Attempt], Snapshot] = lambda attempt: Snapshot(),
     ) -> None:
         super().__init__(
             "pgjobs-heartbeat",
@@ -92,6 +102,7 @@ class Heartbeat(ServiceThread):
         self._measurements = measurements
         self._is_draining = False
         self._recorded_queues: Sequence[str] = ()
+        self._inspect = inspect
         self._on_drain = on_drain
         self._on_unwanted = on_unwanted
         self._on_isolation = on_isolation
@@ -197,7 +208,7 @@ class Heartbeat(ServiceThread):
     def _apply(
         self, connection: Executor, attempts: Sequence[Attempt], renewals: Sequence[Renewal]
     ) -> None:
-        """Interrupt the handlers of attempts that are lost or cancelled."""
+        """Interrupt the handlers of lost or cancelled attempts, and report on inspected ones."""
         by_token = {attempt.job.fence_token: attempt for attempt in attempts}
         answers = [(by_token[renewal.fence_token], renewal) for renewal in renewals]
         # Attempts that already have an outcome are left to the finisher.
@@ -206,12 +217,28 @@ class Heartbeat(ServiceThread):
             for attempt, renewal in answers
             if not (renewal.is_owned or attempt.has_ended or attempt.is_lost)
         ]
+        if lost:
+            keys = [attempt.key for attempt in lost]
+            for token in find_force_stopped(connection, keys, worker_id=self._worker_id):
+                by_token[token].is_force_stopped = True
         cancel_unrecorded(connection, lost, self._worker_id)
         for attempt, renewal in answers:
             if renewal.is_owned and renewal.cancel_requested:
                 mark_cancelled(attempt.context)
             if not attempt.has_ended and (attempt.is_lost or attempt.context.is_cancelled):
                 self._on_unwanted(attempt)
+        inspected = [attempt for attempt, renewal in answers if renewal.is_inspected]
+        for attempt in inspected[:_INSPECTED_AT_MOST]:
+            self._report_inspection(connection, attempt)
+
+    def _report_inspection(self, connection: Executor, attempt: Attempt) -> None:
+        # Only an outage may interrupt the heartbeat, not a missing privilege or an invalid key.
+        with errors_logged("Could not report a job's stack", but=(psycopg.OperationalError,)):
+            job, snapshot = attempt.job, self._inspect(attempt)
+            values = encode_inspection(
+                snapshot.stack, snapshot.log, job_name=job.job_name, tenant_id=job.tenant_id
+            )
+            report_inspection(connection, attempt.key, values, worker_id=self._worker_id)
 
     def _after_error(self) -> None:
         self._beat_at = 0.0

@@ -5,10 +5,10 @@ A child runs one job at a time, in its main thread. Messages are JSON, never pic
 ::
 
     worker   -> process   a ClaimedJob
-    process  -> worker    Ready, then for each job any number of ProgressMessage, and Done
+    process  -> worker    Ready, then for each job any ProgressMessage or Snapshot, and Done
 
-A second, one-way pipe carries the commands that can't wait for the handler: "cancel this job" and
-"the worker is stopping". End of file on that pipe means that the worker has died.
+A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
+job". End of file on that pipe means that the worker has died.
 """
 
 from __future__ import annotations
@@ -41,15 +41,21 @@ from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..capacity import RunTime
 from ..forks import isolate_forks
-from ..run.connection_cleanup import QueryMonitor
+from ..run.connection_cleanup import QueryMonitor, cut_off
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.log_capture import LogCapture
-from ..watchdog import resident_bytes
+from ..run.snapshots import Snapshot, take_snapshot
+from ..watchdog import resident_bytes, stack_of_thread
 
 #: Commands from the worker.
 STOPPING: Final = b"stopping"
 CANCEL: Final = b"cancel "
+INSPECT: Final = b"inspect"
+FORCE_STOP: Final = b"force stop"
+
+#: Makes the process write its stack. Unlike SIGUSR1, it is harmless if a handler resets it.
+DUMP_SIGNAL: Final = getattr(signal, "SIGURG", signal.SIGTERM)
 
 _PR_SET_PDEATHSIG: Final = 1
 
@@ -85,11 +91,11 @@ class ProgressMessage:
     message: str
 
 
-Message = ClaimedJob | Ready | ProgressMessage | Done
+Message = ClaimedJob | Ready | ProgressMessage | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
     cls.__name__: cls
-    for cls in (ClaimedJob, Ready, ProgressMessage, Done, Success, Ending, Recorded)
+    for cls in (ClaimedJob, Ready, ProgressMessage, Snapshot, Done, Success, Ending, Recorded)
 }
 
 
@@ -121,13 +127,16 @@ def _decode(values: dict[str, Any]) -> Any:
     return _CLASSES[kind](**values)
 
 
-def main(jobs: int, commands: int, crash_stack: int, parent: int, worker_id: str) -> None:
+def main(  # noqa: PLR0917 - start_interpreter() passes arguments by position
+    jobs: int, commands: int, crash_stack: int, dump: int, parent: int, worker_id: str
+) -> None:
     """Load the project and run jobs until the worker closes the socket.
 
     Args:
         jobs: The file descriptor of the socket for jobs and their outcomes.
         commands: The file descriptor of the command pipe.
         crash_stack: The file descriptor of the pipe for the stack of a crashed or hung handler.
+        dump: The file descriptor of the pipe for the stack that DUMP_SIGNAL asks for.
         parent: The worker's process id.
     """
     _ignore_stop_signals()
@@ -137,6 +146,8 @@ def main(jobs: int, commands: int, crash_stack: int, parent: int, worker_id: str
     # A crash in a handler's child must not be reported as ours.
     os.set_inheritable(crash_stack, False)
     os.register_at_fork(after_in_child=faulthandler.disable)
+    faulthandler.register(DUMP_SIGNAL, file=dump, all_threads=False)
+    os.set_inheritable(dump, False)
     child = Child(_own(jobs), _own(commands), WorkerId(worker_id), crash_stack)
     child.start_commands()
     django.setup()
@@ -185,10 +196,10 @@ class Child:
         self._send(Ready())
         while (job := self._next_job()) is not None:
             definition = definitions.load(job.job_name)
-            if definition is not None and definition.timeout is not None:
+            if definition is not None and (timeout := definition.effective_timeout):
                 # faulthandler's thread doesn't need the GIL. It writes the stack just before the
                 # worker kills this process.
-                seconds = (definition.timeout + settings.timeout_grace).total_seconds()
+                seconds = (timeout + settings.timeout_grace).total_seconds()
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
@@ -239,11 +250,31 @@ class Child:
                 os._exit(1)
             if command == STOPPING:
                 self._stopping.set()
+            elif command == INSPECT:
+                self._send_snapshot()
+            elif command == FORCE_STOP:
+                self._force_stop()
             elif command.startswith(CANCEL):
                 self._cancelled_token = FenceToken(int(command.removeprefix(CANCEL)))
                 attempt = self._attempt
                 if attempt is not None and attempt.job.fence_token == self._cancelled_token:
                     mark_cancelled(attempt.context)
+
+    def _send_snapshot(self) -> None:
+        if (attempt := self._attempt) is not None:
+            snapshot = take_snapshot(attempt, stack_of_thread(threading.main_thread().ident))
+            with self._sending:
+                if self._attempt is attempt:
+                    self._jobs.send_bytes(encode(snapshot))
+
+    def _force_stop(self) -> None:
+        """Kill this process and its children, but don't leave a query running on the server."""
+        try:
+            if (attempt := self._attempt) is not None:
+                attempt.is_force_stopped = attempt.is_lost = True
+                cut_off([attempt.context])
+        finally:
+            os.killpg(os.getpid(), signal.SIGKILL)
 
 
 def _progress_of(attempt: Attempt) -> ProgressMessage | None:

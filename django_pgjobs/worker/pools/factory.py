@@ -16,11 +16,12 @@ from ..attempts import Attempt
 from ..capacity import Load
 from ..feed import Finishers
 from ..finish.finisher import Finisher
-from ..run.deadlines import DeadlineWatch
+from ..run.deadlines import Alarm, DeadlineWatch, monotonic
 from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain
 from ..run.steps import Ended
+from .force_stops import ForceStops
 from .loop import LoopPool
 from .pool import Pool, PoolGroup
 from .process_runner import ProcessOptions
@@ -68,7 +69,12 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
     if ASYNC in loads:
         pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)
-    return PoolGroup(pools, watch)
+
+    def check_after_grace(attempt: Attempt) -> None:
+        at = monotonic() + needs.settings.timeout_grace.total_seconds()
+        watch.add(at, Alarm(lambda: stuck.check(attempt.pool)))
+
+    return PoolGroup(pools, watch, ForceStops(pools, stuck.finish, check_after_grace).stop)
 
 
 def new_execution(

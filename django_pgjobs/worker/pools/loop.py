@@ -6,18 +6,19 @@ import asyncio
 import itertools
 import logging
 import threading
-import traceback
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterator, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from time import monotonic
-from types import FrameType
 from typing import Any, Final
 
 from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
+from ..run.connection_cleanup import cut_off
 from ..run.endings import released
+from ..run.snapshots import Snapshot, take_snapshot
+from ..run.stacks import stack_of_task
 from ..watchdog import VitalThread, stack_of_thread
 from .lanes import ClosingExecutor, Lane
 
@@ -146,7 +147,20 @@ class LoopPool:
             return None
         self._abandoned.add(attempt)
         self.call(self._fill)
-        return self.stack_of(task)
+        return stack_of_task(task, self._thread.ident)
+
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return the stack and log of an attempt's handler."""
+        task, _ = self._running.get(attempt, (None, None))
+        return take_snapshot(attempt, stack_of_task(task, self._thread.ident) if task else "")
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Cancel the attempt's task, and abandon it in case it ignores that."""
+        task, _ = self._running.get(attempt, (None, None))
+        self.abandon(attempt)
+        if task is not None:
+            self.call(task.cancel)
+        cut_off([one.context for one in attempt.together])
 
     def stop(self) -> None:
         """Cancel running handlers and stop the loop. Waits briefly for them to clean up."""
@@ -173,13 +187,6 @@ class LoopPool:
         # A task that a handler created itself can't be traced to an attempt.
         attempt = next((one for one, (its, _) in running.items() if its is task), None)
         return attempt, stack_of_thread(self._thread.ident)
-
-    def stack_of(self, task: asyncio.Task[None]) -> str:
-        """Return the stack of a task, as text."""
-        if asyncio.current_task(self._loop) is task:
-            return stack_of_thread(self._thread.ident)
-        frames = [(frame, frame.f_lineno) for frame in _frames(task.get_coro())]
-        return "".join(traceback.StackSummary.extract(frames).format())
 
     # Called in the loop's thread.
 
@@ -283,22 +290,6 @@ class LoopPool:
     def _end_if_free(self) -> None:
         if self._is_ending and not self._running and not self._outcomes:
             self._free.set()
-
-
-def _frames(awaited: object) -> Iterator[FrameType]:
-    """Yield the frames of a suspended coroutine, outermost first."""
-    while awaited is not None:
-        for name, waits_for in _KINDS:
-            if (frame := getattr(awaited, name, None)) is not None:
-                yield frame
-                awaited = getattr(awaited, waits_for)
-                break
-        else:
-            return
-
-
-#: The attributes for the frame and the awaited object of coroutines, generators, async generators.
-_KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
 
 
 class LoopWatch:

@@ -13,6 +13,7 @@ from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome
 from ..attempts import SUSPECT_AFTER, Attempt
 from ..run.deadlines import DeadlineWatch
+from ..run.snapshots import Snapshot
 
 _pool_of: Final = attrgetter("pool")
 
@@ -63,6 +64,12 @@ class Pool(Protocol):
         attempt that has finished or isn't running here.
         """
 
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return the stack and log of an attempt's handler. May block briefly."""
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Kill or abandon the handler of an attempt that has ended. May block for seconds."""
+
     def stop(self) -> None:
         """Stop the pool's threads or processes. May block briefly.
 
@@ -73,8 +80,14 @@ class Pool(Protocol):
 class PoolGroup:
     """Forwards each call to the right pool, or to all. A chunk's first attempt represents it."""
 
-    def __init__(self, pools: Mapping[str, Pool], watch: DeadlineWatch) -> None:
+    def __init__(
+        self,
+        pools: Mapping[str, Pool],
+        watch: DeadlineWatch,
+        force_stop: Callable[[Attempt], None] = lambda attempt: None,
+    ) -> None:
         self._pools = pools
+        self._force_stop = force_stop
         self._watch = watch
 
     @property
@@ -105,10 +118,17 @@ class PoolGroup:
     def interrupt(self, attempt: Attempt) -> None:
         """Stop the handler of a cancelled or lost attempt, if its pool is able to.
 
-        A chunk's handler keeps running until all of its jobs are cancelled or lost.
+        A chunk's handler keeps running until all of its jobs are cancelled or lost, or one of them
+        is force stopped.
         """
-        if all(one.context.is_cancelled for one in attempt.chunk):
+        if attempt.is_force_stopped:
+            self._force_stop(attempt)
+        elif all(one.context.is_cancelled for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.together[0])
+
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return the stack and log of an attempt's handler."""
+        return self._pools[attempt.pool].inspect(attempt.together[0])
 
     def stop(self) -> None:
         """Stop all pools, and the timer thread that enforces their timeouts."""

@@ -20,6 +20,7 @@ from contextlib import suppress
 from enum import Enum
 from multiprocessing import Pipe
 from multiprocessing.connection import Connection
+from time import sleep
 from typing import Any, Final
 from weakref import WeakSet
 
@@ -27,13 +28,29 @@ from django.core.exceptions import ImproperlyConfigured
 
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
-from .child import CANCEL, STOPPING, Done, ProgressMessage, Ready, decode, encode
+from ..run.snapshots import Snapshot
+from ..run.stacks import stack_of_dump
+from .child import (
+    CANCEL,
+    DUMP_SIGNAL,
+    FORCE_STOP,
+    INSPECT,
+    STOPPING,
+    Done,
+    ProgressMessage,
+    Ready,
+    decode,
+    encode,
+)
 
 #: The most bytes to read of a crashed process's stack. This is the capacity of a pipe.
 _MAX_STACK_BYTES: Final = 65_536
 
 #: Seconds to wait for a process to exit after it has closed its socket.
 _DEAD_WITHIN: Final = 1.0
+
+#: Seconds to wait for a snapshot, and then for a stack dump. Short, because the heartbeat waits.
+_SNAPSHOT_WITHIN: Final = 0.05
 
 #: The worker's ends of all pipes. A handler in a thread may fork, and the copies in its child
 #: would keep the pool's processes from noticing that the worker has died.
@@ -55,6 +72,7 @@ class Killed(Enum):
     NOT_READY = "It took too long to load the project."
     TIMEOUT = "The worker killed it after the grace period."
     CANCELLED = "Its job was cancelled or lost its lease, but the handler kept running."
+    FORCED = "Its job was force stopped."
     STOPPED = "The worker stopped."
 
 
@@ -92,11 +110,14 @@ class PoolProcess:
         self._jobs, child_jobs = Pipe()
         child_commands, self._commands = Pipe(duplex=False)
         self._crash_stack, child_crash_stack = os.pipe()
+        self._dump, child_dump = os.pipe()
         self._commanding = threading.Lock()
         # A process that isn't reading must not block the thread that sends a command.
         os.set_blocking(self._commands.fileno(), False)
         os.set_blocking(self._crash_stack, False)
-        passed = (child_jobs.fileno(), child_commands.fileno(), child_crash_stack)
+        os.set_blocking(self._dump, False)
+        os.set_blocking(child_dump, False)
+        passed = (child_jobs.fileno(), child_commands.fileno(), child_crash_stack, child_dump)
         try:
             self._popen: subprocess.Popen[bytes] = start_interpreter(
                 "django_pgjobs.worker.pools.child:main",
@@ -113,7 +134,10 @@ class PoolProcess:
             child_jobs.close()
             child_commands.close()
             os.close(child_crash_stack)
+            os.close(child_dump)
         _ends.update((self._jobs, self._commands))
+        self._snapshot = Snapshot()
+        self._has_answered = threading.Event()
         self.is_ready = False
         self.jobs_run = 0
         self.memory = 0
@@ -141,12 +165,17 @@ class PoolProcess:
         Raises:
             ProcessEnded: The process exited before or during the job.
         """
+        self._snapshot = Snapshot()
         try:
             self._jobs.send_bytes(encode(job))
         except OSError:
             raise self._ended(has_begun=False) from None
-        while isinstance(message := self._receive(), ProgressMessage):
-            on_progress(message)
+        while isinstance(message := self._receive(), ProgressMessage | Snapshot):
+            if isinstance(message, Snapshot):
+                self._snapshot = message
+                self._has_answered.set()
+            else:
+                on_progress(message)
         done: Done = message
         self.jobs_run += 1
         self.memory = done.memory
@@ -156,6 +185,35 @@ class PoolProcess:
     def cancel(self, job: ClaimedJob) -> None:
         """Tell the process that a job is cancelled."""
         self._command(CANCEL + str(job.fence_token).encode())
+
+    def inspect(self) -> Snapshot:
+        """Return the stack and log of the running handler.
+
+        A handler that holds the GIL keeps the process from answering. faulthandler doesn't need
+        the GIL, but it only has the stack, so the log is then that of the last answer.
+        """
+        self._has_answered.clear()
+        self._command(INSPECT)
+        if self._has_answered.wait(_SNAPSHOT_WITHIN):
+            return self._snapshot
+        self._read_dump()
+        self._popen.send_signal(DUMP_SIGNAL)
+        sleep(_SNAPSHOT_WITHIN)
+        stack = stack_of_dump(self._read_dump())
+        if self._has_answered.is_set() or not stack:
+            return self._snapshot
+        return Snapshot(stack, self._snapshot.log)
+
+    def _read_dump(self) -> str:
+        with self._commanding, suppress(OSError):
+            if not self._commands.closed:
+                return os.read(self._dump, _MAX_STACK_BYTES).decode(errors="replace")
+        return ""
+
+    def force_stop(self) -> None:
+        """Tell the process to cancel its queries and kill itself. It can't be used again."""
+        self.killed = self.killed or Killed.FORCED
+        self._command(FORCE_STOP)
 
     def notify_stopping(self) -> None:
         """Tell the process that the worker is stopping."""
@@ -212,6 +270,7 @@ class PoolProcess:
         # Don't close it during another thread's write: the descriptor number may be reused.
         with self._commanding:
             self._commands.close()
+            os.close(self._dump)
         os.close(self._crash_stack)
 
 

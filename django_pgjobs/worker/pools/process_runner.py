@@ -23,8 +23,9 @@ from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
 from ..run.connection_cleanup import clean_connections
 from ..run.deadlines import Alarm, DeadlineWatch
-from ..run.endings import killed_after_cancel, killed_at_timeout, process_died, released
+from ..run.endings import classify, killed_after_cancel, killed_at_timeout, process_died, released
 from ..run.reporting import AttemptEnd, report
+from ..run.snapshots import Snapshot
 from .child import ProgressMessage
 from .process import Killed, PoolProcess, ProcessEnded
 
@@ -38,6 +39,9 @@ _END_WITHIN: Final = 5.0
 
 #: Seconds after the grace period that a hung process gets to write its stack.
 _STACK_DUMP_SECONDS: Final = 0.5
+
+#: Seconds that a force-stopped process gets to cancel its queries and kill itself.
+_CANCEL_QUERIES_WITHIN: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -155,6 +159,22 @@ class ProcessRunner:
             self._process.cancel(attempt.job)
         self._kill_after(self._options.grace.total_seconds(), attempt, Killed.CANCELLED)
 
+    def inspect(self, attempt: Attempt) -> Snapshot | None:
+        """Return the stack and log of the handler, or None if ``attempt`` isn't running here."""
+        with self._lock:
+            process = self._process if self._attempt is attempt else None
+        snapshot = process.inspect() if process is not None else None
+        # The process may have moved on to a job of another tenant.
+        return snapshot if self._attempt is attempt else None
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Kill the process if ``attempt`` is running here."""
+        with self._lock:
+            if self._attempt is not attempt or self._process is None:
+                return
+            self._process.force_stop()
+        self._kill_after(_CANCEL_QUERIES_WITHIN, attempt, Killed.FORCED)
+
     def notify_stopping(self) -> None:
         """Tell the handler that the worker is stopping."""
         with self._lock:
@@ -172,8 +192,8 @@ class ProcessRunner:
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> AttemptOutcome:
         definition = self._registry.find(attempt.job.job_name)
         alarm = None
-        if definition is not None and definition.timeout is not None:
-            seconds = (definition.timeout + self._options.grace).total_seconds()
+        if definition is not None and (timeout := definition.effective_timeout):
+            seconds = (timeout + self._options.grace).total_seconds()
             alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)
         if definition is not None:
             # The progress timeout is tracked in the worker, because that renews the lease.
@@ -212,6 +232,8 @@ class ProcessRunner:
                 ending = process_died(
                     definition, attempt, error, end.crash_stack, is_first=is_first
                 )
+            elif end.killed is Killed.FORCED and definition is not None:
+                ending = classify(definition, attempt, error)
             else:
                 ending = killed_after_cancel(attempt, error)
         if definition is not None:

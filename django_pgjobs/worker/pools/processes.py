@@ -20,6 +20,7 @@ from ..capacity import RunTime
 from ..outages import pause_before_restart
 from ..run.deadlines import DeadlineWatch
 from ..run.endings import released
+from ..run.snapshots import Snapshot
 from ..watchdog import VitalThread
 from .pool import Finish
 from .process_runner import ProcessOptions, ProcessRunner
@@ -109,6 +110,16 @@ class ProcessPool:
         """Mark an attempt as cancelled in its process, and kill that after the grace period."""
         for runner in list(self._runners):
             runner.interrupt(attempt)
+
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return the stack and log of an attempt's handler."""
+        snapshots = (runner.inspect(attempt) for runner in list(self._runners))
+        return next(filter(None, snapshots), Snapshot())
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Kill the attempt's process."""
+        for runner in list(self._runners):
+            runner.force_stop(attempt)
 
     def stop(self) -> None:
         """Kill running handlers, and wait briefly for the processes to exit."""

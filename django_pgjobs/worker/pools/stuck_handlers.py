@@ -56,8 +56,8 @@ class StuckHandlers:
         message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
         logger.error(message, reason, job.id, job.job_name, pool.stuck)
         definition = self.registry.get(job.job_name)
-        if definition.timeout is not None:
-            attempt.seconds = definition.timeout.total_seconds()
+        if (timeout := definition.effective_timeout) is not None:
+            attempt.seconds = timeout.total_seconds()
         for one in attempt.together:
             ending = abandoned(definition, one, stack, reason)
             self.finish(one, ending)

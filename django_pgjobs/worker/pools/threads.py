@@ -9,7 +9,13 @@ from contextlib import suppress
 from queue import Empty, SimpleQueue
 from time import monotonic
 
+from ...exceptions import JobTimeout
 from ..attempts import Attempt
+from ..run.connection_cleanup import close_connections, cut_off
+from ..run.deadlines import raise_timeout_in
+from ..run.handler_call import call
+from ..run.snapshots import Snapshot, take_snapshot
+from ..run.stacks import cancel_noted_task, is_inside
 from ..watchdog import VitalThread, stack_of_thread
 
 
@@ -89,12 +95,33 @@ class ThreadPool:
     def abandon(self, attempt: Attempt) -> str | None:
         """Replace the attempt's thread. Return its stack, or None if the attempt has finished."""
         with self._leaving:
-            threads = [ident for ident, running in self._running.items() if running is attempt]
-            if not threads:
+            ident = self._thread_of(attempt)
+            if ident is None or ident in self._abandoned:
                 return None
-            self._abandoned.update(threads)
+            self._abandoned.add(ident)
         self._add_thread()
-        return stack_of_thread(threads[0])
+        return stack_of_thread(ident)
+
+    def inspect(self, attempt: Attempt) -> Snapshot:
+        """Return the stack and log of an attempt's handler."""
+        return take_snapshot(attempt, stack_of_thread(self._thread_of(attempt)))
+
+    def force_stop(self, attempt: Attempt) -> None:
+        """Abandon the attempt's thread, and interrupt its handler as a timeout would."""
+        self.abandon(attempt)
+        contexts = [one.context for one in attempt.together]
+        # First, because an interrupted handler drops its connection but leaves its query running.
+        cut_off(contexts)
+        if any(map(cancel_noted_task, contexts)):
+            return
+        with self._leaving:
+            ident = self._thread_of(attempt)
+            if ident is not None and is_inside(ident, call.__code__):
+                raise_timeout_in(ident)
+
+    def _thread_of(self, attempt: Attempt) -> int | None:
+        running = self._running.copy()
+        return next((ident for ident, one in running.items() if one is attempt), None)
 
     def stop(self) -> None:
         """Let each thread exit as soon as it is idle. Does not wait."""
@@ -107,6 +134,20 @@ class ThreadPool:
 
     def _run(self) -> None:
         ident = threading.get_ident()
+        try:
+            self._take_attempts(ident)
+        except JobTimeout:
+            # force_stop() raised it just as the handler returned.
+            if ident not in self._abandoned:
+                raise
+        with self._leaving:
+            self._running.pop(ident, None)
+            was_abandoned = ident in self._abandoned
+            self._abandoned.discard(ident)
+        if was_abandoned:
+            close_connections()
+
+    def _take_attempts(self, ident: int) -> None:
         while True:
             attempt = self._waiting.get()
             if attempt is None:
@@ -117,5 +158,4 @@ class ThreadPool:
             with self._leaving:
                 del self._running[ident]
                 if ident in self._abandoned:
-                    self._abandoned.discard(ident)
                     return

@@ -5,25 +5,33 @@ session state was changed, for example by ``SET search_path``, is closed instead
 ``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
 job's id, which shows up in ``pg_stat_activity`` and the server log.
 
+When a job is force stopped, the monitor also knows which connections to cut off.
+
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
 """
 
 from __future__ import annotations
 
+import os
 import re
+import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
+import psycopg
 from django.db import Error, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 from psycopg.errors import ReadOnlySqlTransaction
+from psycopg.pq import TransactionStatus
 
-from ...definitions.attempts.context import running_job
+from ...definitions.attempts.context import JobContext, running_job
+from ...exceptions import LeaseLost
 from ...store.monitoring.jobs import comment_of
 from .reporting import errors_logged
 
@@ -34,6 +42,12 @@ _SPOILED: Final = 0.0
 
 #: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
 _watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
+
+#: The contexts of handlers that were force stopped and may still run, by their ``id()``.
+_fenced: Final = WeakValueDictionary[int, JobContext]()
+
+#: Seconds to wait for the server to accept the cancellation of a query.
+_CANCEL_WITHIN: Final = 5.0
 
 
 class _Thread(threading.local):
@@ -146,6 +160,38 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
         drain()
 
 
+def cut_off(contexts: Sequence[JobContext]) -> None:
+    """Refuse the further queries of these attempts, cancel theirs, and roll back what is open.
+
+    Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
+    go on with the query of a killed process.
+    """
+    _fenced.update({id(context): context for context in contexts})
+    tokens = {(context.id, context._fence_token) for context in contexts}
+    for reference in _watched.valuerefs():
+        wrapper = reference()
+        if wrapper is None or getattr(wrapper, "pgjobs_attempt", None) not in tokens:
+            continue
+        if isinstance(connection := wrapper.connection, psycopg.Connection):
+            # The handler's thread may close it at any moment.
+            with suppress(psycopg.Error, OSError):
+                _cut_off(wrapper, connection)
+
+
+def _cut_off(wrapper: BaseDatabaseWrapper, connection: psycopg.Connection[Any]) -> None:
+    status = connection.info.transaction_status
+    if status == TransactionStatus.IDLE:
+        return
+    wrapper.close_at = _SPOILED
+    is_in_transaction = status != TransactionStatus.ACTIVE or not connection.autocommit
+    # psycopg's own methods would wait for the lock that the handler's thread holds.
+    with socket.socket(fileno=os.dup(connection.fileno())) as link:
+        with suppress(psycopg.Error):
+            connection.cancel_safe(timeout=_CANCEL_WITHIN)
+        if is_in_transaction:
+            link.shutdown(socket.SHUT_RDWR)
+
+
 _SETS_STATE: Final = re.compile(
     # Some tools put a comment first.
     r"(?:\s|/\*.*?\*/|--[^\n]*\n)*+(?:set\s+(?!local\b|transaction\b|constraints\b)"
@@ -198,7 +244,14 @@ class QueryMonitor:
         job = running_job()
         if job is None:
             return execute(sql, params, many, context)
+        if _fenced and id(job) in _fenced:
+            raise LeaseLost(
+                f"Job {job.id} was force stopped, so its handler can no longer run queries.",
+                job_id=job.id,
+                fence_token=job._fence_token,
+            )
         connection: BaseDatabaseWrapper = context["connection"]
+        connection.pgjobs_attempt = job.id, job._fence_token  # type: ignore[attr-defined]
         if isinstance(sql, str):
             if leaves_state(sql) and not _sets_schema_itself(connection):
                 # Mark the connection as obsolete, so that it is closed after the job.

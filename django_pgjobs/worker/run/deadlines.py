@@ -212,6 +212,11 @@ def _catch_lost_timeouts() -> None:
     sys.unraisablehook = hook
 
 
+def raise_timeout_in(thread_id: int) -> None:
+    """Raise JobTimeout in a thread that has been abandoned, wherever it is."""
+    _set_async_exception(thread_id, JobTimeout)
+
+
 def _set_async_exception(thread_id: int, kind: type[BaseException] | None) -> None:
     argument = ctypes.py_object(kind) if kind is not None else None
     ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread_id), argument)

@@ -55,6 +55,9 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
     """
     try:
         was_requeued = attempt.has_ended and isinstance(error, JobInterrupted)
+        if attempt.is_force_stopped:
+            # Whatever the handler raised is our own doing. The rest of a chunk was requeued.
+            was_requeued, error = not attempt.is_lost, Cancel("The job was force stopped.")
         ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
     except BaseException as failure:
         ending = _uninspectable(attempt, failure)

@@ -134,7 +134,7 @@ class Execution(Steps):
         attempt: Attempt,
         execute: Callable[[JobDefinition, Attempt], T],
     ) -> T:
-        if definition.timeout is None:
+        if (timeout := definition.effective_timeout) is None:
             with sentry_scope(definition, attempt):
                 return execute(definition, attempt)
         # A timeout takes two deadlines. The inner one, in _call_in_time, raises JobTimeout in the
@@ -142,7 +142,7 @@ class Execution(Steps):
         # or signal receiver that is stuck and can't be interrupted.
         deadline = Deadline(
             self._watch,
-            definition.timeout.total_seconds(),
+            timeout.total_seconds(),
             grace=self._grace,
             on_overdue=lambda: self._on_overdue(attempt),
             interrupts=False,
@@ -191,9 +191,9 @@ class Execution(Steps):
 
     def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
         # An async handler's timeout is enforced by its event loop: see acall().
-        if definition.timeout is None or definition.is_async:
+        if (timeout := definition.effective_timeout) is None or definition.is_async:
             return self._get_result(definition, context)
-        with Deadline(self._watch, definition.timeout.total_seconds()):
+        with Deadline(self._watch, timeout.total_seconds()):
             return self._get_result(definition, context)
 
     def _get_result(self, definition: JobDefinition, context: JobContext) -> Any:

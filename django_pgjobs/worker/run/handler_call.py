@@ -30,6 +30,7 @@ from ...definitions.attempts.middleware import Factory, GetResult, can_run, find
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
+from .stacks import task_noted
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -59,7 +60,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     waits on a lock meanwhile, where JobTimeout could not be raised.
     """
     if definition.is_async:
-        return async_to_sync(acall)(definition, context)
+        return async_to_sync(_acall_noted)(definition, context)
     before = _forks.count
     try:
         result = _begin(definition, context)
@@ -68,7 +69,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
             _exit_forked_child()
     # A sync decorator around a coroutine function returns an awaitable.
     if result is not None and isawaitable(result):
-        return async_to_sync(_await)(result)
+        return async_to_sync(_await)(result, context)
     return result
 
 
@@ -80,12 +81,17 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
     """
     before = _forks.count
     try:
-        if definition.timeout is None:
+        if (timeout := definition.effective_timeout) is None:
             return await _begin(definition, context)
-        return await _begin_in_time(definition, context, definition.timeout)
+        return await _begin_in_time(definition, context, timeout)
     finally:
         if _forks.count != before:
             _exit_forked_child()
+
+
+async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
+    with task_noted(context):
+        return await acall(definition, context)
 
 
 async def _begin_in_time(
@@ -111,8 +117,9 @@ def _begin(definition: JobDefinition, context: JobContext) -> Any:
     return definition.function(**context.arguments)
 
 
-async def _await(result: Awaitable[Any]) -> Any:
-    return await result
+async def _await(result: Awaitable[Any], context: JobContext) -> Any:
+    with task_noted(context):
+        return await result
 
 
 def _exit_forked_child() -> NoReturn:
@@ -145,7 +152,7 @@ def async_chain(paths: Sequence[str], registry: Registry) -> GetResult | None:
     """Like ``sync_chain``, for handlers that run in an event loop."""
 
     async def get_result(context: JobContext) -> Any:
-        return await acall(registry.get(context.name), context)
+        return await _acall_noted(registry.get(context.name), context)
 
     return _chain(paths, get_result, is_async=True)
 

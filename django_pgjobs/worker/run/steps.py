@@ -81,7 +81,7 @@ class Steps:
             job.payload, job_name=job.job_name, tenant_id=job.tenant_id, meta=job.meta
         )
         attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
-        start_timeouts(attempt.context, definition.timeout, definition.progress_timeout)
+        start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
         if not attempt.begin():
             raise JobInterrupted("The job was requeued before its handler was called.")
 
@@ -126,6 +126,7 @@ class Steps:
         attempt.seconds = duration
         if not is_success_observed():
             return None
+        _leave_if_force_stopped(attempt)
         return AttemptEnd(definition, attempt.context, None, None, duration)
 
     def _measure_failure(
@@ -140,6 +141,7 @@ class Steps:
         self.run_time.note(duration := perf_counter() - started)
         attempt.seconds = duration
         attempt.is_out_of_memory = isinstance(error, MemoryError)
+        _leave_if_force_stopped(attempt)
         return AttemptEnd(definition, attempt.context, ending, error, duration)
 
     def _unknown(self, attempt: Attempt) -> Ending:
@@ -223,6 +225,7 @@ class Chunk:
         """
         self._execution.run_time.note(duration)
         self._attempts[0].is_out_of_memory = isinstance(error, MemoryError)
+        _leave_if_force_stopped(self._attempts[0])
         call_outcome = Completion(result) if error is None else error
         ends = []
         for attempt in self._attempts:
@@ -239,6 +242,12 @@ class Chunk:
                 self.outcomes.append((attempt, ending))
             ends.append(AttemptEnd(self._definition, job, ending, raised, duration))
         return ends
+
+
+def _leave_if_force_stopped(attempt: Attempt) -> None:
+    """Let signal receivers run queries, which are refused as long as they count as the job's."""
+    if attempt.is_force_stopped:
+        set_running_job(None)
 
 
 def _job_of(attempt: Attempt) -> ChunkedJob:

@@ -1,0 +1,118 @@
+"""Force stop a running job: cancel it now, without waiting for its handler or its worker."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from functools import partial
+from time import sleep
+from typing import Any, Final
+
+from django.db import DatabaseError, transaction
+
+from ...conf import get_settings
+from ...definitions.attempts.inspections import inspection_of
+from ...exceptions import LeaseLost, OperationError
+from ...models import ActiveJob
+from ...shards import on_shard
+from ...states import JobStatus, Outcome
+from ...store.administer import cancel_jobs
+from ...store.execute import JobId
+from ...store.finish import Ending, end_attempts
+from ...store.hung_jobs import end_sessions
+from ...store.monitoring.jobs import find_locker
+from ..actors import Actor, require
+from ..all_shards import shard_of_row
+from ..audit import record
+from ..tenants import tenants_of, within
+from .cancellations import CANCEL_JOB, send_cancelled
+from .reasons import as_reason, attribution
+from .selection import connection, wanted_ids
+
+#: How often to try to lock the job's row, and the seconds in between.
+_TRIES: Final = 20
+_RETRY_AFTER: Final = 0.1
+
+#: After this many tries, the lock is probably held by the handler's own transaction.
+_TRIES_BEFORE_ENDING_SESSIONS: Final = 3
+
+
+def force_stop(actor: Actor, job_id: int, *, reason: str = "") -> bool:
+    """Cancel a running job immediately. Return False if it isn't running.
+
+    The attempt is recorded as a lost lease, so that a worker of any release interrupts its
+    handler as far as it can, and the fencing check rejects its outcome.
+
+    Raises:
+        PermissionRequired: the actor may not cancel jobs.
+        OperationError: the id or the reason is invalid, or another session has locked the job.
+    """
+    require(actor, CANCEL_JOB)
+    wanted_ids([job_id])
+    reason = as_reason(reason)
+    text = attribution("Force stopped", actor, reason)
+    with on_shard(shard_of_row(ActiveJob, job_id)):
+        job = find_running(actor, job_id)
+        if job is None:
+            return False
+        end_its_sessions = partial(_end_sessions, connection(), job)
+        for tries in range(1, _TRIES + 1):
+            if _stop(actor, job.pk, text, reason):
+                transaction.on_commit(end_its_sessions, using=connection().alias)
+                return True
+            if not ActiveJob.objects.filter(pk=job_id).exists():
+                return False
+            if tries == _TRIES_BEFORE_ENDING_SESSIONS:
+                end_its_sessions()
+            sleep(_RETRY_AFTER)
+        locker = find_locker(connection(), job_id)
+    holder = f"PostgreSQL process {locker.pid}" if locker else "another session"
+    raise OperationError(
+        f"Job #{job_id} was not stopped, because {holder} has locked its row. End that "
+        "transaction and try again."
+    )
+
+
+def find_running(actor: Actor, job_id: int) -> ActiveJob | None:
+    """Return a job if it is running and in the actor's tenant scope."""
+    running = ActiveJob.objects.filter(pk=job_id, status=JobStatus.RUNNING)
+    job: ActiveJob | None = within(running, tenants_of(actor)).defer("payload", "meta").first()
+    return job
+
+
+def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
+    """Cancel the job and end its attempt, if it still has one. Return False if it is locked."""
+    with transaction.atomic(using=connection().alias):
+        found = cancel_jobs(connection(), [job_id], reason=text)
+        if not found:
+            return False
+        if job := find_running(None, job_id):
+            _end_attempt(job, text)
+        record(actor, "force stop job", ids=[job_id], tenants=[found[0].tenant_id], reason=reason)
+        send_cancelled([job_id])
+    return True
+
+
+def _end_attempt(job: Any, text: str) -> None:
+    inspection, settings = inspection_of(job), get_settings()
+    ending = Ending(
+        id=job.pk,
+        fence_token=job.fence_token,
+        outcome=Outcome.CANCELLED,
+        # See find_force_stopped.sql.
+        error_class=f"{LeaseLost.__module__}.{LeaseLost.__qualname__}",
+        error_message=text,
+        traceback=inspection.stack if inspection else None,
+    )
+    end_attempts(
+        connection(),
+        [ending],
+        worker_id=job.locked_by,
+        backoff_base=settings.backoff_base,
+        backoff_cap=settings.backoff_cap,
+    )
+
+
+def _end_sessions(database: Any, job: Any) -> None:
+    """Free the handler's locks, in case its worker can't. This role may not be allowed to."""
+    with suppress(DatabaseError), transaction.atomic(using=database.alias):
+        end_sessions(database, job.pk, since=job.locked_at)

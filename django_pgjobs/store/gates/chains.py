@@ -1,0 +1,22 @@
+"""Read the chain of dependencies that a job is part of."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+
+from ..execute import Executor, fetch_rows
+
+
+@dataclass(frozen=True, slots=True)
+class Dependency:
+    """A job and the job or batch that it depends on."""
+
+    job_id: int
+    parent_id: int
+    is_batch: bool
+
+
+def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[Dependency]:
+    """Return the dependencies around a job. See sql/dependencies/list_chain.sql."""
+    params = {"job_id": job_id, "limit": limit}
+    return fetch_rows(connection, "dependencies/list_chain", params, Dependency)

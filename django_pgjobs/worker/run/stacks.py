@@ -1,0 +1,88 @@
+"""The stacks of running handlers, as text. They never include local variables."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+import sys
+import threading
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from types import CodeType, FrameType
+from typing import Any, Final
+
+from ...definitions.attempts.context import JobContext
+from ..watchdog import stack_of_thread
+
+#: The attributes for the frame and the awaited object of coroutines, generators, async generators.
+_KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
+
+#: A frame as faulthandler writes it.
+_DUMPED: Final = re.compile(r'^  File "(.+)", line (\d+) in (.+)$', re.MULTILINE)
+
+#: The tasks that asgiref has created for async handlers, and their threads, by ``id(context)``.
+_tasks: Final[dict[int, tuple[asyncio.Task[Any], int]]] = {}
+
+
+@contextmanager
+def task_noted(context: JobContext) -> Iterator[None]:
+    """Note that the current task runs a job's handler. Its pool sees only a waiting adapter."""
+    if task := asyncio.current_task():
+        _tasks[id(context)] = task, threading.get_ident()
+    try:
+        yield
+    finally:
+        _tasks.pop(id(context), None)
+
+
+def stack_of_noted_task(context: JobContext) -> str:
+    """Return the stack of the task that was noted for a job, or "" if there is none."""
+    noted = _tasks.get(id(context))
+    return stack_of_task(*noted) if noted else ""
+
+
+def cancel_noted_task(context: JobContext) -> bool:
+    """Cancel the task that was noted for a job, from any thread. Return whether there is one."""
+    task, _ = _tasks.get(id(context), (None, None))
+    if task is not None:
+        # The loop may have closed just now.
+        with suppress(RuntimeError):
+            task.get_loop().call_soon_threadsafe(task.cancel)
+    return task is not None
+
+
+def stack_of_task(task: asyncio.Task[Any], thread_id: int | None) -> str:
+    """Return the stack of a task whose event loop runs in the given thread."""
+    coroutine = task.get_coro()
+    if getattr(coroutine, "cr_running", False):
+        return stack_of_thread(thread_id)
+    frames = [(frame, frame.f_lineno) for frame in _frames(coroutine)]
+    return "".join(traceback.StackSummary.extract(frames).format())
+
+
+def _frames(awaited: object) -> Iterator[FrameType]:
+    """Yield the frames of a suspended coroutine, outermost first."""
+    while awaited is not None:
+        for name, waits_for in _KINDS:
+            if (frame := getattr(awaited, name, None)) is not None:
+                yield frame
+                awaited = getattr(awaited, waits_for)
+                break
+        else:
+            return
+
+
+def stack_of_dump(dump: str) -> str:
+    """Convert the last stack that faulthandler wrote to the format of a traceback."""
+    found = _DUMPED.findall(dump.rpartition("(most recent call first):")[2])
+    frames = [traceback.FrameSummary(path, int(line), name) for path, line, name in found]
+    return "".join(traceback.StackSummary.from_list(frames[::-1]).format())
+
+
+def is_inside(thread_id: int, code: CodeType) -> bool:
+    """Return whether a thread is inside a call of the function with this code."""
+    frame = sys._current_frames().get(thread_id)
+    while frame is not None and frame.f_code is not code:
+        frame = frame.f_back
+    return frame is not None
