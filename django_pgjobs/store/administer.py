@@ -9,7 +9,7 @@ from typing import TypedDict, Unpack
 
 from ..states import JobStatus
 from .connections.arrays import bigints
-from .execute import Executor, JobId, fetch_rows, fetch_values, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +61,26 @@ class PrioritizedJob:
 
     id: JobId
     tenant_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class FoundForMove:
+    """A job that was to be moved. ``refusal`` says why it can't be, or is empty."""
+
+    id: JobId
+    is_moved: bool
+    refusal: str
+
+
+@dataclass(frozen=True, slots=True)
+class RenamedJob:
+    """The columns that a job gets with a new name. ``payload`` and ``meta`` are JSON."""
+
+    id: JobId
+    tenant_id: int
+    payload: str
+    meta: str | None
+    idempotency_key: str | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +180,26 @@ def prioritize_jobs(
     """Change the priority of unfinished jobs. See sql/administer/prioritize_jobs.sql."""
     params = {"ids": list(ids), "priority": priority}
     return fetch_rows(connection, "administer/prioritize_jobs", params, PrioritizedJob)
+
+
+def move_jobs(connection: Executor, ids: Sequence[JobId], queue: str) -> None:
+    """Put locked jobs in another queue. See sql/administer/move_jobs.sql."""
+    execute(connection, "administer/move_jobs", {"ids": list(ids), "queue": queue})
+
+
+def rename_jobs(
+    connection: Executor, jobs: Sequence[RenamedJob], *, name: str, version: int
+) -> None:
+    """Give locked jobs another job name. See sql/administer/rename_jobs.sql."""
+    params = {
+        "ids": [job.id for job in jobs],
+        "payloads": [job.payload for job in jobs],
+        "metas": [job.meta for job in jobs],
+        "idempotency_keys": [job.idempotency_key for job in jobs],
+        "job_name": name,
+        "payload_version": version,
+    }
+    execute(connection, "administer/rename_jobs", params)
 
 
 def expire_leases(

@@ -161,6 +161,7 @@ class BulkConfirmation(Confirmation[Selection]):
             action = bulk.ask(request.user, self.name, wanted, total=total, **arguments)
             # Process the first batch in this request: it is often the only one.
             bulk.work_on(action.pk)
+            self.report(request, action.pk, form)
             return int(action.pk)
 
         started = ask_each(start, counts)
@@ -171,6 +172,9 @@ class BulkConfirmation(Confirmation[Selection]):
         text = _("Started: %(action)s.") % {"action": button}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(admin_url(request, page.opts.model_name))
+
+    def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
+        """Add messages about the first batch on the current shard. By default, there are none."""
 
     def _run_directly(
         self, page: LinkedAdmin, request: HttpRequest, run: Callable[[User, Any], Iterator[object]]

@@ -36,6 +36,7 @@ def button_text(action: str, jobs: int) -> str:
         "cancel": ngettext("Cancel %(count)s job", "Cancel %(count)s jobs", jobs),
         "redrive": ngettext("Redrive %(count)s job", "Redrive %(count)s jobs", jobs),
         "reschedule": ngettext("Reschedule %(count)s job", "Reschedule %(count)s jobs", jobs),
+        "move": ngettext("Move %(count)s job", "Move %(count)s jobs", jobs),
         "purge": ngettext("Delete %(count)s job", "Delete %(count)s jobs", jobs),
     }
     return labels[action] % {"count": format_count(jobs)}
@@ -70,13 +71,14 @@ def explain_redrive(seen: Preview) -> str:
 
 def explain_reschedule(seen: Preview) -> str:
     """Describe the effects of rescheduling the matching jobs."""
-    skipped = ngettext(
-        "%(count)s job is running and will be skipped.",
-        "%(count)s jobs are running and will be skipped.",
-        seen.exceptions,
-    )
     effect = _("The jobs will be due at the time below, which replaces any retry backoff.")
-    return _join((seen.count, effect), _tenants(seen), (seen.exceptions, skipped))
+    return _join((seen.count, effect), _tenants(seen), _running(seen))
+
+
+def explain_move(seen: Preview) -> str:
+    """Describe the effects of moving the matching jobs."""
+    effect = _("The jobs keep their ids, arguments, start times and dependencies.")
+    return _join((seen.count, effect), _tenants(seen), _running(seen))
 
 
 def explain_purge(seen: Preview) -> str:
@@ -113,6 +115,14 @@ def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
     attempts = attempts_of(dead).filter(is_last, is_in_use).exclude(release="")
     release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
     return release
+
+
+def _running(seen: Preview) -> tuple[int, str]:
+    return seen.exceptions, ngettext(
+        "%(count)s job is running and will be skipped.",
+        "%(count)s jobs are running and will be skipped.",
+        seen.exceptions,
+    )
 
 
 def _tenants(seen: Preview) -> tuple[int, str]:

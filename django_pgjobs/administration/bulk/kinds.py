@@ -11,6 +11,7 @@ from django.utils.dateparse import parse_datetime
 from ...store.execute import JobId
 from .. import operations
 from ..actors import Actor
+from ..moves import MOVE_JOB, move
 from ..rescheduling import RESCHEDULE_JOB, reschedule
 
 #: Takes an actor, job ids, a reason and options, and returns the ids of the jobs that it changed.
@@ -52,6 +53,11 @@ def _reschedule(
     return reschedule(actor, ids, at=at, reason=reason).rescheduled
 
 
+def _move(actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
+    queue, job = options.get("queue"), options.get("job")
+    return move(actor, ids, queue=queue, job=job, reason=reason).moved
+
+
 def _purge(actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
     return operations.purge(actor, ids, reason=reason).purged
 
@@ -62,6 +68,7 @@ KINDS: Final[Mapping[str, Kind]] = {
         Kind(name="cancel", permission=operations.CANCEL_JOB, apply=_cancel),
         Kind(name="redrive", permission=operations.REDRIVE_JOB, apply=_redrive, is_watched=True),
         Kind(name="reschedule", permission=RESCHEDULE_JOB, apply=_reschedule),
+        Kind(name="move", permission=MOVE_JOB, apply=_move),
         Kind(name="purge", permission=operations.PURGE_JOB, apply=_purge),
     )
 }

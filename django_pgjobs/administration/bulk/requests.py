@@ -50,8 +50,9 @@ def ask(
     Jobs that are enqueued or die after the request aren't affected.
 
     Args:
-        act: "cancel", "redrive", "reschedule" or "purge".
-        options: for "reschedule", ``at``: the new time in ISO 8601 format.
+        act: "cancel", "redrive", "reschedule", "move" or "purge".
+        options: for "reschedule", ``at``: the new time in ISO 8601 format. For "move", the
+            new ``queue`` and ``job``.
         total: the number of matching jobs, as counted by ``preview``.
 
     Raises:

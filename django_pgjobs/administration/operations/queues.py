@@ -43,7 +43,7 @@ def pause(
     """
     require(actor, PAUSE_QUEUE)
     _check(queue_name, reason)
-    _check_until(until)
+    check_until(until)
     queues = QueueConfig.objects.using(connection().alias)
     with transaction.atomic(using=connection().alias):
         queue, _ = queues.select_for_update().get_or_create(queue_name=queue_name)
@@ -82,7 +82,8 @@ def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
     return True
 
 
-def _check_until(until: datetime | None) -> None:
+def check_until(until: datetime | None) -> None:
+    """Raise OperationError unless the end of a pause is None or in the future."""
     if until is not None and not (isinstance(until, datetime) and timezone.is_aware(until)):
         raise OperationError(f"until must be an aware datetime, not {until!r}.")
     if until is not None and until <= datetime.now(UTC):

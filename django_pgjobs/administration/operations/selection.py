@@ -14,6 +14,7 @@ from ...exceptions import OperationError, ShardUnavailable
 from ...shards import noting_outage, shards_in_reach
 from ...store.administer import (
     CancelledJob,
+    FoundForMove,
     PrioritizedJob,
     PurgedJob,
     RescheduledJob,
@@ -26,7 +27,7 @@ from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
 Id = TypeVar("Id", bound=int)
-Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJob)
+Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJob, FoundForMove)
 
 #: The number of jobs per statement.
 BATCH: Final = 1_000

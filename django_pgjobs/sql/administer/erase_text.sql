@@ -32,6 +32,11 @@ pauses AS (
     SET pause_reason = ''
     WHERE strpos(lower(queue_config.pause_reason), lower(%(text)s::text)) > 0
 ),
+job_pauses AS (
+    UPDATE pgjobs_job_pauses AS pause
+    SET pause_reason = ''
+    WHERE strpos(lower(pause.pause_reason), lower(%(text)s::text)) > 0
+),
 batches AS (
     UPDATE job_batches
     SET name = ''

@@ -25,7 +25,7 @@
 -- shares up to where the next claim continues), `mean_weight` (of the tenants with room, or null),
 -- `sole_tenant` (the only one with work, or null), `is_truncated` (there may be more tenants than were
 -- walked) and `capped` (the tenants that have a cap).
--- `refused_by` names a circuit breaker that keeps the job from starting; the worker then blocks the job.
+-- `refused_by` names a pause or a circuit breaker that keeps the job from starting; the worker then blocks the job.
 -- If a job has `meta`, `enqueued_at` and `began_at` are added to it.
 -- Locks   the picked jobs_active rows, SKIP LOCKED, and the advisory locks of capped tenants if they are
 --         free; until commit.
@@ -212,14 +212,21 @@ claimed AS (
     RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
         job.fence_token, job.attempt, job.max_attempts, job.claims, job.payload::text AS payload,
         job.payload_version, job.losses, job.group_key,
-        -- The circuit breaker that keeps the job from starting, or null for a probe. Read once per claim.
-        (
-            SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
-            FROM breakers
-            CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
-            WHERE breakers.state <> 'closed'
-                AND breakers.keyed_by IS NULL
-        ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END AS refused_by,
+        -- The pause or circuit breaker that keeps the job from starting. Both are read once per claim.
+        coalesce(
+            (
+                SELECT jsonb_object_agg(held.job_name, 'job-pause ' || pause.job_name)
+                FROM pgjobs_job_pauses AS pause
+                CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
+            ) ->> job.job_name,
+            (
+                SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
+                FROM breakers
+                CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
+                WHERE breakers.state <> 'closed'
+                    AND breakers.keyed_by IS NULL
+            ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END
+        ) AS refused_by,
         -- Only django.tasks jobs need these times, and they have a meta. Separate columns would slow down all jobs.
         CASE
             WHEN job.meta IS NOT NULL

@@ -71,13 +71,20 @@ claimed AS (
     RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
         job.fence_token, job.attempt, job.max_attempts, job.claims, job.payload::text AS payload,
         job.payload_version, job.losses, job.group_key,
-        (
-            SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
-            FROM breakers
-            CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
-            WHERE breakers.state <> 'closed'
-                AND breakers.keyed_by IS NULL
-        ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END AS refused_by,
+        coalesce(
+            (
+                SELECT jsonb_object_agg(held.job_name, 'job-pause ' || pause.job_name)
+                FROM pgjobs_job_pauses AS pause
+                CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
+            ) ->> job.job_name,
+            (
+                SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
+                FROM breakers
+                CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
+                WHERE breakers.state <> 'closed'
+                    AND breakers.keyed_by IS NULL
+            ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END
+        ) AS refused_by,
         CASE
             WHEN job.meta IS NOT NULL
             THEN job.meta || jsonb_build_object('enqueued_at', job.created_at, 'began_at', job.locked_at)

@@ -6,10 +6,44 @@
 -- bounds        float8[]
 -- counts        bigint[]
 -- microseconds  bigint[]
+-- release       text      the release of this process
 --
--- Rows are only inserted, so writers never wait for each other.
+-- It also adds them to the current half hour of each job name.
 --
 -- Returns nothing.
+-- Locks   those pgjobs_job_periods rows, waiting, in the order of their names.
+WITH given AS MATERIALIZED (
+    SELECT one.kind, one.queue_name, one.job_name, one.bound, one.count, one.microseconds
+    FROM unnest(
+        %(kinds)s::text[],
+        %(queues)s::text[],
+        %(job_names)s::text[],
+        %(bounds)s::float8[],
+        %(counts)s::bigint[],
+        %(microseconds)s::bigint[]
+    ) AS one (kind, queue_name, job_name, bound, count, microseconds)
+),
+periods AS (
+    INSERT INTO pgjobs_job_periods AS known
+        (job_name, period, release, first_seen, completed, failed, dead, microseconds)
+    SELECT given.job_name,
+        date_bin('30 minutes', statement_timestamp(), '2020-01-01 00:00:00+00'),
+        %(release)s::text,
+        statement_timestamp(),
+        coalesce(sum(given.count) FILTER (WHERE given.kind = 'completed'), 0),
+        coalesce(sum(given.count) FILTER (WHERE given.kind IN ('failed', 'timeout', 'lost')), 0),
+        coalesce(sum(given.count) FILTER (WHERE given.kind = 'dead'), 0),
+        coalesce(sum(given.microseconds) FILTER (WHERE given.kind = 'completed'), 0)
+    FROM given
+    WHERE given.kind IN ('completed', 'failed', 'timeout', 'lost', 'dead')
+    GROUP BY given.job_name
+    ORDER BY given.job_name
+    ON CONFLICT (job_name, period, release) DO UPDATE
+    SET completed = known.completed + excluded.completed,
+        failed = known.failed + excluded.failed,
+        dead = known.dead + excluded.dead,
+        microseconds = known.microseconds + excluded.microseconds
+)
 INSERT INTO job_statistics (kind, queue_name, job_name, bound, count, microseconds)
 SELECT given.kind,
     given.queue_name,
@@ -17,11 +51,4 @@ SELECT given.kind,
     given.bound,
     given.count,
     given.microseconds
-FROM unnest(
-    %(kinds)s::text[],
-    %(queues)s::text[],
-    %(job_names)s::text[],
-    %(bounds)s::float8[],
-    %(counts)s::bigint[],
-    %(microseconds)s::bigint[]
-) AS given (kind, queue_name, job_name, bound, count, microseconds)
+FROM given

@@ -35,16 +35,18 @@ WITH held AS MATERIALIZED (
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),
--- In case the worker dies before it checks the gate. Not for breakers, whose jobs maintenance unblocks.
+-- In case the worker dies before it checks the gate. Maintenance unblocks at breakers and pauses anyway.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
-    SELECT DISTINCT held.gate FROM held WHERE NOT starts_with(held.gate, 'breaker ')
+    SELECT DISTINCT held.gate FROM held WHERE held.gate !~ '^(breaker|job-pause) '
 )
 UPDATE jobs_active
 SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_status,
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = held.gate,
     held_cost = held.cost,
+    -- Or it would pass its breaker whenever the pause ends.
+    is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), 'job-pause '),
     attempt = jobs_active.attempt - 1,
     claims = jobs_active.claims - 1,
     started_at = nullif(jobs_active.started_at, jobs_active.locked_at),

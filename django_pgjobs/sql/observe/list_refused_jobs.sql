@@ -16,6 +16,7 @@ SELECT job.job_name,
     clock_timestamp() - min(coalesce(job.started_at, job.created_at)) AS age
 FROM (
     SELECT job_attempts.job_id,
+        job_attempts.job_name,
         job_attempts.error_class,
         job_attempts.error_message,
         job_attempts.finished_at
@@ -26,6 +27,8 @@ FROM (
     LIMIT %(most)s::integer
 ) AS refused
 JOIN jobs_active AS job ON job.id = refused.job_id
+    -- Not if it has been moved to another name since.
+    AND job.job_name = refused.job_name
 WHERE job.status IN ('retryable', 'pending')
 GROUP BY job.job_name
 ORDER BY count(DISTINCT job.id) DESC,

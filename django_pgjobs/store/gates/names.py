@@ -1,6 +1,6 @@
 """Prefixes of gate names, as stored in the ``held_by`` column of a blocked job.
 
-They are also hard-coded in the SQL of assign_positions, the breakers and the invariants.
+They are also hard-coded in the SQL of groups, the breakers, the pauses and the invariants.
 """
 
 from __future__ import annotations
@@ -15,6 +15,9 @@ GROUP: Final = "group "
 
 #: Followed by the name of the circuit breaker and, if it has keys, ``/KEY``.
 BREAKER: Final = "breaker "
+
+#: Followed by the name of a paused job.
+PAUSE: Final = "job-pause "
 
 #: Followed by an id.
 JOB: Final = "job "

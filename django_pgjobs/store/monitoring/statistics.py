@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from dataclasses import dataclass
+from datetime import timedelta
 from math import inf
 from typing import Final
 
+from ...conf import get_settings
 from ..execute import Executor, execute, fetch_rows, fetch_values
 
 #: Upper bounds of the buckets of every histogram, in seconds. Five minutes is the usual target.
@@ -50,6 +52,7 @@ def add_statistics(connection: Executor, statistics: Sequence[Statistic]) -> Non
         "bounds": [float(one.bound) for one in statistics],
         "counts": [one.count for one in statistics],
         "microseconds": [one.microseconds for one in statistics],
+        "release": get_settings().current_release,
     }
     execute(connection, "finish/add_statistics", params)
 
@@ -65,3 +68,9 @@ def merge_statistics(connection: Executor, *, limit: int) -> int:
     See sql/maintain/merge_statistics.sql.
     """
     return len(fetch_values(connection, "maintain/merge_statistics", {"limit": limit}))
+
+
+def prune_job_periods(connection: Executor, *, kept: timedelta, limit: int) -> int:
+    """Delete old counts of job names; return how many. See sql/job_names/prune_job_periods.sql."""
+    params = {"kept": kept, "limit": limit}
+    return len(fetch_values(connection, "job_names/prune_job_periods", params))

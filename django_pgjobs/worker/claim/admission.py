@@ -1,8 +1,9 @@
-"""Admission control: decide which claimed jobs may start, by group, circuit breaker and limits.
+"""Admission control: decide which claimed jobs may start, by group, pause, breaker and limits.
 
 ::
 
-    claim ──> next in its group? ──> breaker closed? ──> permits from all its limits? ──> starts
+    claim ──> next in its group? ──> not paused and  ──> permits from all its limits? ──> starts
+                     │               breaker closed?               │
                      │ no                 │ no                     │ no
                      └────────────────────┴─────> blocked <────────┘
 
@@ -184,10 +185,12 @@ class Admission:
             for job in jobs
             if job.group_key is not None
         ]
+        # Including those of refused jobs: one may have been unblocked to use a free permit, which
+        # must then go to the next job in line.
         limits = [
             entry
             for job in jobs
-            if job.job_name in self._limited and job.id not in refusals
+            if job.job_name in self._limited
             for entry in self._limits_of(job)
         ]
         if not groups and not limits:

@@ -1,0 +1,91 @@
+"""The confirmation page for moving jobs to another queue or job name."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, Final
+
+from django import forms
+from django.contrib import messages
+from django.http import HttpRequest
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy, ngettext
+
+from ...administration.filters import UnfinishedFilter
+from ...administration.moves import MOVE_JOB, check_destination
+from ...definitions.registry import registry
+from ...exceptions import OperationError
+from ...models import AuditEntry, QueueConfig
+from ..common.base import LinkedAdmin
+from ..jobs.filters import known_queues
+from ..overview.hosts import claiming_workers
+from . import bulk_texts as texts
+from .bulk import BulkConfirmation, Selection
+from .bulk_forms import BulkForm
+
+
+def _job_choices() -> list[tuple[str, Any]]:
+    names = sorted(definition.name for definition in registry)
+    return [("", _("unchanged")), *zip(names, names, strict=True)]
+
+
+class MoveForm(BulkForm):
+    """Also asks for the new queue and the new job name."""
+
+    to_queue = forms.CharField(
+        label=gettext_lazy("New queue"),
+        required=False,
+        widget=forms.TextInput({"list": "pg-queues", "placeholder": gettext_lazy("unchanged")}),
+    )
+    to_job = forms.ChoiceField(
+        label=gettext_lazy("New job name"), required=False, choices=_job_choices
+    )
+
+    def clean(self) -> None:
+        options = self._options()
+        if not (options or self.errors.keys() - {"reason"}):
+            raise forms.ValidationError(_("Choose a new queue, a new job name, or both."))
+        if "queue" in options:
+            try:
+                check_destination(options["queue"], None)
+            except OperationError as error:
+                self.add_error("to_queue", str(error))
+
+    def arguments(self) -> dict[str, Any]:
+        return super().arguments() | {"options": self._options()}
+
+    def _options(self) -> dict[str, str]:
+        given = {name: self.cleaned_data.get(f"to_{name}") for name in ("queue", "job")}
+        return {name: value for name, value in given.items() if value}
+
+
+class _Move(BulkConfirmation):
+    def describe(
+        self, page: LinkedAdmin, request: HttpRequest, selection: Selection
+    ) -> dict[str, Any]:
+        queues = known_queues(QueueConfig.objects.values_list("pk", flat=True))
+        return super().describe(page, request, selection) | {"queues": queues}
+
+    def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
+        """Say why jobs of the first batch were refused, and if no worker would run the others."""
+        refused: Counter[str] = Counter()
+        # The bound lets the primary key find them.
+        for entry in AuditEntry.objects.filter(pk__gt=action_id, part_of=action_id):
+            refused.update(entry.details.get("refused", {}))
+        for reason, jobs in refused.items():
+            text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
+            messages.warning(request, f"{text % {'count': texts.format_count(jobs)}} {_(reason)}")
+        queue = form.cleaned_data["to_queue"]
+        if queue and not any(queue in worker.queues for worker in claiming_workers()):
+            text = _("No worker serves queue %(queue)s yet.") % {"queue": queue}
+            messages.warning(request, text)
+
+
+MOVE: Final = _Move(
+    name="move",
+    permission=MOVE_JOB,
+    label=gettext_lazy("Move jobs"),
+    filter=UnfinishedFilter,
+    explain=texts.explain_move,
+    form=MoveForm,
+)

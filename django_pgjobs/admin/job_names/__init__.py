@@ -1,0 +1,1 @@
+"""Pages by job name: the list, the page of one name, pausing and enqueueing."""

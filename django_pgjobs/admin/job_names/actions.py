@@ -1,0 +1,183 @@
+"""Confirmation pages for the job name in ``?job=``: pause it, resume it, or enqueue a job."""
+
+from __future__ import annotations
+
+from datetime import datetime
+from typing import Any, Final
+
+from django import forms
+from django.contrib import messages
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration import operations
+from ...administration.actors import User
+from ...administration.enqueueing import ENQUEUE_JOB, enqueue_job
+from ...administration.tenants import tenants_of
+from ...conf import get_settings
+from ...definitions.definition import MAX_NAME_BYTES, is_text
+from ...definitions.registry import registry
+from ...exceptions import OperationError
+from ...parsing import ParseError, parse_datetime
+from ...shards import on_shard
+from ..common.base import BIGINT, LinkedAdmin
+from ..common.links import admin_url
+from ..confirmations.base import Confirmation, ReasonForm, reason_field
+from ..jobs.clone_form import ArgumentsForm
+
+
+class FutureTimeField(forms.CharField):
+    """An optional time, or a duration from now."""
+
+    def clean(self, value: Any) -> datetime | None:
+        text = super().clean(value)
+        try:
+            return parse_datetime(text, direction="future") if text else None
+        except ParseError as error:
+            raise forms.ValidationError(error.translated) from None
+
+
+class PauseJobForm(forms.Form):
+    """Asks when a pause ends, and for a required reason."""
+
+    until = FutureTimeField(
+        label=gettext_lazy("Pause until"),
+        required=False,
+        help_text=gettext_lazy("Such as 2h or 2027-01-31 09:00. Leave empty to resume manually."),
+    )
+    reason = reason_field(required=True)
+
+
+class EnqueueForm(forms.Form):
+    """Asks for the options of a new job."""
+
+    tenant = forms.IntegerField(
+        label=gettext_lazy("Tenant"),
+        required=False,
+        min_value=BIGINT.start,
+        max_value=BIGINT.stop - 1,
+    )
+    queue = forms.CharField(label=gettext_lazy("Queue"), required=False)
+    at = FutureTimeField(
+        label=gettext_lazy("Earliest start"),
+        required=False,
+        help_text=gettext_lazy("Such as 2h or 2027-01-31 09:00. Leave empty to run it now."),
+    )
+    reason = reason_field(required=False)
+
+
+class _PauseConfirmation(Confirmation[str]):
+    """Confirms a change of a job name's pause, on all shards."""
+
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        name = request.GET.get("job", "")
+        if not is_text(name, MAX_NAME_BYTES):
+            raise Http404
+        return self.confirm(page, request, name)
+
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, name: str, form: forms.Form
+    ) -> HttpResponse | None:
+        try:
+            with on_shard(None):
+                has_changed, text = self.run(request.user, name, form.cleaned_data)
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        level = messages.SUCCESS if has_changed else messages.WARNING
+        page.message_user(request, text % {"job": name}, level)
+        return HttpResponseRedirect(admin_url(request, "activejob", "name", job=name))
+
+    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        """Run the operation. Return whether it changed anything, and a message template."""
+        raise NotImplementedError
+
+
+class _Pause(_PauseConfirmation):
+    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        effect = _(
+            "No job with this name will start, in any queue, including jobs that are enqueued "
+            "later. Running jobs and jobs with other names continue."
+        )
+        title = _("Pause %(job)s?") % {"job": name}
+        return _context(request, name, title=title, button=_("Pause jobs"), paragraphs=[effect])
+
+    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if operations.pause_job(user, name, **data):
+            return True, _("%(job)s is paused.")
+        return False, _("%(job)s is already paused.")
+
+
+class _Resume(_PauseConfirmation):
+    def describe(self, page: LinkedAdmin, request: HttpRequest, name: str) -> dict[str, Any]:
+        effect = _("The waiting jobs will start as fast as the workers can take them.")
+        title = _("Resume %(job)s?") % {"job": name}
+        return _context(request, name, title=title, button=_("Resume jobs"), paragraphs=[effect])
+
+    def run(self, user: User, name: str, data: dict[str, Any]) -> tuple[bool, str]:
+        if operations.resume_job(user, name, **data):
+            return True, _("%(job)s was resumed.")
+        return False, _("%(job)s is not paused.")
+
+
+class _Enqueue(Confirmation[ArgumentsForm]):
+    """Asks for a job name, then for its arguments and options."""
+
+    def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+        if not request.GET.get("job"):
+            names = sorted(definition.name for definition in registry)
+            return page.render(request, self.template, title=_("Enqueue a job"), names=names)
+        definition = registry.find(request.GET["job"])
+        if definition is None:
+            raise Http404
+        data = request.POST if request.method == "POST" else None
+        return self.confirm(page, request, ArgumentsForm(definition, data=data))
+
+    def describe(
+        self, page: LinkedAdmin, request: HttpRequest, arguments: ArgumentsForm
+    ) -> dict[str, Any]:
+        definition = registry.get(request.GET["job"])
+        return _context(
+            request,
+            definition.name,
+            title=_("Enqueue %(job)s") % {"job": definition.name},
+            button=_("Enqueue job"),
+            arguments=arguments,
+            queue=definition.queue or get_settings().default_queue,
+        )
+
+    def perform(
+        self, page: LinkedAdmin, request: HttpRequest, arguments: ArgumentsForm, form: forms.Form
+    ) -> HttpResponse | None:
+        if not arguments.is_valid():
+            return None
+        options = {name: one for name, one in form.cleaned_data.items() if one not in {None, ""}}
+        own = tenants_of(request.user) or ()
+        if len(own) == 1:
+            options.setdefault("tenant", *own)
+        try:
+            made = enqueue_job(
+                request.user, request.GET["job"], arguments.cleaned_data["arguments"], **options
+            )
+        except OperationError as error:
+            form.add_error(None, str(error))
+            return None
+        if made.created:
+            page.message_user(request, _("The job was enqueued."), messages.SUCCESS)
+        else:
+            text = _("No job was added, because this one has the same unique key.")
+            page.message_user(request, text, messages.WARNING)
+        return HttpResponseRedirect(admin_url(request, "activejob", "change", made.id))
+
+
+def _context(request: HttpRequest, name: str, *, button: str, **context: Any) -> dict[str, Any]:
+    back = admin_url(request, "activejob", "name", job=name)
+    return context | {"button": button, "crumb": button, "back": back, "parents": [(name, back)]}
+
+
+PAUSE_JOB: Final = _Pause(name="pause-job", permission=operations.PAUSE_QUEUE, form=PauseJobForm)
+RESUME_JOB: Final = _Resume(name="resume-job", permission=operations.PAUSE_QUEUE, form=ReasonForm)
+ENQUEUE: Final = _Enqueue(
+    name="enqueue", permission=ENQUEUE_JOB, form=EnqueueForm, template="pgjobs/enqueue.html"
+)

@@ -1,0 +1,204 @@
+"""The list of job names, and the page of one: its last 24 hours, and what can be done with it."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+from django.core.exceptions import PermissionDenied
+from django.db import connections
+from django.http import Http404, HttpRequest, HttpResponse
+from django.utils import timezone
+from django.utils.translation import gettext as _
+
+from ...administration.actors import may
+from ...administration.tenants import tenants_of
+from ...conf import get_settings
+from ...definitions.definition import MAX_NAME_BYTES, is_text
+from ...definitions.registry import registry
+from ...models import ActiveJob, CompletedJob
+from ...states import FINAL, JobStatus
+from ...store.pauses import JobPauseState, read_job_pauses
+from ..common.base import LinkedAdmin
+from ..common.charts import sparkline
+from ..common.links import admin_url
+from ..common.timeouts import cached, with_timeout
+from ..confirmations.bulk_moves import MOVE
+from ..jobs.tables import is_narrowed, visible_jobs
+from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
+from .figures import (
+    PERIOD,
+    PERIODS,
+    Day,
+    Figures,
+    count_unfinished,
+    index_of,
+    read_day,
+    read_releases,
+)
+
+_NAMES_AT_MOST: Final = 1_000
+
+#: The width of a bar in the charts, including its gap.
+_STEP: Final = 16
+
+
+@dataclass(frozen=True, slots=True)
+class Sources:
+    """What both pages read. Each part is None if its query timed out or isn't permitted.
+
+    Attributes:
+        unfinished: the counts by name and status, and whether there are more.
+        sees_all: whether the user may see every job, and therefore what all tenants share.
+    """
+
+    day: Day | None
+    unfinished: tuple[dict[str, Counter[str]], bool] | None
+    pauses: dict[str, JobPauseState]
+    sees_history: bool
+    sees_all: bool
+
+    def context(self) -> dict[str, Any]:
+        """Return the template context that both pages need."""
+        return {
+            "day": self.day,
+            "sees_history": self.sees_history,
+            "sees_all": self.sees_all,
+            "is_counted": self.unfinished is not None,
+            "more": "+" if self.unfinished and self.unfinished[1] else "",
+        }
+
+    def counts_of(self, name: str) -> Counter[str]:
+        """Return the number of unfinished jobs with a name, by status."""
+        return self.unfinished[0].get(name, Counter()) if self.unfinished else Counter()
+
+
+def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """List the names of registered, unfinished and recently finished jobs, the busiest first."""
+    found = _read(page, request, None)
+    totals = found.day.figures if found.day else {}
+    names = {
+        *(definition.name for definition in registry),
+        *totals,
+        *(found.unfinished[0] if found.unfinished else ()),
+        *(pause.job_name for pause in found.pauses.values() if found.sees_all),
+    }
+    rows: list[dict[str, Any]] = [
+        {
+            "name": name,
+            "figures": totals.get(name, Figures()),
+            "unfinished": found.counts_of(name).total(),
+            "is_paused": name in found.pauses,
+            "is_registered": name in registry,
+        }
+        for name in sorted(names)
+    ]
+    rows.sort(
+        key=lambda row: -row["figures"].completed - row["figures"].failed - row["unfinished"]
+    )
+    return page.render(
+        request,
+        "pgjobs/job_names.html",
+        title=_("Job names"),
+        parents=[(_("Jobs"), admin_url(request, "activejob"))],
+        rows=rows[:_NAMES_AT_MOST],
+        page_of_name=admin_url(request, "activejob", "name"),
+        enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", ENQUEUE.name),
+        **found.context(),
+    )
+
+
+def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
+    """Show the job name in ``?job=``, whether or not it is registered."""
+    name = request.GET.get("job", "")
+    if not is_text(name, MAX_NAME_BYTES):
+        raise Http404
+    found = _read(page, request, name)
+    counts, pause = found.counts_of(name), found.pauses.get(name)
+    now = timezone.now()
+    return page.render(
+        request,
+        "pgjobs/job_name.html",
+        title=name,
+        parents=[(_("Job names"), admin_url(request, "activejob", "names"))],
+        definition=registry.find(name),
+        default_queue=get_settings().default_queue,
+        pause=pause,
+        paused_at=pause and now - pause.paused_for,
+        paused_until=pause and pause.resumes_in is not None and now + pause.resumes_in,
+        resume=RESUME_JOB.is_allowed(request) and _url(request, RESUME_JOB.name, name),
+        buttons=list(_buttons(request, name, is_paused=pause is not None)),
+        states=[
+            (status.label, counts[status], _url(request, "changelist", name, status=status.value))
+            for status in JobStatus
+            if status not in FINAL
+        ],
+        completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),
+        dead=_url(request, "changelist", name, status=JobStatus.DEAD.value),
+        errors=may(request.user, "django_pgjobs.view_jobattempt")
+        and admin_url(request, "jobattempt", "errors", job=name),
+        **found.context(),
+        **(_charts(name, found.day, has_releases=found.sees_all) if found.day else {}),
+    )
+
+
+def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
+    if not page.has_view_permission(request):
+        raise PermissionDenied
+    tables = visible_jobs(page.admin_site, request)
+    active, history = tables[ActiveJob], tables.get(CompletedJob)
+    sees_all = tenants_of(request.user) is None and not any(
+        is_narrowed(jobs, request) for jobs in tables.values()
+    )
+    if name is not None:
+        active = active.filter(job_name=name)
+    key = ("job names", name, None if sees_all else request.user.pk)
+    pauses = read_job_pauses(connections[get_settings().database])
+    return Sources(
+        day=None
+        if history is None
+        else cached(request, lambda: read_day(name, None if sees_all else history), "day", key),
+        unfinished=cached(request, lambda: count_unfinished(active), "unfinished", key),
+        pauses={one: pause for pause in pauses for one in pause.job_names},
+        sees_history=history is not None,
+        sees_all=sees_all,
+    )
+
+
+def _buttons(request: HttpRequest, name: str, *, is_paused: bool) -> Iterator[tuple[str, str]]:
+    if name in registry and ENQUEUE.is_allowed(request):
+        yield _("Enqueue…"), _url(request, ENQUEUE.name, name)
+    if not is_paused and PAUSE_JOB.is_allowed(request):
+        yield _("Pause…"), _url(request, PAUSE_JOB.name, name)
+    if MOVE.is_allowed(request):
+        yield _("Move waiting jobs…"), _url(request, MOVE.name, name)
+
+
+def _url(request: HttpRequest, page: str, name: str, **query: str) -> str:
+    return admin_url(request, "activejob", page, job=name, **query)
+
+
+def _charts(name: str, day: Day, *, has_releases: bool) -> dict[str, Any]:
+    periods = [day.figures.get(index, Figures()) for index in range(PERIODS)]
+    completed = [one.completed for one in periods]
+    times = [one.run_time or timedelta(0) for one in periods]
+    microseconds = [time // timedelta(microseconds=1) for time in times]
+    releases = (with_timeout(lambda: read_releases(name, day.since)) if has_releases else []) or []
+    return {
+        "total": sum(periods, Figures()),
+        "counts_chart": sparkline(
+            completed, [one.failed for one in periods], height=96, step=_STEP
+        ),
+        "times_chart": sparkline(microseconds, (), height=64, step=_STEP),
+        "busiest": max(completed),
+        "slowest": max(times),
+        "until": day.since + PERIODS * PERIOD,
+        "releases": releases,
+        # The oldest release was already there when these figures began.
+        "marks": "".join(
+            f"M{_STEP * index_of(release.first_seen, day.since)} 0V96" for release in releases[:-1]
+        ),
+    }

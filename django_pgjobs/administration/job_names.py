@@ -1,0 +1,33 @@
+"""Look up the job that an operator names."""
+
+from __future__ import annotations
+
+from ..definitions.definition import MAX_NAME_BYTES, JobDefinition, is_text
+from ..definitions.registry import registry
+from ..exceptions import OperationError
+from ..parsing import short_repr
+from ..producer.jobs import Job
+
+
+def names_of_job(job: Job[..., object] | str) -> tuple[str, ...]:
+    """Return the names that a job may be stored under, the current one first.
+
+    Raises:
+        OperationError: no job could have this name.
+    """
+    name = job.name if isinstance(job, Job) else job
+    if not is_text(name, MAX_NAME_BYTES):
+        raise OperationError(
+            f"A job name must be text of 1 to {MAX_NAME_BYTES} bytes, not {short_repr(name)}."
+        )
+    definition = registry.find(name)
+    return definition.names if definition else (name,)
+
+
+def load_job(job: Job[..., object] | str) -> JobDefinition:
+    """Return a job's definition, or raise OperationError if it is not registered."""
+    name = names_of_job(job)[0]
+    definition = registry.load(name)
+    if definition is None:
+        raise OperationError(registry.explain_missing(name))
+    return definition

@@ -1,0 +1,122 @@
+"""Work out the row that a waiting job needs under another job name, or why it can't have one."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+from django.core.exceptions import ImproperlyConfigured
+from django.db.models import Q
+from django.utils.translation import gettext_noop
+
+from ..conf import get_settings
+from ..definitions.arguments.dict_order import order_in, with_order
+from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
+from ..definitions.arguments.files import read_files
+from ..definitions.arguments.payloads import encode, encode_value
+from ..definitions.arguments.protection import names_to_encrypt
+from ..definitions.definition import JobDefinition
+from ..definitions.registry import registry
+from ..exceptions import AttemptError, EnqueueError
+from ..models import ActiveJob
+from ..models.internal import JobPlace
+from ..producer.enqueueing import new_job
+from ..producer.options import EnqueueOptions
+from ..store.administer import RenamedJob
+from ..store.execute import JobId
+from ..store.gates.names import BATCH, DEBOUNCE, JOB, KEY
+
+# These are stored in the audit log, so they must not quote arguments.
+DUPLICATE: Final = gettext_noop("An unfinished job with the new name has the same unique key.")
+SHARED_KEY: Final = gettext_noop(
+    "The key of a job with unique_for or debounce, or of a unique job with dependencies, can't be "
+    "moved. Add the old name to former_names instead."
+)
+UNREADABLE: Final = gettext_noop(
+    "The arguments can't be read. Check the encryption keys, the storage and the payload version."
+)
+MISFIT: Final = gettext_noop("The new job doesn't accept the arguments.")
+UNENCRYPTED: Final = gettext_noop("The new job would store an encrypted argument as plain text.")
+OTHER_GROUP: Final = gettext_noop("The new job's group_by would put it in another group.")
+
+
+class _Refused(Exception):
+    """A job can't be renamed, for the reason in ``args``."""
+
+
+def plan_renames(
+    jobs: Sequence[ActiveJob], target: JobDefinition
+) -> tuple[list[RenamedJob], dict[JobId, str]]:
+    """Return the new rows of the locked jobs that can be renamed, and the others' reasons."""
+    places = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
+    shared = places.filter(Q(gate__startswith=KEY) | Q(gate__startswith=DEBOUNCE))
+    sharing = set(shared.values_list("job_id", flat=True))
+    rows, refused = [], {}
+    for job in jobs:
+        try:
+            rows.append(_renamed(job, target, shares_key=job.pk in sharing))
+        except _Refused as refusal:
+            refused[job.pk] = str(refusal)
+    taken = _taken_keys(rows, target)
+    for row in rows:
+        if row.idempotency_key is not None:
+            if (row.tenant_id, row.idempotency_key) in taken:
+                refused[row.id] = DUPLICATE
+            taken.add((row.tenant_id, row.idempotency_key))
+    return [row for row in rows if row.id not in refused], refused
+
+
+def _renamed(job: ActiveJob, target: JobDefinition, *, shares_key: bool) -> RenamedJob:
+    has_parents = (job.held_by or "").startswith((JOB, BATCH))
+    if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
+        raise _Refused(SHARED_KEY)
+    source = registry.load(job.job_name)
+    arguments, secret = _read(job, source, target)
+    encrypts = names_to_encrypt(target, secret, by_default=get_settings().encrypt)
+    if (secret & arguments.keys()) - set(encrypts):
+        raise _Refused(UNENCRYPTED)
+    key = job.idempotency_key
+    try:
+        if source and key == source.unique_key_of(encode_value(arguments, "arguments")):
+            # It came from the old job's unique_by, not from the caller.
+            key = None
+        options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
+        row = new_job(target, options, target.bind((), arguments))
+    except (EnqueueError, ImproperlyConfigured):
+        raise _Refused(MISFIT) from None
+    if row.group_key not in {None, job.group_key}:
+        raise _Refused(OTHER_GROUP)
+    meta = with_order(job.meta, order_in(row.meta))
+    return RenamedJob(
+        job.pk, job.tenant_id, row.payload, meta and encode(meta), row.idempotency_key
+    )
+
+
+def _read(
+    job: ActiveJob, source: JobDefinition | None, target: JobDefinition
+) -> tuple[dict[str, Any], set[str]]:
+    """Return a job's arguments in their latest version, and the names of the encrypted ones."""
+    if source is None and job.payload_version > target.payload_version:
+        raise _Refused(UNREADABLE)
+    try:
+        # If the old name is gone, the function was renamed, and the versions are the target's.
+        stored = upcast_arguments(job) if source else stored_arguments(job)
+        secret = encrypted_names(read_files(job.payload))
+    except AttemptError:
+        raise _Refused(UNREADABLE) from None
+    try:
+        arguments = dict(stored) if source else target.upcasted(dict(stored), job.payload_version)
+    except Exception:
+        # The project's upcast function may raise anything.
+        raise _Refused(MISFIT) from None
+    # An upcast may have moved a secret to an argument with another name.
+    return arguments, secret | (arguments.keys() if secret - arguments.keys() else set())
+
+
+def _taken_keys(rows: Sequence[RenamedJob], target: JobDefinition) -> set[tuple[int, str]]:
+    holders = ActiveJob.objects.filter(
+        tenant_id__in={row.tenant_id for row in rows},
+        job_name=target.name,
+        idempotency_key__in=[row.idempotency_key for row in rows if row.idempotency_key],
+    )
+    return set(holders.values_list("tenant_id", "idempotency_key"))

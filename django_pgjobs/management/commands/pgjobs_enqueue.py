@@ -1,0 +1,99 @@
+"""``manage.py pgjobs_enqueue``: enqueue a job from the shell."""
+
+from __future__ import annotations
+
+import re
+from argparse import ArgumentParser
+from typing import Any, Final
+
+from django.core.management.base import CommandError
+
+from ...administration.enqueueing import enqueue_job
+from ...administration.job_names import load_job
+from ...definitions.arguments.payloads import decode_stored
+from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
+from ...definitions.definition import JobDefinition
+from ...exceptions import UndecodablePayload
+from ...parsing import ParseError, parse_integer, short_repr
+from ..arguments import add_reason_option, future, tenant
+from ..names import explain_queue, find_unknown_queues, resolve_job
+from ..options import Many
+from ..output import add_json_option, write_result
+from ..shard_command import DatabaseCommand
+from ..shell_user import shell_user
+
+_PAIR: Final = re.compile(r"([\w-]+)=(.*)", re.DOTALL)
+
+_OPTIONS: Final = ("tenant", "queue", "priority", "at", "idempotency_key", "tags")
+
+
+class Command(DatabaseCommand):
+    help = "Enqueue a job, and print its id."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument("job", help="The job's name, or its last parts.")
+        parser.add_argument(
+            "arguments",
+            nargs="*",
+            metavar="NAME=VALUE",
+            help="An argument, read by its annotation, or a JSON object of arguments.",
+        )
+        parser.add_argument("--tenant", type=tenant, help="Defaults to no tenant.")
+        parser.add_argument("--queue", help="Defaults to the job's queue.")
+        parser.add_argument("--priority", type=parse_integer, help="Higher runs first.")
+        parser.add_argument(
+            "--at", type=future, help="Earliest start, such as 2026-02-28T03:00 or 2h (from now)."
+        )
+        parser.add_argument(
+            "--idempotency-key",
+            metavar="KEY",
+            help="Add no job if an unfinished one has this key.",
+        )
+        parser.add_argument("--tag", action=Many, dest="tags", metavar="TAG", help="Add a tag.")
+        add_reason_option(parser)
+        add_json_option(parser)
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        definition = load_job(resolve_job(options["job"]))
+        arguments = _read_all(definition, options["arguments"])
+        queues = [] if options["queue"] is None else [options["queue"]]
+        for name, known in find_unknown_queues(queues).items():
+            self.warn(explain_queue(name, known))
+        given = {name: options[name] for name in _OPTIONS if options[name] is not None}
+        made = enqueue_job(
+            shell_user(), definition.name, arguments, reason=options["reason"], **given
+        )
+        line = f"enqueued: {made.id}" if made.created else f"already enqueued: {made.id}"
+        data = {"id": made.id, "job": definition.name, "created": made.created}
+        write_result(self.stdout, data, [line], options)
+
+
+def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
+    arguments: dict[str, Any] = {}
+    for item in given:
+        try:
+            read = _read(definition, item)
+        except (ParseError, UndecodablePayload) as error:
+            raise CommandError(f"Invalid arguments for {definition.name}: {error}") from None
+        for name in read.keys() & arguments.keys():
+            raise CommandError(f"The argument {name!r} was given more than once.")
+        arguments |= read
+    return arguments
+
+
+def _read(definition: JobDefinition, item: Any) -> dict[str, Any]:
+    """Read ``name=value``, a JSON object, or the dict that ``call_command`` was given."""
+    function = definition.schema or definition.function
+    if isinstance(item, str) and (pair := _PAIR.fullmatch(item)):
+        try:
+            return {pair[1]: read_argument(function, *pair.groups())}
+        except ParseError as error:
+            raise CommandError(f"Invalid argument {pair[1]}: {error}") from None
+    if isinstance(item, str) and item.lstrip().startswith("{"):
+        item = decode_stored(read_json(item))
+    if not isinstance(item, dict):
+        raise CommandError(
+            f"Expected NAME=VALUE or a JSON object, not {short_repr(item)}. "
+            f"The job is {definition.name}{definition.signature}."
+        )
+    return read_arguments(function, item)

@@ -1,0 +1,23 @@
+-- move_jobs: put waiting jobs in another queue.
+--
+-- ids    bigint[]  jobs that are not running, and whose rows this transaction has locked
+-- queue  text
+--
+-- The jobs keep their status and their time, and age like the other jobs of the new queue.
+--
+-- Returns nothing.
+-- Index   jobs_active_pkey
+UPDATE jobs_active
+SET queue_name = %(queue)s::text,
+    priority_worth = coalesce(
+        (
+            SELECT extract(epoch FROM queue_config.priority_aging) * 1000
+            FROM queue_config
+            WHERE queue_config.queue_name = %(queue)s::text
+        ),
+        70368744177664
+    )::bigint,
+    -- In a kept epoch, claims start at a floor, and the new queue has none for these jobs.
+    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch)
+WHERE jobs_active.id = ANY (%(ids)s::bigint[])
+    AND jobs_active.locked_at IS NULL

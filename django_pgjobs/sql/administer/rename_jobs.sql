@@ -1,0 +1,39 @@
+-- rename_jobs: give waiting jobs another job name, and the arguments and key that go with it.
+--
+-- ids               bigint[]  jobs that are not running, and whose rows this transaction has locked
+-- payloads          jsonb[]   one per id, as in the next two arrays
+-- metas             jsonb[]
+-- idempotency_keys  text[]
+-- job_name          text
+-- payload_version   smallint
+--
+-- Limits, breakers and pauses belong to the old name, so a job that one of them blocks becomes pending.
+-- The worker that claims it checks those of the new name.
+--
+-- Returns nothing.
+-- Locks   waits for a transaction that is enqueueing one of the keys: set lock_timeout.
+-- Index   jobs_active_pkey
+WITH unreserved AS (
+    DELETE FROM pgjobs_reservations
+    WHERE pgjobs_reservations.job_id = ANY (%(ids)s::bigint[])
+)
+UPDATE jobs_active AS job
+SET job_name = %(job_name)s::text,
+    payload = given.payload,
+    payload_version = %(payload_version)s::smallint,
+    meta = given.meta,
+    idempotency_key = given.idempotency_key,
+    status = CASE WHEN job.held_by ~ '^(limit|breaker|job-pause) ' THEN 'pending' ELSE job.status END,
+    held_by = CASE WHEN job.held_by !~ '^(limit|breaker|job-pause) ' THEN job.held_by END,
+    held_cost = NULL,
+    is_probe = false,
+    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch)
+FROM unnest(
+    %(ids)s::bigint[],
+    %(payloads)s::jsonb[],
+    %(metas)s::jsonb[],
+    %(idempotency_keys)s::text[]
+) AS given (id, payload, meta, idempotency_key)
+WHERE job.id = given.id
+    AND job.id = ANY (%(ids)s::bigint[])
+    AND job.locked_at IS NULL

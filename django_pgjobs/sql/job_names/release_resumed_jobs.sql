@@ -1,0 +1,45 @@
+-- release_resumed_jobs: unblock up to `limit` jobs that are blocked by a pause that has ended.
+--
+-- limit  int  at least 1
+--
+-- Returns `queue_name` of each.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_lines
+
+-- Loose index scan: one probe per pause, however many jobs it blocks. In the collation of held_by,
+-- everything that starts with 'job-pause ' sorts before 'job-pause!'.
+WITH RECURSIVE lines AS (
+    SELECT 'job-pause ' COLLATE "C" AS gate
+    UNION ALL
+    SELECT next.held_by
+    FROM lines
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.held_by
+        FROM jobs_active
+        WHERE jobs_active.held_by > lines.gate
+            AND jobs_active.held_by < 'job-pause!'
+        ORDER BY jobs_active.held_by
+        LIMIT 1
+    ) AS next
+),
+picked AS MATERIALIZED (
+    SELECT job.ctid
+    FROM lines
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.ctid
+        FROM jobs_active
+        WHERE jobs_active.held_by = lines.gate
+        ORDER BY jobs_active.tenant_id, jobs_active.claim_order, jobs_active.id
+        LIMIT %(limit)s::integer
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+    WHERE lines.gate <> ALL (ARRAY(SELECT 'job-pause ' || pause.job_name FROM pgjobs_job_pauses AS pause))
+    LIMIT %(limit)s::integer
+)
+UPDATE jobs_active
+SET status = 'pending',
+    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
+    held_by = NULL
+WHERE jobs_active.ctid = ANY (ARRAY(SELECT picked.ctid FROM picked))
+    AND jobs_active.locked_at IS NULL
+RETURNING jobs_active.queue_name

@@ -1,0 +1,36 @@
+"""Statements for pauses by job name."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import timedelta
+
+from .execute import Executor, fetch_rows, fetch_values
+
+
+@dataclass(frozen=True, slots=True)
+class JobPauseState:
+    """A paused job name. ``resumes_in`` is None if it has to be resumed manually."""
+
+    job_name: str
+    job_names: Sequence[str]
+    paused_by: str
+    pause_reason: str
+    paused_for: timedelta
+    resumes_in: timedelta | None
+
+
+def read_job_pauses(connection: Executor) -> list[JobPauseState]:
+    """Return the paused job names. See sql/job_names/read_job_pauses.sql."""
+    return fetch_rows(connection, "job_names/read_job_pauses", {}, JobPauseState)
+
+
+def end_job_pauses(connection: Executor) -> list[str]:
+    """Delete expired pauses; return their job names. See sql/job_names/end_job_pauses.sql."""
+    return fetch_values(connection, "job_names/end_job_pauses", {})
+
+
+def release_resumed_jobs(connection: Executor, *, limit: int) -> list[str]:
+    """Unblock jobs; return their queues. See sql/job_names/release_resumed_jobs.sql."""
+    return fetch_values(connection, "job_names/release_resumed_jobs", {"limit": limit})
