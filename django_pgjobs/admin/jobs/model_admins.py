@@ -17,7 +17,9 @@ from ...models.jobs import find_among
 from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_key, may_see_payloads
 from ..common.home_link import add_overview_link
 from ..confirmations.bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
+from ..confirmations.bulk_moves import MOVE
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
+from ..job_names.pages import NAME_PAGES
 from ..overview.page import overview_title
 from .actions import ACTIONS
 from .detail_page import show_job
@@ -95,7 +97,7 @@ def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     """Unfinished jobs."""
 
-    pages = (CANCEL.page, RESCHEDULE.page, PURGE_UNFINISHED.page)
+    pages = (CANCEL.page, RESCHEDULE.page, MOVE.page, PURGE_UNFINISHED.page, *NAME_PAGES)
     direct_actions: ClassVar[Any] = {
         "cancel_jobs": DirectAction(operations.CANCEL_JOB, operations.cancel)
     }
