@@ -22,6 +22,7 @@ from .administration import (
     erasure,
     inspections,
     limits,
+    moves,
     mutes,
     operations,
     priorities,
@@ -35,6 +36,7 @@ from .administration.actors import Actor
 from .administration.bulk import Pace, Preview
 from .administration.erasure import Erasure, Person
 from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
+from .administration.moves import JobMove
 from .administration.operations import Cancellation, Purge, Redrive
 from .administration.operations.reasons import check_reason
 from .administration.priorities import Prioritization
@@ -56,6 +58,7 @@ __all__ = [
     "Cancellation",
     "Erasure",
     "Inspection",
+    "JobMove",
     "Moved",
     "Pace",
     "Person",
@@ -77,9 +80,12 @@ __all__ = [
     "erase",
     "force_stop",
     "inspect_job",
+    "move",
+    "move_matching",
     "mute_error",
     "open_breaker",
     "pause",
+    "pause_job",
     "pause_schedule",
     "preview_bulk_action",
     "prioritize",
@@ -91,6 +97,7 @@ __all__ = [
     "redrive_matching",
     "reschedule",
     "resume",
+    "resume_job",
     "resume_schedule",
     "resume_worker",
     "run_schedule",
@@ -153,6 +160,31 @@ def reschedule(
 def prioritize(jobs: Jobs, priority: int, *, user: Actor = None) -> Prioritization:
     """Change the priority of unfinished jobs."""
     return priorities.prioritize(user, _ids(jobs), priority)
+
+
+def move(
+    jobs: Jobs,
+    *,
+    queue: str | None = None,
+    job: Job[..., Any] | str | None = None,
+    reason: str = "",
+    user: Actor = None,
+) -> JobMove:
+    """Move waiting jobs to another ``queue``, another ``job`` name, or both."""
+    return moves.move(user, _ids(jobs), queue=queue, job=job, reason=reason)
+
+
+def move_matching(
+    matching: UnfinishedFilter,
+    *,
+    queue: str | None = None,
+    job: Job[..., Any] | str | None = None,
+    reason: str = "",
+    user: Actor = None,
+) -> JobMove:
+    """Move the jobs that match now. Outside a transaction, each batch commits separately."""
+    wanted = _filter(matching, UnfinishedFilter)
+    return JobMove.sum(moves.iter_moves(user, wanted, queue=queue, job=job, reason=reason))
 
 
 def clone(
@@ -249,6 +281,22 @@ def pause(
 def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
     """Resume a queue. Return False if it wasn't paused."""
     return operations.resume(user, queue, reason=reason)
+
+
+def pause_job(
+    job: Job[..., Any] | str,
+    *,
+    until: datetime | str | None = None,
+    reason: str = "",
+    user: Actor = None,
+) -> bool:
+    """Stop starting the jobs with one name, in all queues. Return False if it was paused."""
+    return operations.pause_job(user, job, reason=reason, until=_instant(until))
+
+
+def resume_job(job: Job[..., Any] | str, *, reason: str = "", user: Actor = None) -> bool:
+    """Resume the jobs with one name. Return False if it wasn't paused."""
+    return operations.resume_job(user, job, reason=reason)
 
 
 def set_target(queue: str, target: Duration | None, *, user: Actor = None) -> None:

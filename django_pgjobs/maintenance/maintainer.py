@@ -135,6 +135,7 @@ class Maintainer:
                 days_ahead=settings.partitions_ahead,
                 retention=settings.history_retention,
                 ddl=settings.maintenance_ddl,
+                detaches=settings.detach_partitions,
             ),
             Reaper(
                 lease=settings.lease_duration,
@@ -144,7 +145,7 @@ class Maintainer:
                 has_shards=bool(settings.shards),
             ),
             # Before the stager, which wakes workers for the jobs of the resumed queues.
-            PauseKeeper(),
+            PauseKeeper(listen=settings.listen),
             Stager(listen=settings.listen),
             # Before the scheduler, to report what became overdue while maintenance was down.
             ScheduleWatch(),

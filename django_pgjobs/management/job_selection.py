@@ -4,17 +4,27 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 from collections.abc import Iterable, Iterator
+from dataclasses import fields, replace
+from itertools import chain, product
 from typing import Any, ClassVar, Generic, TypeVar
 
 from django.core.management.base import CommandError
 
+from ..administration.audit import record
 from ..administration.bulk import Pace, ask
+from ..administration.bulk.requests import describe
 from ..administration.filters import JobFilter
 from ..administration.operations import count_matching
+from ..administration.operations.reasons import check_reason
+from ..administration.operations.selection import BATCH
+from ..administration.system_actors import SystemActor
+from ..administration.throttle import throttled
 from ..conf import get_settings
 from ..observability.schema import require_schema
-from .arguments import add_job_filter_options, add_reason_option
-from .job_facts import stored_status
+from ..terminal import note_progress
+from .arguments import add_ids_argument, add_job_filter_options, add_reason_option, check_period
+from .interaction import add_no_input_option, showing_progress, uninterrupted
+from .names import check_queues, find_unknown_ids, refuse_unknown_ids, resolve_jobs
 from .output import add_json_option, write_result
 from .shard_command import ShardCommand
 from .shell_user import shell_user
@@ -29,15 +39,17 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
     Attributes:
         verb: the name of the action, such as "cancel".
         filters: the options that make up the filter.
+        question: asked before a filter is applied, such as "Cancel {jobs}?". Empty for none.
+        actor: who the audit log names.
     """
 
     verb: ClassVar[str]
     filters: ClassVar[tuple[str, ...]]
+    question: ClassVar[str] = ""
+    actor: SystemActor
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument(
-            "id", type=int, nargs="*", help=f"Ids of the jobs to {self.verb}. Or use filters."
-        )
+        add_ids_argument(parser, f"Ids of the jobs to {self.verb}. Or use filters.", nargs="*")
         add_job_filter_options(parser)
         parser.add_argument("--all", action="store_true", help="Select jobs without a filter.")
         parser.add_argument(
@@ -49,52 +61,133 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
             action="store_true",
             help="Hand the work to the maintenance process as a bulk action, and exit.",
         )
+        add_no_input_option(parser)
         add_json_option(parser)
+
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        has_filter = any(options[name] for name in self.filters)
+        if bool(options["id"]) + has_filter + options["all"] != 1:
+            raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
+        if options["id"] and options["dry_run"]:
+            raise CommandError("--dry-run works with filters or --all, not with job ids.")
+        check_reason(options["reason"])
+        check_period(options)
+        check_queues(options["queue"], self.warn)
+        return options | {"job": resolve_jobs(options["job"], self.warn)}
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return self.divide_jobs(options) if options["id"] else super().divide(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        options["status"] = options["status"] and stored_status(options["status"])
-        filters = {name: options[name] for name in self.filters if options[name] is not None}
-        if bool(options["id"]) + bool(filters) + options["all"] != 1:
-            raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
         require_schema(get_settings().database)
+        self.actor = shell_user()
         if options["id"]:
-            if options["dry_run"]:
-                raise CommandError("--dry-run works with filters or --all, not with job ids.")
-            self.report([self.apply(options["id"], options)], options)
+            self._apply_to_ids(options)
             return
-        wanted = self.make_filter(filters, options)
+        totals = {one: count_matching(None, one) for one in self._make_filters(options)}
+        total = sum(totals.values())
         if options["dry_run"]:
-            total = count_matching(None, wanted)
             self.write({"matching": total}, [f"would {self.verb}: {total}"], options)
             return
-        self.confirm(wanted, options)
+        if total and self.needs_confirmation(options):
+            self._ask_about(total)
         if options["background"]:
-            self._request_bulk_action(wanted, options)
-            return
-        done: list[Result] = []
+            self._request_bulk_actions(totals, options)
+        else:
+            self._apply_to_matches(totals, options)
+
+    def _ask_about(self, total: int) -> None:
+        self.ask(self.question.format(jobs="1 job" if total == 1 else f"{total:,} jobs"))
+
+    def _make_filters(self, options: dict[str, Any]) -> list[Filter]:
+        """Return a filter for each combination of the listed values. No job matches two."""
+        lists = {
+            name: value if isinstance(value := options[name], list) else [value]
+            for name in dict.fromkeys([*self.filters, "status"])
+            if options.get(name)
+        }
+        combinations = (dict(zip(lists, one, strict=True)) for one in product(*lists.values()))
+        return [self.make_filter(values, options | values) for values in combinations]
+
+    def _apply_to_ids(self, options: dict[str, Any]) -> None:
+        unknown = find_unknown_ids(options["id"])
+        total = len(options["id"]) - len(unknown)
+        if total and self.needs_confirmation(options):
+            self._ask_about(total)
+        with uninterrupted():
+            self.report([self.apply(options["id"], options)], options)
+        refuse_unknown_ids(unknown)
+
+    def _apply_to_matches(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
+        total, rate = sum(totals.values()), options.get("rate")
+        if total > min(rate or BATCH, BATCH):
+            # The audit log lists one entry, of which the batches are parts.
+            subject = "; ".join(describe(wanted) for wanted in totals)
+            entry = record(
+                self.actor, f"{self.verb} jobs", subject, count=total, reason=options["reason"]
+            )
+            self.actor = replace(self.actor, entry_id=entry.pk)
+        results: list[Result] = []
         try:
-            done.extend(self.apply_in_batches(wanted, options))
+            with showing_progress(self.stderr, "Run the command again for the rest."):
+                for _ in throttled(self._run_batches(totals, results, options), rate, size=int):
+                    pass
+        except KeyboardInterrupt:
+            if self.actor.entry_id:
+                record(shell_user(), f"stop to {self.verb} jobs", subject)
+            raise
         finally:
             # Report the finished batches even after Ctrl-C.
-            self.report(done, options)
+            self.report(results, options)
 
-    def _request_bulk_action(self, wanted: Filter, options: dict[str, Any]) -> None:
-        total, pace = count_matching(None, wanted), Pace(rate=options.get("rate"))
-        action = ask(
-            shell_user(), self.verb, wanted, reason=options["reason"], pace=pace, total=total
-        )
-        text = f"maintenance will {self.verb}: {total} (audit log entry {action.pk})"
-        self.write({"matching": total, "entry": action.pk}, [text], options)
+    def _run_batches(
+        self, totals: dict[Filter, int], results: list[Result], options: dict[str, Any]
+    ) -> Iterator[int]:
+        """Add the result of each batch to ``results``, and yield its number of jobs."""
+        batches = chain.from_iterable(self.apply_in_batches(one, options) for one in totals)
+        done, total = 0, sum(totals.values())
+        note_progress("Jobs processed", done, total)
+        while True:
+            # Otherwise a batch could be committed, but missing from the report.
+            with uninterrupted():
+                if (result := next(batches, None)) is None:
+                    return
+                results.append(result)
+                done += (size := _count_jobs(result))
+                note_progress("Jobs processed", done, total)
+            yield size
+
+    def _request_bulk_actions(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
+        totals = {one: n for one, n in totals.items() if n} or dict([totals.popitem()])
+        # The actions run side by side, so they share the rate.
+        pace = Pace(rate=options.get("rate") and options["rate"] / len(totals))
+        entries = [
+            ask(
+                self.actor,
+                self.verb,
+                one,
+                reason=options["reason"],
+                options=self.action_options(options),
+                pace=pace,
+                total=total,
+            ).pk
+            for one, total in totals.items()
+        ]
+        total, listed = sum(totals.values()), ", ".join(map(str, entries))
+        text = f"maintenance will {self.verb}: {total} (audit log entry {listed})"
+        self.write({"matching": total, "entry": entries[0], "entries": entries}, [text], options)
 
     def write(self, data: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
         """Print ``lines``, or with ``--json`` print ``data``."""
         write_result(self.stdout, data, lines, options)
 
-    def confirm(self, wanted: Filter, options: dict[str, Any]) -> None:
-        """Ask for confirmation before a filter is applied. By default, there is none."""
+    def needs_confirmation(self, options: dict[str, Any]) -> bool:
+        """Return whether to ask ``question``. By default: for a filter, at a terminal."""
+        return bool(self.question) and not options["id"] and self.is_interactive(options)
+
+    def action_options(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Return the options of the bulk action that ``--background`` requests."""
+        return {}
 
     def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> Filter:
         """Return the filter for the given options."""
@@ -111,3 +204,8 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
     def report(self, results: list[Result], options: dict[str, Any]) -> None:
         """Print the combined results."""
         raise NotImplementedError
+
+
+def _count_jobs(result: Any) -> int:
+    """Return how many of the selected jobs a result lists. Dependents weren't selected."""
+    return sum(len(getattr(result, f.name)) for f in fields(result) if f.name != "dependents")

@@ -15,9 +15,9 @@ from ..models import ActiveJob, CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
-from ..store.gates.names import BREAKER
+from ..store.gates.names import BREAKER, PAUSE
 from .durations import local_time
-from .holds import find_hold, span
+from .holds import explain_job_pause, find_hold, span
 from .obstacles import (
     Snapshot,
     describe_workers,
@@ -158,6 +158,9 @@ def _check(
     breakers = list(find_breakers(snapshot, job)) if is_pending else None
     if (job.held_by or "").startswith(BREAKER):
         held, breakers = [], held
+    pause = explain_job_pause(snapshot.connection, job)
+    if pause and (job.held_by or "").startswith(PAUSE):
+        held = []
     since = _("Since %(time)s.") % {"time": _local(job.scheduled_at)}
     conditions = [
         _condition(_("Job is due"), time, since),
@@ -169,6 +172,9 @@ def _check(
             describe_workers(snapshot, job),
         ),
     ]
+    if pause:
+        reasons = [pause.in_words(is_short=snapshot.is_limited)]
+        conditions.insert(1, _condition(_("Job is not paused"), reasons))
     if locked := list(find_lock(snapshot, job)):
         conditions.insert(0, _condition(_("Row is unlocked"), locked))
     conditions += [

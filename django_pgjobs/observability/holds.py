@@ -11,10 +11,12 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ..administration.actors import shown
 from ..models import ActiveJob, Breaker, Limit
 from ..store.breakers import BreakerState
 from ..store.execute import Executor
 from ..store.monitoring.gates import LimitCapacity, find_next_of_group, read_limit_capacity
+from ..store.pauses import read_job_pauses
 from .durations import duration
 from .findings import grouped
 from .problems import COUNT_AT_MOST
@@ -67,10 +69,37 @@ def explain_breaker(job: ActiveJob, breaker: Breaker, now: datetime) -> Hold:
     text = _("Job #%(job)d is blocked by breaker '%(breaker)s', which is %(state)s.")
     then = _("No probe is scheduled. You can close it in the admin, under Limits.")
     values = {"job": job.pk, "breaker": breaker.name, "state": breaker.get_state_display()}
-    if breaker.retry_at is not None:
+    if breaker.retry_at is not None and breaker.retry_at <= now:
+        then = _("Its probes are due. They run only while the maintenance process is running.")
+    elif breaker.retry_at is not None:
         then = _("The next probes run in %(time)s. You can close it in the admin, under Limits.")
-        values["time"] = span(max(breaker.retry_at - now, timedelta(0)))
+        values["time"] = span(breaker.retry_at - now)
     return Hold(text % values, f"{reason_of(breaker)} {then % values}".lstrip())
+
+
+def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
+    """Explain that all jobs with a job's name are paused; return None if they are not."""
+    pause = next((p for p in read_job_pauses(connection) if job.job_name in p.job_names), None)
+    if pause is None:
+        return None
+    values = {
+        "job": pause.job_name,
+        "time": span(pause.paused_for),
+        "actor": shown(pause.paused_by),
+        "reason": pause.pause_reason,
+        "left": span(max(pause.resumes_in or timedelta(0), timedelta(0))),
+    }
+    details = [
+        _("Paused by %(actor)s: “%(reason)s”.") if pause.pause_reason else _("Paused by %(actor)s."),
+        "" if pause.resumes_in is None else _("They resume automatically in %(left)s."),
+        _("To resume them now: manage.py pgjobs_resume --job %(job)s"),
+    ]
+    text = _("All jobs named '%(job)s' were paused %(time)s ago.")
+    return Hold(text % values, " ".join(filter(None, details)) % values)
+
+
+def _find_job_pause(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    return explain_job_pause(connection, job) or _over(job, _("the end of a pause"))
 
 
 def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
@@ -147,6 +176,7 @@ def _over(job: ActiveJob, what: str) -> Hold:
 
 _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]] = {
     "breaker": _find_breaker,
+    "job-pause": _find_job_pause,
     "limit": _find_limit,
     "group": _find_group,
     "job": _find_job,

@@ -36,6 +36,7 @@ class ShownTab:
 #: The tabs after Overview, which also covers the queue pages.
 TABS: Final = (
     Tab(_("Jobs"), ("activejob", "completedjob")),
+    Tab(_("Job names"), ("activejob",), page="names"),
     Tab(_("Errors"), ("jobattempt",), page="errors"),
     Tab(_("Tenants"), ("tenantconfig",)),
     Tab(_("Workers"), ("jobworker",)),
@@ -45,6 +46,10 @@ TABS: Final = (
     Tab(_("Health"), ("databasestate",)),
     Tab(_("Audit log"), ("auditentry",)),
 )
+
+
+#: The pages of unfinished jobs that are under the tab for job names.
+_OF_NAMES: Final = ("_names", "_name", "_pause-job", "_resume-job", "_enqueue")
 
 
 def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
@@ -57,7 +62,8 @@ def tabs_of(request: HttpRequest) -> Iterator[ShownTab]:
     )
     for tab in TABS:
         if url := _url_of(tab, request):
-            yield ShownTab(tab.label, url, _current(request, url, tab.models))
+            current = _current(request, url, tab.models, is_of_names=tab.page == "names")
+            yield ShownTab(tab.label, url, current)
 
 
 def _url_of(tab: Tab, request: HttpRequest) -> str | None:
@@ -76,9 +82,13 @@ def _may_see(request: HttpRequest, model: str) -> bool:
     return any(may(request.user, f"django_pgjobs.{verb}_{model}") for verb in ("view", "change"))
 
 
-def _current(request: HttpRequest, url: str, models: tuple[str, ...]) -> str:
+def _current(
+    request: HttpRequest, url: str, models: tuple[str, ...], *, is_of_names: bool = False
+) -> str:
     if request.path == url:
         return "page"
     match = request.resolver_match
     page = (match and match.url_name) or ""
+    if page.endswith(_OF_NAMES) != is_of_names:
+        return ""
     return "true" if page.startswith(tuple(f"django_pgjobs_{name}_" for name in models)) else ""

@@ -19,6 +19,7 @@ from ..confirmations.bulk import (
     RESCHEDULE,
     BulkConfirmation,
 )
+from ..confirmations.bulk_moves import MOVE
 from .filters import JobFilter
 
 #: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
@@ -26,6 +27,7 @@ _LABELS: Final = {
     "cancel": (_("Cancel selected…"), _("Cancel all %(count)s…")),
     "redrive": (_("Redrive selected…"), _("Redrive all %(count)s…")),
     "reschedule": (_("Reschedule selected…"), _("Reschedule all %(count)s…")),
+    "move": (_("Move selected…"), _("Move all %(count)s…")),
     "purge": (_("Delete selected…"), _("Delete all %(count)s…")),
 }
 
@@ -41,6 +43,7 @@ class BulkButtons:
     address: str
     label_of_all: str
     address_of_all: str | None
+    is_primary: bool
 
 
 def bulk_buttons_for(
@@ -62,6 +65,7 @@ def bulk_buttons_for(
                 None
                 if values is None
                 else admin_url(request, model, action.name, status=status.value, **values),
+                is_primary=action is REDRIVE,
             )
 
 
@@ -70,4 +74,6 @@ def _actions_for(status: JobStatus) -> tuple[BulkConfirmation, ...]:
         return ()
     if status in FINAL:
         return REDRIVE, PURGE_FINISHED
-    return (CANCEL,) if status == JobStatus.RUNNING else (CANCEL, RESCHEDULE, PURGE_UNFINISHED)
+    if status == JobStatus.RUNNING:
+        return (CANCEL,)
+    return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED
