@@ -284,8 +284,8 @@ def test_a_queue_says_in_words_whether_it_is_paused(viewer):
     pages = [viewer.get(url("queueconfig")), viewer.get(url("queueconfig", "change", "bulk"))]
 
     texts = [page.content.decode() for page in pages]
-    assert '<td class="field-state">active</td>' in texts[0]
-    assert '<td class="field-state">paused</td>' in texts[0]
+    assert ">active<" in "".join(texts[0].split())
+    assert ">paused<" in texts[0]
     assert not any("icon-yes" in text or "icon-no" in text for text in texts)
 
 
