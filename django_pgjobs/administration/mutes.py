@@ -7,6 +7,7 @@ from typing import Final
 from django.db import connections, transaction
 
 from ..conf import get_settings
+from ..definitions.attempts.errors import family_of
 from ..store.monitoring.mutes import mute_error, unmute_error
 from .actors import Actor, name_of, require
 from .all_shards import on_all_shards
@@ -46,5 +47,7 @@ def unmute(actor: Actor, fingerprint: str) -> None:
     require(actor, MUTE_ERROR)
     alias = get_settings().database
     with transaction.atomic(using=alias):
-        if unmute_error(connections[alias], fingerprint):
-            record(actor, "unmute error", fingerprint)
+        # A mute of the whole family would keep it muted.
+        for muted in dict.fromkeys([fingerprint, family_of(fingerprint)]):
+            if unmute_error(connections[alias], muted):
+                record(actor, "unmute error", muted)

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 from datetime import timedelta
 from functools import cached_property
@@ -16,6 +17,7 @@ from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..schedule_policies import ON_TIME
 from ..store.breakers import BreakerState, read_breakers
 from ..store.execute import Executor
+from ..store.gates.names import LIMIT
 from ..store.maintenance.database_state import DatabaseState, read_database_state
 from ..store.maintenance.epochs import Epochs, read_epochs
 from ..store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
@@ -23,6 +25,7 @@ from ..store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, lis
 from ..store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ..store.monitoring.mutes import list_muted_errors
 from ..store.monitoring.queues import QueueState, read_queues, read_waits
+from ..store.monitoring.stuck import BlockedJobs
 from ..store.monitoring.transactions import read_only
 from ..store.monitoring.workers import (
     UnresponsiveWorker,
@@ -30,16 +33,28 @@ from ..store.monitoring.workers import (
     list_unresponsive_workers,
     read_vitals,
 )
+from ..store.pauses import JobPauseState, read_job_pauses
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
+from .causes import fold
 from .job_problems import (
     dead_jobs_problem,
     late_tenant_jobs,
     problems_of_queues,
     unrunnable_jobs_problem,
 )
+from .lateness import (
+    REFUSED_WITHIN,
+    Backlog,
+    declared_name,
+    is_dependency,
+    is_late,
+    read_backlog,
+    read_blocked,
+)
 from .mutes import is_muted
-from .problems import COUNT_AT_MOST, Problem
+from .problems import COUNT_AT_MOST, Problem, key_of
+from .roots import Tracer
 from .site_problems import (
     late_schedule_problem,
     problems_of_breakers,
@@ -49,6 +64,7 @@ from .site_problems import (
     tenant_move_problem,
     unresponsive_worker_problem,
 )
+from .stuck_problems import blocked_problem, cancelled_dependents_problem, missing_job_problem
 
 #: The most rows to report of each kind: late schedules, error groups, unresponsive workers.
 LATE_AT_MOST: Final = 10
@@ -60,9 +76,6 @@ STRAYS_AT_MOST: Final = 1_000
 
 #: How long a dead job is reported as a problem, unless it is redriven.
 DEAD_WITHIN: Final = timedelta(days=1)
-
-#: Workers retry a job that their code cannot run at least this often.
-REFUSED_WITHIN: Final = timedelta(minutes=15)
 
 
 # No slots, because cached_property needs a __dict__.
@@ -77,11 +90,15 @@ class Symptoms:
         late: schedules that are overdue or cannot fire, the most overdue first.
         breakers: the circuit breakers that jobs declare.
         held: the jobs that each breaker blocks, by breaker name.
-        dead: recently dead jobs, grouped by error.
+        dead: recently dead jobs, grouped by error, muted or not.
         refused: jobs that no worker can run.
         silent: workers that have jobs in flight and have missed heartbeats.
         database: the last database check by the maintenance process; None before the first.
         moving: for each tenant on hold for a move between shards, how long it has been held.
+        backlog: the blocked, running and failing work that may be late.
+        pauses: the job names that are paused.
+        muted: for each muted fingerprint, its dead jobs when it was muted.
+        slow_limits: the limits that are slow on purpose.
     """
 
     queues: list[QueueState]
@@ -94,24 +111,65 @@ class Symptoms:
     refused: list[RefusedJobs]
     silent: list[UnresponsiveWorker]
     database: DatabaseState | None
-    moving: dict[int, timedelta] = dataclasses.field(default_factory=dict)
+    moving: dict[int, timedelta]
+    backlog: Backlog
+    pauses: list[JobPauseState]
+    muted: dict[str, int]
+    slow_limits: Collection[str]
 
     @cached_property
     def problems(self) -> list[Problem]:
-        """The problems, errors first; empty if everything is healthy."""
+        """The causes, with their symptoms as consequences, errors first; empty if all is well."""
+        return fold(self._every_problem)
+
+    @cached_property
+    def ongoing(self) -> frozenset[str]:
+        """The keys of everything that is still wrong, including symptoms and muted errors.
+
+        A job that has failed stays in it until it succeeds, even between two streaks of failures.
+        """
+        errors = [*self.dead, *(one for one in self.backlog.failures if one.jobs and one.streak)]
+        return frozenset(problem.key for problem in self._every_problem) | {
+            key_of("error", one.job_name, one.fingerprint or "") for one in errors
+        }
+
+    @cached_property
+    def _every_problem(self) -> list[Problem]:
+        backlog, dead = self.backlog, _unmuted(self.dead, self.muted)
+        latest = {(one.job_name, one.fingerprint): one for one in backlog.failures}
+        late = filter(is_late, backlog.blocked)
+        gated = {jobs.queue_name for jobs in late if not is_dependency(jobs.gate)}
         problems = [
-            *problems_of_queues(self.queues, self.vitals),
-            *map(dead_jobs_problem, self.dead),
+            *problems_of_queues(self.queues, self.vitals, gated),
+            *(
+                dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
+                for one in dead
+            ),
             *map(unrunnable_jobs_problem, self.refused),
+            *map(missing_job_problem, backlog.missing),
             *problems_of_maintenance(self.vitals),
             *map(unresponsive_worker_problem, self.silent),
-            *map(late_schedule_problem, self.late),
-            *problems_of_breakers(self.breakers, self.held),
+            *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
+            *problems_of_breakers(self.breakers, self.held, backlog.failures),
             *problems_of_partitions(self.strays),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
         ]
-        return sorted(problems, key=lambda problem: not problem.is_error)
+        known = {problem.key for problem in problems}
+        cancelled = map(cancelled_dependents_problem, backlog.cancelled)
+        return Tracer(
+            backlog,
+            others=[*problems, *(problem for problem in cancelled if problem.cause in known)],
+            queues=self.queues,
+            breakers=[one for one in self.breakers if key_of("breaker", one.name) in known],
+            pauses=self.pauses,
+            muted={
+                one.fingerprint
+                for one in backlog.failures
+                if is_muted(one.fingerprint, 0, self.muted)
+            },
+            slow_limits=self.slow_limits,
+        ).problems()
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -126,6 +184,12 @@ class Health(Symptoms):
     epochs: Epochs
     waiting: dict[str, int]
 
+    @property
+    def blocked_for(self) -> dict[str, timedelta]:
+        """By queue, how long the oldest job at a limit, group, breaker or pause has been due."""
+        shortest_first = reversed(self.backlog.blocked)
+        return {one.queue_name: one.age for one in shortest_first if not is_dependency(one.gate)}
+
     def held_by(self, breaker: BreakerState) -> HeldJobs:
         """Return the jobs that a breaker blocks."""
         return self.held.get(breaker.name, HeldJobs(breaker.name, 0))
@@ -135,6 +199,11 @@ class Health(Symptoms):
         return {
             "is_healthy": not self.problems,
             "problems": [str(problem) for problem in self.problems],
+            "problem_details": [_problem_as_dict(problem) for problem in self.problems],
+            "blocked": [
+                {"queue": queue, "oldest_blocked_age_seconds": age.total_seconds()}
+                for queue, age in self.blocked_for.items()
+            ],
             "queues": [_queue_as_dict(queue) for queue in self.queues],
             "vitals": dataclasses.asdict(self.vitals)
             | {"strays": sum(rows or 0 for rows in self.strays.values())},
@@ -180,7 +249,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 if breaker.keyed_by is None or breaker.state != "closed"
             ],
             held={row.name: row for row in count_held(connection, limit=COUNT_AT_MOST)},
-            dead=_read_dead_jobs(connection, settings),
+            dead=_read_dead_jobs(connection),
             refused=list_refused_jobs(
                 connection,
                 fingerprint=NEEDS_NEWER_CODE,
@@ -195,6 +264,10 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
+            backlog=read_backlog(connection),
+            pauses=read_job_pauses(connection),
+            muted=list_muted_errors(connection, release=settings.current_release),
+            slow_limits=settings.slow_limits,
         )
 
 
@@ -205,14 +278,22 @@ def read_problems_of_tenants(
     with read_only(connection):
         queues = read_queues(connection, limit=1, unresponsive_after=settings.unresponsive_after)
         waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
-        dead = _read_dead_jobs(connection, settings, tenants)
+        blocked = read_blocked(connection, tenants)
+        muted = list_muted_errors(connection, release=settings.current_release)
+        dead = _unmuted(_read_dead_jobs(connection, tenants), muted)
     by_queue = {wait.queue_name: wait for wait in waits}
     late = [
         late_tenant_jobs(wait, queue.target)
         for queue in queues
         if (wait := by_queue.get(queue.queue_name)) and wait.age > queue.target
     ]
-    return [*late, *map(dead_jobs_problem, dead)]
+    late_at_gates: defaultdict[str, list[BlockedJobs]] = defaultdict(list)
+    for jobs in blocked:
+        is_slow = jobs.gate.startswith(LIMIT) and declared_name(jobs.gate) in settings.slow_limits
+        if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
+            late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
+    stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
+    return [*late, *stuck, *map(dead_jobs_problem, dead)]
 
 
 def read_queue_states(
@@ -229,7 +310,12 @@ def read_queue_states(
         waits = read_waits(connection, walked=COUNT_AT_MOST, queue=queue)
     by_queue = {wait.queue_name: wait for wait in waits}
     return [
-        dataclasses.replace(state, oldest_pending_age=wait.age, tenants=wait.tenants)
+        dataclasses.replace(
+            state,
+            oldest_pending_age=wait.age,
+            oldest_ungated_age=wait.ungated_age,
+            tenants=wait.tenants,
+        )
         if (wait := by_queue.get(state.queue_name))
         else state
         for state in states
@@ -237,15 +323,27 @@ def read_queue_states(
 
 
 def _read_dead_jobs(
-    connection: Executor, settings: PgJobsSettings, tenants: Collection[int] | None = None
+    connection: Executor, tenants: Collection[int] | None = None
 ) -> list[DeadJobs]:
-    """Return the recently dead jobs whose errors are not muted."""
-    muted = list_muted_errors(connection, release=settings.current_release)
-    dead = list_dead_jobs(
+    return list_dead_jobs(
         connection, within=DEAD_WITHIN, most=COUNT_AT_MOST, limit=COUNT_AT_MOST, tenants=tenants
     )
+
+
+def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
     unmuted = [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
     return unmuted[:GROUPS_AT_MOST]
+
+
+def _problem_as_dict(problem: Problem) -> dict[str, Any]:
+    return {
+        "key": problem.key,
+        "kind": problem.kind.value,
+        "severity": "error" if problem.is_error else "warning",
+        "text": problem.text,
+        "detail": problem.detail,
+        "consequences": [_problem_as_dict(one) for one in problem.consequences],
+    }
 
 
 def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:

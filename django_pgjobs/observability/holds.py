@@ -90,7 +90,9 @@ def explain_job_pause(connection: Executor, job: ActiveJob) -> Hold | None:
         "left": span(max(pause.resumes_in or timedelta(0), timedelta(0))),
     }
     details = [
-        _("Paused by %(actor)s: “%(reason)s”.") if pause.pause_reason else _("Paused by %(actor)s."),
+        _("Paused by %(actor)s: “%(reason)s”.")
+        if pause.pause_reason
+        else _("Paused by %(actor)s."),
         "" if pause.resumes_in is None else _("They resume automatically in %(left)s."),
         _("To resume them now: manage.py pgjobs_resume --job %(job)s"),
     ]

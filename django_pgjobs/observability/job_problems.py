@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from datetime import timedelta
 from typing import Final
 
@@ -13,16 +13,24 @@ from ..administration.actors import shown
 from ..exceptions import StorageUnavailable
 from ..store.monitoring.errors import DeadJobs, RefusedJobs
 from ..store.monitoring.queues import QueueState, QueueWait
+from ..store.monitoring.stuck import Failures
 from ..store.monitoring.workers import Vitals
 from .durations import duration
-from .problems import Problem, Subject, counted, describe
+from .lateness import is_unknown_job
+from .problems import Kind, Problem, Subject, counted, describe, key_of
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
 
 
-def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator[Problem]:
-    """Yield a problem for each queue whose jobs have waited too long."""
+def problems_of_queues(
+    queues: Sequence[QueueState], vitals: Vitals, gated: Collection[str] = ()
+) -> Iterator[Problem]:
+    """Yield a problem for each queue whose jobs have waited too long.
+
+    The queues in ``gated`` have late jobs at a limit or in a group. Each of those is pending for
+    a moment once it is unblocked, which doesn't mean that the queue lacks workers.
+    """
     waits = [(queue, queue.oldest_pending_age) for queue in queues]
     waiting = [(queue, age) for queue, age in waits if age is not None]
     for queue, age in waiting:
@@ -34,6 +42,7 @@ def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator
         yield describe(
             _("Jobs are pending, but no workers are running."),
             _("Start one with manage.py pgjobs_worker."),
+            kind=Kind.NO_WORKERS,
             is_error=True,
             tenants=max(queue.tenants for queue, _age in unpaused),
             age=max(age for _queue, age in unpaused),
@@ -42,15 +51,26 @@ def problems_of_queues(queues: Sequence[QueueState], vitals: Vitals) -> Iterator
     for queue, age in unpaused:
         if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
             yield _draining_queue(queue, age) if queue.draining else _unserved_queue(queue, age)
-        elif age > queue.target:
-            yield _late_queue(queue, age)
+            continue
+        wait = queue.oldest_ungated_age if queue.queue_name in gated else age
+        if wait is not None and wait > queue.target:
+            yield _late_queue(queue, wait)
 
 
-def _of_queue(queue: QueueState, age: timedelta, *sentences: str, subject: Subject) -> Problem:
+def _of_queue(
+    queue: QueueState, age: timedelta, *sentences: str, kind: Kind, subject: Subject
+) -> Problem:
     """Return an error about a queue whose oldest job has waited for ``age``."""
     name, tenants = queue.queue_name, queue.tenants
     return describe(
-        *sentences, subject=subject, name=name, is_error=True, tenants=tenants, age=age
+        *sentences,
+        kind=kind,
+        key=key_of("queue", name),
+        subject=subject,
+        name=name,
+        is_error=True,
+        tenants=tenants,
+        age=age,
     )
 
 
@@ -70,6 +90,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
         paused % {"actor": shown(queue.paused_by), "time": time},
         f"“{queue.pause_reason}”" if queue.pause_reason else "",
         _("Resume the queue when it is safe to run its jobs."),
+        kind=Kind.PAUSED_QUEUE,
         subject=Subject.PAUSED_QUEUE,
     )
 
@@ -86,7 +107,10 @@ def _unserved_queue(queue: QueueState, age: timedelta) -> Problem:
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Start a worker with --queues %(queue)s, or without --queues to serve all queues.")
         % {"queue": queue.queue_name},
-        subject=Subject.QUEUE,
+        _("If the name is a mistake: manage.py pgjobs_move --queue %(queue)s --to-queue NAME")
+        % {"queue": queue.queue_name},
+        kind=Kind.UNSERVED_QUEUE,
+        subject=Subject.UNSERVED_QUEUE,
     )
 
 
@@ -101,6 +125,7 @@ def _draining_queue(queue: QueueState, age: timedelta) -> Problem:
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
         _("Stop draining one of them, or start another worker."),
+        kind=Kind.UNSERVED_QUEUE,
         subject=Subject.DRAINS,
     )
 
@@ -110,6 +135,8 @@ def late_tenant_jobs(wait: QueueWait, target: timedelta) -> Problem:
     return describe(
         _waiting(wait.queue_name, wait.age, target),
         _("Open a job to see what it is waiting for."),
+        kind=Kind.LATE_QUEUE,
+        key=key_of("queue", wait.queue_name),
         subject=Subject.PENDING_JOBS,
         name=wait.queue_name,
         is_error=True,
@@ -133,27 +160,51 @@ def _late_queue(queue: QueueState, age: timedelta) -> Problem:
         age,
         _waiting(queue.queue_name, age, queue.target),
         full % {"slots": queue.slots} if queue.running >= queue.slots else free,
+        kind=Kind.LATE_QUEUE,
         subject=Subject.QUEUE,
     )
 
 
-def dead_jobs_problem(jobs: DeadJobs) -> Problem:
+def error_name(error_class: str | None) -> str:
+    """Return the name of an exception class without its module."""
+    return (error_class or _("unknown error")).rpartition(".")[2]
+
+
+def in_release(release: str) -> str:
+    """Return a sentence that names the release of a worker's code; empty if it is unknown."""
+    return release and _("Release: %(release)s.") % {"release": release}
+
+
+def renamed_job_advice(name: str) -> str:
+    """Say what to do about waiting jobs with a name that no job has."""
+    text = _(
+        'If the job was renamed, declare it with former_names=["%(name)s"], or move the waiting '
+        "jobs: manage.py pgjobs_move --job %(name)s --to-job NAME"
+    )
+    return text % {"name": name}
+
+
+def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem:
     text = ngettext(
         "%(jobs)s %(name)s job is dead: %(error)s.",
         "%(jobs)s %(name)s jobs are dead: %(error)s.",
         jobs.jobs,
     )
-    error = (jobs.error_class or _("unknown error")).rpartition(".")[2]
+    error = error_name(jobs.error_class)
     return describe(
         text % {"jobs": counted(jobs.jobs), "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
+        in_release(latest.release) if latest else "",
         ngettext(
             "Fix the cause, then redrive the job.",
             "Fix the cause, then redrive the jobs.",
             jobs.jobs,
         ),
+        kind=Kind.DEAD_JOBS,
+        key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
+        message=latest.message if latest else "",
         subject=Subject.DEAD_JOBS,
         name=jobs.fingerprint or "",
         is_error=True,
@@ -170,10 +221,14 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
     )
     return describe(
         text % {"jobs": counted(jobs.jobs), "name": jobs.job_name},
-        jobs.reason,
+        # A worker's message about an unknown name goes on to list every name that it knows.
+        jobs.reason.partition(" Check that its app")[0],
         _("Fix the storage for large arguments. The jobs will then continue automatically.")
         if (jobs.error_class or "").endswith(StorageUnavailable.__name__)
         else _("Deploy the code that defines this job to the workers, or cancel unneeded jobs."),
+        renamed_job_advice(jobs.job_name) if is_unknown_job(jobs.error_class) else "",
+        kind=Kind.UNKNOWN_JOB,
+        key=key_of("job", jobs.job_name),
         subject=Subject.JOB,
         name=jobs.job_name,
         is_error=True,

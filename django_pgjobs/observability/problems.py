@@ -5,10 +5,10 @@ The health command, the metrics and the admin overview all report the same probl
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import timedelta
 from enum import StrEnum
-from typing import Final
+from typing import Any, Final
 
 from django.utils import timezone
 from django.utils.formats import date_format
@@ -20,6 +20,9 @@ from .findings import grouped
 
 #: Job counts stop at this number.
 COUNT_AT_MOST: Final = 10_000
+
+#: A problem's text lists this many of its consequences.
+_CONSEQUENCES_AT_MOST: Final = 5
 
 #: Times older than this are shown with their date.
 _TODAY: Final = timedelta(hours=12)
@@ -41,6 +44,39 @@ class Subject(StrEnum):
     DATABASE = "database"
     TENANT_MOVE = "tenant move"
     SITE = "site"
+    UNSERVED_QUEUE = "unserved queue"
+    RUNNING_JOB = "running job"
+    BLOCKING_JOB = "blocking job"
+    FAILING_JOBS = "failing jobs"
+    PAUSED_JOB = "paused job"
+    LIMIT = "limit"
+
+
+class Kind(StrEnum):
+    """What is wrong. The values are stable, and likely causes come before likely symptoms."""
+
+    UNAVAILABLE = "unavailable"
+    MAINTENANCE = "maintenance"
+    NO_WORKERS = "no_workers"
+    PAUSED_QUEUE = "paused_queue"
+    PAUSED_JOB = "paused_job"
+    UNSERVED_QUEUE = "unserved_queue"
+    UNKNOWN_JOB = "unknown_job"
+    LONG_RUNNING = "long_running"
+    DEAD_JOBS = "dead_jobs"
+    FAILING = "failing"
+    UNRESPONSIVE_WORKER = "unresponsive_worker"
+    BREAKER = "breaker"
+    TENANT_MOVE = "tenant_move"
+    BLOCKED = "blocked"
+    LATE_QUEUE = "late_queue"
+    STALLED_BATCH = "stalled_batch"
+    CANCELLED_DEPENDENTS = "cancelled_dependents"
+    LATE_SCHEDULE = "late_schedule"
+    SKIPPED_SCHEDULE = "skipped_schedule"
+    OVERDUE_JOBS = "overdue_jobs"
+    DATABASE = "database"
+    PARTITIONS = "partitions"
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,6 +90,12 @@ class Problem:
         is_error: True if jobs are dead or late; otherwise the problem is a warning.
         tenants: how many tenants are affected; 0 if all are, or if the project has none.
         age: how long the problem has lasted, if known.
+        key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
+        cause: the key of the problem that would explain this one.
+        consequences: the problems that this one explains.
+        job_id: the job to look at, if any.
+        message: the error's message, which may contain private data and is not in ``str()``.
+        private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
     """
 
     text: str
@@ -63,23 +105,33 @@ class Problem:
     is_error: bool = False
     tenants: int = 0
     age: timedelta | None = None
+    kind: Kind = Kind.UNAVAILABLE
+    key: str = ""
+    cause: str = ""
+    consequences: tuple[Problem, ...] = ()
+    job_id: int | None = None
+    message: str = ""
+    private: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "key", self.key or self.kind.value)
 
     def __str__(self) -> str:
-        return f"{self.text} {self.detail}".rstrip()
+        texts = " ".join(one.text for one in self.consequences[:_CONSEQUENCES_AT_MOST])
+        result = texts and _("As a result:")
+        return " ".join(filter(None, (self.text, self.detail, result, texts)))
 
 
-def describe(
-    text: str,
-    *sentences: str,
-    subject: Subject = Subject.SITE,
-    name: str = "",
-    is_error: bool = False,
-    tenants: int = 0,
-    age: timedelta | None = None,
-) -> Problem:
+def key_of(*parts: object) -> str:
+    """Return the key of a problem, as in ``queue:email``."""
+    return ":".join(map(str, parts))
+
+
+def describe(text: str, *sentences: str, kind: Kind, **fields: Any) -> Problem:
     """Return a problem whose detail starts with who is affected and since when."""
-    detail = " ".join(filter(None, [_extent(tenants, age), *sentences]))
-    return Problem(text, detail, subject, name, is_error, tenants, age)
+    problem = Problem(text, kind=kind, **fields)
+    extent = _extent(problem.tenants, problem.age)
+    return replace(problem, detail=" ".join(filter(None, [extent, *sentences])))
 
 
 def counted(jobs: int) -> str:

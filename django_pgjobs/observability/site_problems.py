@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import replace
 from datetime import timedelta
 from typing import Final
 
@@ -14,17 +15,22 @@ from ..conf import get_settings
 from ..store.breakers import BreakerState
 from ..store.maintenance.database_state import DatabaseState, ServerState
 from ..store.monitoring.gates import HeldJobs
+from ..store.monitoring.stuck import Failures
 from ..store.monitoring.workers import UnresponsiveWorker, Vitals
 from ..store.schedules import LateSchedule
 from .durations import duration
 from .findings import grouped
 from .holds import reason_of
-from .problems import Problem, Subject, counted, describe
+from .job_problems import error_name, in_release
+from .problems import Kind, Problem, Subject, counted, describe, key_of
 from .server_checks import STALE_AFTER, check_locks, check_server
 from .table_checks import check_tables
 
 #: How many of a breaker's keys a problem lists.
 _KEYS_NAMED: Final = 3
+
+#: An error from longer before a breaker opened is not the reason.
+_ERROR_BEFORE: Final = timedelta(minutes=1)
 
 
 def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
@@ -32,6 +38,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
         yield describe(
             _("The maintenance process is not running."),
             _("Start it with manage.py pgjobs_maintain."),
+            kind=Kind.MAINTENANCE,
         )
     if vitals.overdue:
         text = ngettext(
@@ -42,6 +49,8 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
         yield describe(
             text % {"jobs": grouped(vitals.overdue)},
             _("Check that a worker or the maintenance process is running, and read its log."),
+            kind=Kind.OVERDUE_JOBS,
+            cause=Kind.MAINTENANCE,
         )
 
 
@@ -58,6 +67,10 @@ def unresponsive_worker_problem(worker: UnresponsiveWorker) -> Problem:
         again % {"time": duration(worker.lease_left)}
         if worker.lease_left
         else _("Its jobs will be retried automatically."),
+        kind=Kind.UNRESPONSIVE_WORKER,
+        key=key_of("worker", worker.worker_id),
+        # Without maintenance, nothing recovers the jobs once their leases have expired.
+        cause="" if worker.lease_left else Kind.MAINTENANCE,
         subject=Subject.WORKER,
         name=worker.worker_id,
         tenants=worker.tenants,
@@ -65,36 +78,51 @@ def unresponsive_worker_problem(worker: UnresponsiveWorker) -> Problem:
     )
 
 
-def late_schedule_problem(schedule: LateSchedule) -> Problem:
+def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
+    text = _("Schedule '%(name)s' is overdue.")
     if schedule.problem:
         text = _("Schedule '%(name)s' cannot fire: %(problem)s")
-        values = {"name": schedule.name, "problem": schedule.problem}
-        return describe(text % values, subject=Subject.SCHEDULE, name=schedule.name, is_error=True)
+    elif vitals.leader_id is None:
+        # A new schedule may not be due for hours, but only maintenance works out when it is.
+        text = _("Schedule '%(name)s' is waiting for the maintenance process.")
+    advice = _("Check that the maintenance process is running, and read its log.")
     return describe(
-        _("Schedule '%(name)s' is overdue.") % {"name": schedule.name},
-        _("Check that the maintenance process is running, and read its log."),
+        text % {"name": schedule.name, "problem": schedule.problem},
+        "" if schedule.problem else advice,
+        kind=Kind.LATE_SCHEDULE,
+        key=key_of("schedule", schedule.tenant_id, schedule.name),
+        cause="" if schedule.problem else Kind.MAINTENANCE,
         subject=Subject.SCHEDULE,
         name=schedule.name,
         is_error=True,
-        age=schedule.late_by,
+        age=None if schedule.problem else schedule.late_by,
     )
 
 
 def problems_of_breakers(
-    breakers: Iterable[BreakerState], held: Mapping[str, HeldJobs]
+    breakers: Sequence[BreakerState], held: Mapping[str, HeldJobs], failures: Sequence[Failures]
 ) -> Iterator[Problem]:
     """Yield a problem for each breaker that is not closed. A keyed breaker's keys share one."""
-    keys: defaultdict[str, list[BreakerState]] = defaultdict(list)
+    opened: defaultdict[str, list[BreakerState]] = defaultdict(list)
     for breaker in breakers:
-        if breaker.state != "closed" and breaker.keyed_by is not None:
-            keys[breaker.keyed_by].append(breaker)
-        elif breaker.state != "closed":
-            yield _open_breaker(breaker, held)
-    for declared, opened in keys.items():
-        if len(opened) == 1:
-            yield _open_breaker(opened[0], held)
-        else:
-            yield _open_keys(declared, opened, held)
+        if breaker.state != "closed":
+            opened[breaker.keyed_by or breaker.name].append(breaker)
+    job_names = {breaker.name: breaker.job_names for breaker in breakers}
+    for declared, states in opened.items():
+        whole = [state for state in states if state.keyed_by is None] or states
+        problem = _open_keys(declared, whole, held) if whole[1:] else _open_breaker(whole[0], held)
+        errors = [one for one in failures if one.job_name in job_names.get(declared, ())]
+        yield _with_error(replace(problem, key=key_of("breaker", declared)), errors)
+
+
+def _with_error(problem: Problem, failures: Iterable[Failures]) -> Problem:
+    """Add the latest error of a breaker's jobs, unless it is much older than the problem."""
+    latest = min(failures, key=lambda one: one.last_age, default=None)
+    if latest is None or latest.last_age > (problem.age or timedelta(0)) + _ERROR_BEFORE:
+        return problem
+    error = _("The latest error was %(error)s.") % {"error": error_name(latest.error_class)}
+    detail = f"{problem.detail} {error} {in_release(latest.release)}".rstrip()
+    return replace(problem, detail=detail, message=latest.message)
 
 
 def _open_keys(
@@ -110,6 +138,8 @@ def _open_keys(
     return describe(
         text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
         f"{first} …" if len(opened) > _KEYS_NAMED else f"{first}.",
+        kind=Kind.BREAKER,
+        private=(first,),
         subject=Subject.BREAKER,
         name=declared,
         age=max(key.changed_for for key in opened),
@@ -137,6 +167,9 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
         probes % {"time": duration(breaker.retry_in)}
         if breaker.retry_in and breaker.state == "open"
         else "",
+        kind=Kind.BREAKER,
+        cause=Kind.MAINTENANCE if breaker.is_due else "",
+        private=(breaker.name.partition("/")[2],) if breaker.keyed_by else (),
         subject=Subject.OPEN_BREAKER if breaker.state == "open" else Subject.BREAKER,
         name=breaker.name,
         tenants=held.tenants,
@@ -163,7 +196,13 @@ def _strays_of(table: str, rows: int | None) -> Problem:
             "The maintenance process should create the daily partition and move them. Check its "
             "log for errors."
         )
-    return describe(text % {"table": table, "rows": rows}, fix)
+    return describe(
+        text % {"table": table, "rows": rows},
+        fix,
+        kind=Kind.PARTITIONS,
+        key=key_of(Kind.PARTITIONS, table),
+        cause=Kind.MAINTENANCE,
+    )
 
 
 def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
@@ -173,21 +212,31 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     then = _("Checked %(time)s ago. Run manage.py pgjobs_doctor to check again and see the fix.")
     then %= {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
-        for finding in check.findings:
-            yield Problem(finding.text, f"{finding.detail} {then}", Subject.DATABASE)
+        for number, finding in enumerate(check.findings):
+            key = key_of(Kind.DATABASE, check.id) + (f":{number + 1}" if number else "")
+            detail = f"{finding.detail} {then}"
+            yield Problem(finding.text, detail, Subject.DATABASE, kind=Kind.DATABASE, key=key)
 
 
 def problems_of_locks(state: ServerState) -> Iterator[Problem]:
     """Yield a problem for each blocking session, with the SQL that terminates it."""
     for finding in check_locks(state, names_all=True).findings:
         steps = " ".join(f"{step.title}: {step.sql}" for step in finding.steps)
-        yield Problem(finding.text, f"{finding.detail} {steps}", Subject.DATABASE, is_error=True)
+        yield Problem(
+            finding.text,
+            f"{finding.detail} {steps}",
+            Subject.DATABASE,
+            is_error=True,
+            kind=Kind.DATABASE,
+        )
 
 
 def tenant_move_problem(tenant: int, age: timedelta) -> Problem:
     return describe(
         _("Tenant %(tenant)s is on hold for a move between shards.") % {"tenant": tenant},
         _("Finish the move with manage.py pgjobs_move_tenant."),
+        kind=Kind.TENANT_MOVE,
+        key=key_of(Kind.TENANT_MOVE, tenant),
         subject=Subject.TENANT_MOVE,
         age=age,
     )

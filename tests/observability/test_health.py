@@ -77,7 +77,7 @@ def test_a_queue_that_no_worker_serves(running):
 
     (problem,) = problems_of(running)
 
-    assert (problem.subject, problem.name, problem.tenants) == (Subject.QUEUE, "email", 2)
+    assert (problem.subject, problem.name, problem.tenants) == (Subject.UNSERVED_QUEUE, "email", 2)
     assert "3 jobs" in problem.text
     assert "2 tenants" in problem.detail
     assert "--queues email" in problem.detail
@@ -90,6 +90,7 @@ def test_jobs_that_no_worker_knows(running):
     for claim in (1, 2):
         factories.JobAttemptFactory(
             job_id=job.id,
+            job_name=job.job_name,
             claim=claim,
             outcome="released",
             fingerprint=NEEDS_NEWER_CODE,

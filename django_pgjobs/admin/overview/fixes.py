@@ -12,7 +12,8 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration.actors import may
-from ...administration.operations import MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB
+from ...administration.moves import MOVE_JOB
+from ...administration.operations import CANCEL_JOB, MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB
 from ...administration.workers import MANAGE_WORKER
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.health import DEAD_WITHIN
@@ -34,6 +35,12 @@ _PERMISSIONS: Final[Mapping[Subject, str]] = {
     Subject.SCHEDULE: "django_pgjobs.view_cronschedule",
     Subject.DATABASE: "django_pgjobs.view_databasestate",
     Subject.TENANT_MOVE: "django_pgjobs.view_databasestate",
+    Subject.UNSERVED_QUEUE: "django_pgjobs.view_activejob",
+    Subject.RUNNING_JOB: "django_pgjobs.view_activejob",
+    Subject.BLOCKING_JOB: "django_pgjobs.view_activejob",
+    Subject.FAILING_JOBS: "django_pgjobs.view_activejob",
+    Subject.PAUSED_JOB: "django_pgjobs.view_activejob",
+    Subject.LIMIT: "django_pgjobs.view_activejob",
 }
 
 #: The page that shows each subject: the button's label, the model and the page name.
@@ -49,6 +56,12 @@ _PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.PENDING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.SCHEDULE: (gettext_lazy("View schedules"), "cronschedule", "changelist"),
     Subject.DATABASE: (gettext_lazy("How to fix it"), "databasestate", "changelist"),
+    Subject.UNSERVED_QUEUE: (gettext_lazy("View queue"), "queueconfig", "change"),
+    Subject.RUNNING_JOB: (gettext_lazy("View job"), "activejob", "change"),
+    Subject.BLOCKING_JOB: (gettext_lazy("View job"), "activejob", "change"),
+    Subject.FAILING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.PAUSED_JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
+    Subject.LIMIT: (gettext_lazy("View limit"), "limit", "change"),
 }
 
 
@@ -82,7 +95,8 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     link = _link(problem, request)
     if link is None:
         return None
-    return replace(_action(problem.subject, problem.name, request) or link, about=link.url)
+    name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
+    return replace(_action(problem.subject, name, request) or link, about=link.url)
 
 
 def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | None:
@@ -112,6 +126,20 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
         case Subject.OPEN_BREAKER if may(user, MANAGE_BREAKER):
             return Fix(_("Probe now"), admin_url(request, "breaker"), "probe_breakers", name)
+    return _action_on_jobs(subject, name, request)
+
+
+def _action_on_jobs(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
+    user = request.user
+    match subject:
+        case Subject.RUNNING_JOB if may(user, CANCEL_JOB):
+            return Fix(_("Force stop…"), admin_url(request, "activejob", "act-force-stop", name))
+        case Subject.PAUSED_JOB if may(user, PAUSE_QUEUE):
+            return Fix(_("Resume…"), admin_url(request, "activejob", "resume-job", job=name))
+        case Subject.UNSERVED_QUEUE if may(user, MOVE_JOB):
+            return Fix(_("Move jobs…"), admin_url(request, "activejob", "move", queue=name))
+        case Subject.JOB if may(user, MOVE_JOB):
+            return Fix(_("Move jobs…"), admin_url(request, "activejob", "move", job=name))
     return None
 
 
@@ -119,11 +147,14 @@ def _link(problem: Problem, request: HttpRequest) -> Fix | None:
     if problem.subject not in _PAGES:
         return None
     label, model, page = _PAGES[problem.subject]
-    if model == "jobworker" and not may(request.user, _PERMISSIONS[Subject.WORKER]):
+    if model in {"jobworker", "limit"} and not may(request.user, f"django_pgjobs.view_{model}"):
         return None
-    args = [problem.name] if page == "change" else []
+    row = problem.job_id if model == "activejob" else problem.name
+    args = [row] if page == "change" else []
     query = {
         Subject.JOB: {"job": problem.name},
+        Subject.FAILING_JOBS: {"status": "failed", "job": problem.name},
+        Subject.PAUSED_JOB: {"status": "blocked", "job": problem.name},
         Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
         Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
     }.get(problem.subject, {})

@@ -34,9 +34,7 @@ class NextSchedule:
 
 def read_next_schedules(user: Actor) -> list[NextSchedule]:
     """Return the next schedules of the tenants that the user may see, soonest first."""
-    enabled = CronSchedule.objects.filter(
-        enabled=True, removed_at__isnull=True, next_run_at__isnull=False
-    )
+    enabled = CronSchedule.objects.filter(enabled=True, removed_at__isnull=True)
     visible = within(enabled, tenants_of(user))
     schedules = list(visible.order_by("next_run_at")[:_AT_MOST])
     fired = [schedule for schedule in schedules if schedule.last_job_id]

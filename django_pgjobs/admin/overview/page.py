@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from datetime import timedelta
 from typing import Any, Final
@@ -16,10 +17,12 @@ from ...administration.actors import may
 from ...administration.operations import PAUSE_QUEUE
 from ...administration.tenants import tenants_of
 from ...conf import get_settings
+from ...observability.causes import rank
 from ...observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tenants, read_symptoms
 from ...observability.problems import Problem
 from ...observability.site_problems import problems_of_locks
 from ...store.maintenance.database_state import ServerState, inspect_server
+from ..common.base import may_see_payloads
 from ..common.shards import ask_available_shards, shard_down_message, shard_of_page, with_shard
 from ..common.timeouts import cached, with_timeout
 from ..errors import read_errors
@@ -44,8 +47,17 @@ def overview(request: HttpRequest) -> dict[str, Any]:
     """
     if not get_settings().shards:
         return _overview(request)
-    # The sections show one shard, but the problems come from all of them.
-    shown = shard_of_page(request)
+    return _overview_of_shards(request, shard_of_page(request))
+
+
+def overview_title(request: HttpRequest) -> str:
+    """Return the page's title, which counts the problems, without reading its other sections."""
+    page = _overview_of_shards(request, None) if get_settings().shards else _only_problems(request)
+    return str(page["title"])
+
+
+def _overview_of_shards(request: HttpRequest, shown: str | None) -> dict[str, Any]:
+    """Return the sections of one shard, if any, with the problems of all of them."""
     pages, down = ask_available_shards(
         lambda: _overview(request) if get_settings().database == shown else _only_problems(request)
     )
@@ -54,13 +66,13 @@ def overview(request: HttpRequest) -> dict[str, Any]:
         (Problem(shard_down_message(one), detail, is_error=True), None) for one in down
     ]
     problems += [_of_shard(alias, *one) for alias in pages for one in pages[alias]["problems"]]
-    problems.sort(key=lambda one: not one[0].is_error)
+    problems.sort(key=lambda one: rank(one[0]))
     title = _title_of(
         len(problems),
         timed_out=any(page["timed_out"] for page in pages.values()),
         is_healthy=all(page["is_healthy"] for page in pages.values()),
     )
-    return pages.get(shown, {"request": request}) | {"problems": problems, "title": title}
+    return pages.get(shown or "", {"request": request}) | {"problems": problems, "title": title}
 
 
 def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
@@ -79,17 +91,30 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
         health = None
         key = (sorted(tenants), get_language())
         found = cached(request, lambda: _read_own_problems(tenants), "own", key)
-    shown = [(problem, fix_for(problem, request)) for problem in found or ()]
+    shown = [(problem, fix_for(problem, request)) for problem in _visible(found or (), request)]
     if found is None and tenants is None:
         # No button: the health page shows a lock only after the maintenance process has seen it.
-        shown = [(problem, None) for problem in with_timeout(_read_locks) or ()]
+        shown = [(problem, None) for problem in _visible(with_timeout(_read_locks) or (), request)]
+    # An empty list of problems isn't enough, because some may be hidden from this user.
+    is_healthy = health is not None and not health.problems
     return {
         "health": health,
-        "problems": [one for one in shown if is_visible(one[0], request)],
+        "problems": shown,
         "timed_out": found is None,
-        # An empty list of problems isn't enough, because some may be hidden from this user.
-        "is_healthy": health is not None and not health.problems,
+        "is_healthy": is_healthy,
+        "title": _title_of(len(shown), timed_out=found is None, is_healthy=is_healthy),
     }
+
+
+def _visible(problems: Iterable[Problem], request: HttpRequest) -> Iterator[Problem]:
+    """Yield what the user may see of problems. A hidden cause gives way to its symptoms."""
+    for problem in problems:
+        symptoms = list(_visible(problem.consequences, request))
+        if not is_visible(problem, request):
+            yield from symptoms
+            continue
+        message = problem.message.partition("\n")[0] if may_see_payloads(request) else ""
+        yield replace(problem, consequences=tuple(symptoms), message=message)
 
 
 def _overview(request: HttpRequest) -> dict[str, Any]:
@@ -105,9 +130,6 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
     figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
     return found | {
         "request": request,
-        "title": _title_of(
-            len(found["problems"]), timed_out=found["timed_out"], is_healthy=found["is_healthy"]
-        ),
         "summary": _summary(figures) if found["is_healthy"] and sees["queues"] else "",
         "sees": sees,
         "queues": rows_of(health.queues, figures, request) if health else None,

@@ -34,6 +34,8 @@ BETWEEN: Final = tuple(
     )
 )
 
+_DIGITS: Final = 16
+
 _LINE_NUMBER: Final = re.compile(r"\bline \d+")
 _VARYING: Final = re.compile(r"0x[0-9a-fA-F]+|\d+")
 
@@ -65,19 +67,32 @@ def traceback_of(error: BaseException) -> str:
 
 
 def fingerprint_of(error: BaseException) -> str:
-    """Return a 16-digit hex hash that groups similar errors.
+    """Return a hex hash that groups similar errors.
 
     It covers the exception class and the sequence of functions in the traceback. It ignores line
     numbers, memory addresses and ids, so it survives unrelated edits to a file. It also ignores
     recursion depth and the pool that ran the handler.
+
+    It has 16 digits, and six more if the class has digits in its path, like ``Http404``. The first
+    16 ignore those digits, so they equal the fingerprint that older releases stored and muted.
     """
     every = traceback.extract_tb(error.__traceback__)
     frames = [frame for frame in every if not frame.filename.startswith(BETWEEN)] or every
     locations = (f"{frame.filename.rpartition('/')[2]}:{frame.name}" for frame in frames)
     path = [location for location, _ in itertools.groupby(locations)]
-    text = "\n".join([class_path(error), *path])
+    kind = class_path(error)
+    text = "\n".join([kind, *path])
     text = _VARYING.sub("N", _LINE_NUMBER.sub("line N", text))
-    return hashlib.sha256(text.encode("utf-8", "backslashreplace")).hexdigest()[:16]
+    return _hash(text)[:_DIGITS] + (_hash(kind)[:6] if _VARYING.search(kind) else "")
+
+
+def family_of(fingerprint: str) -> str:
+    """Return the fingerprint that an error has when the digits in its class are ignored."""
+    return fingerprint[:_DIGITS]
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode("utf-8", "backslashreplace")).hexdigest()
 
 
 def storable(text: str, limit: int) -> str:

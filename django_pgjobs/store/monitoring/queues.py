@@ -15,7 +15,7 @@ TARGET: Final = timedelta(minutes=5)
 
 @dataclass(frozen=True, slots=True)
 class QueueState:
-    """The state of a queue. ``oldest_pending_age`` and ``tenants`` come from ``QueueWait``.
+    """The state of a queue. The ages and ``tenants`` come from ``QueueWait``.
 
     Attributes:
         pending: jobs that are ready to be claimed, counted up to a bound.
@@ -26,6 +26,7 @@ class QueueState:
         slots: the total slots of its workers, shared with any other queues that they serve.
         target: how long a job may stay pending before it counts as late.
         paused_for: the time since the queue was paused.
+        oldest_ungated_age: the same age among the jobs that have not waited for a limit or group.
     """
 
     queue_name: str
@@ -41,6 +42,7 @@ class QueueState:
     paused_by: str = ""
     pause_reason: str = ""
     paused_for: timedelta | None = None
+    oldest_ungated_age: timedelta | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +52,7 @@ class QueueWait:
     queue_name: str
     age: timedelta
     tenants: int
+    ungated_age: timedelta | None = None
 
 
 @dataclass(frozen=True, slots=True)

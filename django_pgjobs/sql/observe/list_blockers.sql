@@ -1,0 +1,60 @@
+-- list_blockers: list the unfinished jobs that keep gates closed.
+--
+-- gates   text[]    values of held_by, without duplicates
+-- most    int       maximum number of jobs per gate
+-- target  interval  the target of a queue that sets none
+--
+-- These are the jobs that hold a limit's permits, a group's first job, a parent, or a batch's first members.
+--
+-- Returns one row per gate and job; see Blocker for the columns.
+-- Index   jobs_active_pkey, jobs_active_batch
+SELECT asked.gate,
+    job.id,
+    job.job_name,
+    job.queue_name,
+    job.status::text AS status,
+    job.held_by,
+    job.locked_by,
+    coalesce(statement_timestamp() - job.started_at > coalesce(queue_config.target, %(target)s::interval) / 2, false) AS has_lingered
+FROM unnest(%(gates)s::text[]) AS asked (gate)
+CROSS JOIN LATERAL (
+    SELECT CASE WHEN asked.gate ~ '^(job|batch) [0-9]+$' THEN split_part(asked.gate, ' ', 2)::bigint END AS id
+) AS parent
+CROSS JOIN LATERAL (
+    (
+        SELECT job_seats.job_id
+        FROM job_seats
+        WHERE job_seats.gate = asked.gate
+            AND job_seats.fence_token = (SELECT jobs_active.fence_token FROM jobs_active WHERE jobs_active.id = job_seats.job_id)
+        ORDER BY job_seats.fence_token
+        LIMIT %(most)s::integer
+    )
+    UNION ALL
+    SELECT next.job_id
+    FROM pgjobs_next_of_group(asked.gate) AS next
+    UNION ALL
+    SELECT parent.id
+    WHERE starts_with(asked.gate, 'job ')
+    UNION ALL
+    (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.batch_id = parent.id
+            AND starts_with(asked.gate, 'batch ')
+        ORDER BY jobs_active.batch_id, jobs_active.id
+        LIMIT %(most)s::integer
+    )
+) AS found
+CROSS JOIN LATERAL (
+    SELECT jobs_active.id,
+        jobs_active.job_name,
+        jobs_active.queue_name,
+        jobs_active.status,
+        jobs_active.held_by,
+        jobs_active.locked_by,
+        jobs_active.started_at
+    FROM jobs_active
+    WHERE jobs_active.id = found.job_id
+    LIMIT 1
+) AS job
+LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name

@@ -1,0 +1,27 @@
+-- list_long_runs: list the running jobs that may be hung, the longest running first.
+--
+-- target  interval  the target of a queue that sets none
+-- limit   int       at least 1
+--
+-- A job is listed once it has run for half of its queue's target or of the default target, whichever is less.
+--
+-- Returns one row per job; see LongRun for the columns.
+-- Index   jobs_active_running
+SELECT job.id,
+    job.job_name,
+    job.queue_name,
+    job.tenant_id,
+    job.locked_by AS worker_id,
+    coalesce(job_workers.release, '') AS release,
+    job.progress IS NOT NULL AS has_progress,
+    statement_timestamp() - job.locked_at AS age,
+    coalesce(queue_config.target, %(target)s::interval) AS target
+FROM jobs_active AS job
+LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
+LEFT JOIN job_workers ON job_workers.worker_id = job.locked_by
+WHERE job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+    AND job.locked_at IS NOT NULL
+    AND job.status = 'running'
+    AND statement_timestamp() - job.locked_at > least(queue_config.target, %(target)s::interval) / 2
+ORDER BY job.locked_at, job.id
+LIMIT %(limit)s::integer

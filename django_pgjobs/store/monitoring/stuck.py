@@ -1,0 +1,209 @@
+"""Work that may be stuck: blocked, long-running and failing jobs, batches and schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from ..execute import Executor, JobId, fetch_rows
+from .queues import TARGET
+
+
+@dataclass(frozen=True, slots=True)
+class BlockedJobs:
+    """The due jobs of one queue that are blocked at one gate.
+
+    Attributes:
+        has_more: the gate has more jobs than were read.
+        job_id: the first of the jobs.
+        age: how long the oldest of them has been due.
+    """
+
+    gate: str
+    queue_name: str
+    jobs: int
+    has_more: bool
+    tenants: int
+    job_id: JobId
+    age: timedelta
+    target: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class Blocker:
+    """An unfinished job that keeps ``gate`` closed.
+
+    Attributes:
+        has_lingered: it first started more than half of its queue's target ago.
+    """
+
+    gate: str
+    id: JobId
+    job_name: str
+    queue_name: str
+    status: str
+    held_by: str | None
+    locked_by: str | None
+    has_lingered: bool
+
+
+@dataclass(frozen=True, slots=True)
+class LimitRule:
+    """What a limit allows. None means no limit."""
+
+    name: str
+    concurrency: int | None
+    per_period: int | None
+    period: timedelta
+
+    @property
+    def is_zero(self) -> bool:
+        """Whether it lets no job start."""
+        return 0 in {self.concurrency, self.per_period}
+
+
+@dataclass(frozen=True, slots=True)
+class LongRun:
+    """A job that has been running for ``age``. ``release`` is its worker's, or empty."""
+
+    id: JobId
+    job_name: str
+    queue_name: str
+    tenant_id: int
+    worker_id: str
+    release: str
+    has_progress: bool
+    age: timedelta
+    target: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class Failures:
+    """The latest attempts of one job name that ended with one error.
+
+    ``error_class``, ``message`` and ``release`` come from the last of them.
+
+    Attributes:
+        jobs: the unfinished jobs whose latest failure is among them.
+        attempts: the most attempts that one of those jobs has used.
+        streak: how many of the attempts came after the last success of a job with this name.
+        last_age: the time since the last of the attempts.
+        age: the time since the first of those jobs started.
+        success_age: the time since that last success; None if there was none recently.
+    """
+
+    fingerprint: str
+    job_name: str
+    error_class: str | None
+    message: str
+    release: str
+    jobs: int
+    tenants: int
+    attempts: int
+    streak: int
+    last_age: timedelta
+    age: timedelta
+    success_age: timedelta | None
+    target: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class QuietBatch:
+    """An unfinished batch in which no job has finished for ``age``."""
+
+    id: int
+    age: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class SkippedSchedule:
+    """A schedule that was skipped ``skips`` times in a row, because ``job_id`` is unfinished."""
+
+    name: str
+    tenant_id: int
+    job_id: JobId
+    skips: int
+    age: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduledName:
+    """A job name that ``schedules`` schedules enqueue. ``schedule`` is one of them."""
+
+    job_name: str
+    schedule: str
+    schedules: int
+
+
+@dataclass(frozen=True, slots=True)
+class CancelledDependents:
+    """Jobs that were cancelled because a ``dead_name`` job died of the error ``fingerprint``."""
+
+    job_name: str
+    jobs: int
+    job_id: JobId
+    dead_name: str
+    fingerprint: str | None
+
+
+def list_blocked_jobs(
+    connection: Executor, *, gates_each: int, most: int, tenants: Collection[int] | None = None
+) -> list[BlockedJobs]:
+    """Return the blocked jobs that are due. See sql/observe/list_blocked_jobs.sql."""
+    only = None if tenants is None else list(tenants)
+    params = {"gates_each": gates_each, "most": most, "target": TARGET, "tenants": only}
+    return fetch_rows(connection, "observe/list_blocked_jobs", params, BlockedJobs)
+
+
+def list_blockers(connection: Executor, gates: Collection[str], *, most: int) -> list[Blocker]:
+    """Return the jobs that keep gates closed. See sql/observe/list_blockers.sql."""
+    params = {"gates": sorted(gates), "most": most, "target": TARGET}
+    return fetch_rows(connection, "observe/list_blockers", params, Blocker) if gates else []
+
+
+def list_limit_rules(connection: Executor, names: Collection[str]) -> list[LimitRule]:
+    """Return what limits allow. See sql/observe/list_limit_rules.sql."""
+    params = {"names": sorted(names)}
+    return fetch_rows(connection, "observe/list_limit_rules", params, LimitRule) if names else []
+
+
+def list_long_runs(connection: Executor, *, limit: int) -> list[LongRun]:
+    """Return the running jobs that may be hung. See sql/observe/list_long_runs.sql."""
+    params = {"target": TARGET, "limit": limit}
+    return fetch_rows(connection, "observe/list_long_runs", params, LongRun)
+
+
+def list_failures(
+    connection: Executor, *, since: datetime, most: int, limit: int
+) -> list[Failures]:
+    """Return the recent failures by error and job name. See sql/observe/list_failures.sql."""
+    params = {"since": since, "most": most, "limit": limit, "target": TARGET}
+    return fetch_rows(connection, "observe/list_failures", params, Failures)
+
+
+def list_quiet_batches(connection: Executor, *, since: datetime, walked: int) -> list[QuietBatch]:
+    """Return the batches that may be stalled. See sql/observe/list_quiet_batches.sql."""
+    params = {"since": since, "walked": walked, "target": TARGET}
+    return fetch_rows(connection, "observe/list_quiet_batches", params, QuietBatch)
+
+
+def list_skipped_schedules(
+    connection: Executor, *, skips: int, limit: int
+) -> list[SkippedSchedule]:
+    """Return the schedules that keep being skipped. See sql/observe/list_skipped_schedules.sql."""
+    params = {"skips": skips, "target": TARGET, "limit": limit}
+    return fetch_rows(connection, "observe/list_skipped_schedules", params, SkippedSchedule)
+
+
+def list_scheduled_names(connection: Executor, *, limit: int) -> list[ScheduledName]:
+    """Return the job names of active schedules. See sql/observe/list_scheduled_names.sql."""
+    return fetch_rows(connection, "observe/list_scheduled_names", {"limit": limit}, ScheduledName)
+
+
+def list_cancelled_dependents(
+    connection: Executor, *, since: datetime, most: int
+) -> list[CancelledDependents]:
+    """Return the dependents of dead jobs. See sql/observe/list_cancelled_dependents.sql."""
+    params = {"since": since, "most": most}
+    return fetch_rows(connection, "observe/list_cancelled_dependents", params, CancelledDependents)

@@ -1,0 +1,111 @@
+"""Rows of work that stands still, and the problems that they cause."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+from django_pgjobs.conf import get_settings
+from django_pgjobs.observability.health import read_health
+from tests import factories
+
+LONG_AGO = timedelta(minutes=20)
+
+
+def ago(time=LONG_AGO):
+    return factories.server_now() - time
+
+
+def set_up_site(connection):
+    """Add a worker and a maintenance leader that stay alive."""
+    later = factories.server_now() + timedelta(hours=1)
+    factories.JobWorkerFactory(
+        worker_id=factories.WORKER, hostname="a", pid=1, heartbeat_at=later, release="2.0"
+    )
+    connection.execute("INSERT INTO maintenance_leader VALUES ('maintenance', 'm', %s)", [later])
+
+
+def health_of(connection):
+    return read_health(connection, get_settings())
+
+
+def problems_of(connection):
+    """Return the problems, except that the factories write history to default partitions."""
+    return [one for one in health_of(connection).problems if one.kind != "partitions"]
+
+
+def tree_of(connection):
+    """Return the kind of each problem, with the kinds of its consequences."""
+    return [(one.kind, [s.kind for s in one.consequences]) for one in problems_of(connection)]
+
+
+def blocked(gate, *, due=LONG_AGO, **fields):
+    return factories.ActiveJobFactory(
+        status="blocked", held_by=gate, scheduled_at=ago(due), **fields
+    )
+
+
+def running_for(time=LONG_AGO, **fields):
+    since = ago(time)
+    return factories.running_job(locked_at=since, started_at=since, **fields)
+
+
+def took(time, *, finished=timedelta(hours=1), **fields):
+    """Add a completed job that ran for ``time``."""
+    end = ago(finished)
+    return factories.completed_job(completed_at=end, started_at=end - time, **fields)
+
+
+def failing(*, attempts, since=LONG_AGO, fingerprint="f", **fields):
+    """Add a job that backs off after ``attempts`` failures with one error."""
+    job = factories.waiting_job(
+        "failed",
+        due_in=timedelta(hours=1),
+        attempt=attempts,
+        claims=attempts,
+        max_attempts=25,
+        started_at=ago(since),
+        **fields,
+    )
+    for claim in range(1, attempts + 1):
+        factories.JobAttemptFactory(
+            job_id=job.pk,
+            job_name=job.job_name,
+            claim=claim,
+            fingerprint=fingerprint,
+            error_class="builtins.KeyError",
+            error_message="secret",
+            release="2.0",
+        )
+    return job
+
+
+def hold_limit(connection, gate, job):
+    connection.execute(
+        "INSERT INTO job_seats VALUES (%s, %s, %s, 1)", [gate, job.fence_token, job.pk]
+    )
+
+
+def line_up(connection, gate, *jobs):
+    for job in jobs:
+        connection.execute("INSERT INTO job_places (gate, job_id) VALUES (%s, %s)", [gate, job.pk])
+
+
+def old_batch():
+    key = factories.query_value("SELECT nextval('jobs_id')")
+    batch = factories.JobBatchFactory(id=key)
+    type(batch).objects.filter(pk=key).update(created_at=ago())
+    return batch
+
+
+def skipped_schedule(connection, job, *, skips=3):
+    schedule = factories.CronScheduleFactory(
+        overlap="skip", last_job_id=job.pk, next_run_at=ago(-timedelta(hours=1))
+    )
+    connection.execute(
+        "INSERT INTO cron_runs (schedule_id, slot_at, job_id, kind) "
+        "SELECT %(id)s, now() - n * interval '1 min', CASE WHEN n = %(skips)s THEN %(job)s END, "
+        "CASE WHEN n = %(skips)s THEN 'slot' ELSE 'skipped' END "
+        "FROM generate_series(0, %(skips)s + 3) AS n",
+        {"id": schedule.pk, "job": job.pk, "skips": skips},
+    )
+    return schedule
