@@ -9,6 +9,7 @@ from typing import Any
 
 from django.db import connections
 from django.db.models import QuerySet
+from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
@@ -161,8 +162,12 @@ def find_pause(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             "actor": shown(queue.paused_by),
             "time": span(snapshot.now - (queue.paused_at or snapshot.now)),
         }
-        advice = _("You can resume it on the admin's overview page.")
-        yield f"{text % values} {advice}"
+        sentences = [text % values]
+        if queue.pause_reason and not snapshot.is_limited:
+            reason = Truncator(queue.pause_reason).chars(200).rstrip(".")
+            sentences.append(_("Reason: %(reason)s.") % {"reason": reason})
+        sentences.append(_("To resume it: manage.py pgjobs_resume %(queue)s") % values)
+        yield " ".join(sentences)
 
 
 def find_lack_of_workers(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
