@@ -18,7 +18,7 @@ from .common.base import ReadOnlyAdmin
 from .common.changelists import AttemptChangeList
 from .common.columns import moment, span
 from .errors import show_error_groups
-from .jobs.search import SearchError, whole_number
+from .jobs.search import SearchError, read_id
 
 
 @admin.register(JobAttempt)
@@ -66,7 +66,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     ) -> tuple[models.QuerySet[Any], bool]:
         try:
             # Django also calls this when the search box is empty.
-            wanted = {"job_id": whole_number(search_term)} if search_term else {}
+            wanted = {"job_id": read_id(search_term)} if search_term else {}
             return queryset.filter(**wanted), False
         except SearchError as error:
             self.message_user(request, str(error), messages.WARNING)

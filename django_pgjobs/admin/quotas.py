@@ -48,6 +48,7 @@ class QuotaAdmin(ConfigAdmin):
     """Quotas, with the job counts that the maintenance process last recorded."""
 
     form = QuotaForm
+    change_list_template = "pgjobs/quotas.html"
     list_display = (
         "__str__",
         "below_priority",

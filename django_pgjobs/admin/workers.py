@@ -2,30 +2,33 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar, Final
+from typing import Any, Final
 
 from django.contrib import admin, messages
 from django.db import connections, models
-from django.http import HttpRequest
-from django.template.defaultfilters import filesizeformat
+from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ..administration import workers
 from ..administration.actors import User, may
 from ..conf import get_settings
-from ..models import JobWorker
+from ..models import ActiveJob, JobWorker
 from ..observability.durations import duration
+from ..states import JobStatus
 from ..store.monitoring.lists import WorkerRow, list_workers
 from ..store.monitoring.workers import read_vitals
 from .common.base import ReadOnlyAdmin
-from .common.columns import moment
 from .common.lists import ListPage
+from .common.slots import Slots, slots_of
 from .common.timeouts import with_timeout
 from .confirmations.base import Prompt, RowConfirmation
-from .overview.hosts import claiming_workers
+from .jobs.lists import BY_STATUS
+from .jobs.tables import visible_jobs
+from .overview.hosts import claiming_workers, workers_with_liveness
 
 _WORKERS_AT_MOST: Final = 500
+_JOBS_AT_MOST: Final = 200
 
 
 def _drain_prompt(worker: JobWorker) -> Prompt:
@@ -101,23 +104,6 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
     list_template = "pgjobs/workers.html"
     pages = (DRAIN.page, RECOVER.page)
     actions = ("resume_workers",)
-    fields: ClassVar[Any] = (
-        "worker_id",
-        "hostname",
-        "pid",
-        "release",
-        "queue_names",
-        "running_text",
-        "memory",
-        "is_draining",
-        "started",
-        "heartbeat",
-        "idle",
-    )
-
-    started = moment("started_at", gettext_lazy("started at"))
-    heartbeat = moment("heartbeat_at", gettext_lazy("last seen"))
-    idle = moment("idle_since", gettext_lazy("idle since"))
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the workers with their jobs, and the maintenance leader."""
@@ -126,10 +112,35 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
             "heading": _("Workers") if found is None else _heading(found),
             "release": get_settings().current_release,
             "workers": found,
+            "rows": with_timeout(lambda: _with_slots(found or [])),
             "unresponsive": [one for one in found or () if one.is_unresponsive and one.running],
             "leader": with_timeout(_read_leader),
             "may_manage": self.has_manage_permission(request),
         }
+
+    def change_view(
+        self,
+        request: HttpRequest,
+        object_id: str,
+        form_url: str = "",
+        extra_context: dict[str, Any] | None = None,
+    ) -> HttpResponse:
+        """Show a worker, its slots and its running jobs."""
+        jobs = visible_jobs(self.admin_site, request).get(ActiveJob)
+
+        def read(worker: JobWorker) -> dict[str, Any]:
+            return {
+                "title": _("Worker %(worker)s") % {"worker": name_of(worker)},
+                "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
+                "slots": slots_of(worker),
+                "may_see_jobs": jobs is not None,
+                "jobs": None
+                if jobs is None
+                else with_timeout(lambda: _read_running(worker, jobs)),
+                "may_manage": self.has_manage_permission(request),
+            } | (extra_context or {})
+
+        return self.show_row(request, object_id, "pgjobs/worker.html", read)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may drain, resume and recover workers."""
@@ -143,19 +154,11 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
             text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name_of(worker)}
             self.message_user(request, text, messages.SUCCESS)
 
-    @admin.display(description=gettext_lazy("queues"))
-    def queue_names(self, worker: JobWorker) -> str:
-        return ", ".join(worker.queues)
 
-    @admin.display(description=gettext_lazy("running"))
-    def running_text(self, worker: JobWorker) -> str:
-        """Return the number of running jobs, and the worker's concurrency."""
-        return f"{worker.running}/{worker.concurrency}"
-
-    @admin.display(description=gettext_lazy("memory"))
-    def memory(self, worker: JobWorker) -> str:
-        """Return the resident memory of the worker's own process."""
-        return filesizeformat(worker.memory_bytes)
+def _read_running(worker: JobWorker, jobs: models.QuerySet[Any]) -> list[Any]:
+    running = BY_STATUS[JobStatus.RUNNING]
+    rows = running.keyset.order(running.of(jobs).filter(locked_by=worker.pk))
+    return list(rows.only("job_name", "queue_name", "locked_at")[:_JOBS_AT_MOST])
 
 
 def _read_workers() -> list[WorkerRow]:
@@ -165,6 +168,11 @@ def _read_workers() -> list[WorkerRow]:
         unresponsive_after=settings.unresponsive_after,
         limit=_WORKERS_AT_MOST,
     )
+
+
+def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
+    rows = JobWorker.objects.in_bulk([worker.worker_id for worker in found])
+    return [(one, slots_of(rows[one.worker_id])) for one in found if one.worker_id in rows]
 
 
 def _read_leader() -> str | None:

@@ -38,6 +38,30 @@ DIRECT = "admin/test_direct_actions.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
+    "error messages in a search without the permission": Mutant(
+        "admin/jobs/search_terms.py",
+        'whole if shows_payloads else F("error_class")',
+        "whole",
+        "admin/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
+    ),
+    "payloads in a search without the permission": Mutant(
+        "admin/jobs/filters.py",
+        "narrow(jobs, shows_payloads=self.shows_payloads)",
+        "narrow(jobs, shows_payloads=True)",
+        "admin/test_search.py::test_text_does_not_reveal_payloads_or_error_messages",
+    ),
+    "the page of a row without the permission to view it": Mutant(
+        "admin/common/lists.py",
+        ' == "POST" or not self.has_view_permission(request):',
+        ' == "POST":',
+        "admin/test_row_pages.py::test_a_worker_that_has_left_leads_to_the_list",
+    ),
+    "the problem count without any permission": Mutant(
+        "admin/jobs/model_admins.py",
+        "not page.has_module_permission(request)",
+        "False",
+        "admin/test_home_page.py::test_a_user_without_our_permissions_gets_neither_link_nor_count",
+    ),
     "more jobs than were confirmed": Mutant(
         "admin/confirmations/bulk.py",
         " or selection.has_grown(request.POST):",

@@ -235,9 +235,9 @@ def test_a_redrive_without_a_new_release_gets_a_warning(operator, settings, rele
     factories.dead_job()
     JobAttempt.objects.update(release="1.4")
 
-    warning, _detail = operator.get(url("completedjob", "redrive")).context["warning"]
+    warning = operator.get(url("completedjob", "redrive")).context["warning"]
 
-    assert ("1.4" in warning) is warns
+    assert "1.4" in warning[0] if warns else warning is None
 
 
 def test_redriving_cancelled_jobs_gets_no_warning(operator):
@@ -391,9 +391,9 @@ def test_a_worker_still_on_the_failing_release_gets_a_warning(operator, settings
     assert JobAttempt.objects.update(release="v2")
     factories.JobWorkerFactory(**running)
 
-    warning, _detail = operator.get(url("completedjob", "redrive")).context["warning"]
+    warning = operator.get(url("completedjob", "redrive")).context["warning"]
 
-    assert ("worker" in warning and "v2" in warning) == warns
+    assert "worker" in warning[0] and "v2" in warning[0] if warns else warning is None
 
 
 def test_a_redrive_whose_jobs_fail_again_does_not_read_like_a_success(operator):

@@ -128,6 +128,7 @@ FILTERS = (
     {"q": "order_id=7"},
     {"q": "gone"},
     {"q": "tag:vip"},
+    {"q": 'gate:"limit api"'},
 )
 
 
@@ -173,7 +174,9 @@ def test_a_list_reads_a_bounded_number_of_rows_through_an_index(status, operator
 
 
 @pytest.mark.django_db
-@pytest.mark.parametrize("search", ["1234", "batch:17", "fingerprint:f", "tenant:7 queue:email"])
+@pytest.mark.parametrize(
+    "search", ["1234", "17, 100017", "batch:17", "fingerprint:f", "tenant:7 queue:email"]
+)
 def test_a_search_by_exact_values_reads_few_rows(search, operator, explain):
     for sql in queries_of(operator, url("activejob"), {"q": search})[1]:
         check(sql, explain(sql))

@@ -82,6 +82,8 @@ class Night:
             "search id": f"activejob/?q={pending}",
             "search argument": f"activejob/?q=order_id={self.finished - 7}",
             "search queue": "activejob/?status=pending&queue=images",
+            "search text": "activejob/?q=Service+Unavailable",
+            "search nothing": "activejob/?status=running&q=Queue:Email",
             "search tenant": "activejob/?tenant=7",
             "search error": "activejob/?status=dead&q=fingerprint:f7",
             **{f"job {status}": f"activejob/{pk}/change/" for status, pk in self.jobs.items()},

@@ -104,5 +104,8 @@ def _text(row: Model, column: str) -> Any:
     value = getattr(row, "small_payload" if column == "payload" else column, None)
     if isinstance(value, dict):
         return json.dumps(value, ensure_ascii=False)
-    is_formula = isinstance(value, str) and value.startswith(_FORMULA)
-    return f"'{value}" if is_formula else value
+    if not isinstance(value, str):
+        return value
+    # A terminal that prints the file would obey an escape sequence.
+    text = value.replace("\x1b", "\\x1b")
+    return f"'{text}" if text.startswith(_FORMULA) else text

@@ -137,6 +137,7 @@ class Scan:
         after: The key at which the previous scan ended, or None for the first page.
         examined: The superset of ``rows`` that an index finds, or None if it finds just ``rows``.
         is_common: Many examined rows are likely to match, so a short scan is tried first.
+        is_short: Rows are slow to examine, so the scan stops sooner.
         shown: Selects the columns that the page needs.
     """
 
@@ -145,6 +146,7 @@ class Scan:
     after: Key | None
     examined: models.QuerySet[Any] | None = None
     is_common: bool = False
+    is_short: bool = False
     shown: Callable[[models.QuerySet[Any]], models.QuerySet[Any]] = models.QuerySet.all
 
     def read(self, limit: int) -> ScanResult:
@@ -156,7 +158,7 @@ class Scan:
             return ScanResult(found[:limit], self.keyset.key_of(found[limit - 1]))
         if boundary is None:
             return ScanResult(found, None)
-        if self.is_common:
+        if self.is_common and not self.is_short:
             return replace(self, is_common=False).read(limit)
         return ScanResult(found, self.keyset.key_of(boundary), is_cut=True)
 
@@ -166,7 +168,7 @@ class Scan:
             return None
         if self.examined is None:
             rows, most = self.keyset.with_horizon(self.rows), limit + 1
-        elif self.is_common:
+        elif self.is_common or self.is_short:
             rows, most = self.keyset.with_horizon(self.examined), EXAMINED_AT_MOST // _SHORTER + 1
         else:
             rows, most = self.examined, EXAMINED_AT_MOST

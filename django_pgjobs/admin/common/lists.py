@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
+from django.contrib import messages
+from django.contrib.admin.utils import unquote
 from django.core.exceptions import PermissionDenied
-from django.http import HttpRequest, HttpResponse
+from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import capfirst
+from django.utils.translation import gettext as _
 
 from .base import LinkedAdmin
+from .links import admin_url
+from .markup import shorten
 
 
 class ListPage(LinkedAdmin):
@@ -33,6 +39,25 @@ class ListPage(LinkedAdmin):
         }
         response: HttpResponse = self.render(request, self.list_template, **context)
         return response
+
+    def show_row(
+        self,
+        request: HttpRequest,
+        object_id: str,
+        template: str,
+        read: Callable[[Any], dict[str, Any]],
+    ) -> HttpResponse:
+        """Show a row that can't be edited. ``read`` returns its context, including the title."""
+        if request.method == "POST" or not self.has_view_permission(request):
+            raise PermissionDenied
+        row = self.get_object(request, unquote(object_id))
+        if row is None:
+            text = _("%(name)s no longer exists.") % {"name": shorten(unquote(object_id))}
+            self.message_user(request, text, messages.WARNING)
+            return HttpResponseRedirect(admin_url(request, self.opts.model_name))
+        if not self.has_view_permission(request, row):
+            raise PermissionDenied
+        return self.render(request, template, **read(row))
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         """Return the template context."""

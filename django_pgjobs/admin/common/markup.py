@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from datetime import datetime, timedelta
 
 from django.utils import timezone
 from django.utils.formats import date_format, number_format
 from django.utils.html import format_html, format_html_join
 from django.utils.safestring import SafeString, mark_safe
+from django.utils.text import Truncator
 
 from ...observability.durations import duration
 from ...observability.problems import counted
@@ -18,6 +20,11 @@ from .columns import local_time
 NONE = "–"
 
 _FRACTION_BELOW = 10
+
+_IN_CELL = 200
+
+_CONTROL = re.compile(r"\x1b(?:\[[0-9;?]*[A-Za-z])?|[\u202a-\u202e\u2066-\u2069]")
+_KEPT_OR_CONTROL = re.compile(rf"(<textarea.*?</textarea>|<[^>]*>)|{_CONTROL.pattern}", re.S)
 
 
 def figure(count: float | None) -> str:
@@ -76,6 +83,22 @@ def moment(instant: datetime, text: str) -> SafeString:
 def breakable(name: str) -> SafeString:
     """Allow line breaks after the dots in a job name, or in a sentence that contains one."""
     return format_html_join(mark_safe(".<wbr>"), "{}", ((part,) for part in name.split(".")))
+
+
+def shorten(text: str | None) -> str:
+    """Cut a text of any length, such as an error message or a reason, for a table cell."""
+    return Truncator(text or "").chars(_IN_CELL)
+
+
+def without_controls(html: str) -> SafeString:
+    """Remove color codes and bidirectional controls from the text of rendered HTML.
+
+    Logs and errors are full of color codes, and an unclosed override would reverse our own next
+    sentence. Form values are kept, because they are posted back.
+    """
+    if _CONTROL.search(html):
+        html = _KEPT_OR_CONTROL.sub(lambda found: found[1] or "", html)
+    return SafeString(html)
 
 
 def short_class(path: str | None) -> str:

@@ -121,10 +121,13 @@ def _shard_of_job(
     page: admin.ModelAdmin[Any], request: HttpRequest, kwargs: dict[str, Any]
 ) -> str | None:
     """Return the shard of the job that the request opens or searches for by id."""
-    job_id = id_in(str(kwargs.get("object_id") or request.GET.get("q", "")).strip())
-    if job_id and page.opts.model_name in _FOUND_BY_ID and page.has_view_permission(request):
-        return shard_of(job_id)
-    return None
+    if page.opts.model_name not in _FOUND_BY_ID or not page.has_view_permission(request):
+        return None
+    text = str(kwargs.get("object_id") or request.GET.get("q", "")).strip()
+    read_ids = getattr(page, "read_searched_ids", None)
+    ids = read_ids(text) if read_ids else [id_in(text)]
+    aliases = {shard_of(job_id) for job_id in ids if job_id}
+    return aliases.pop() if len(aliases) == 1 else None
 
 
 def _rendered(response: HttpResponse) -> HttpResponse:

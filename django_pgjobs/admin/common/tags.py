@@ -29,9 +29,17 @@ register.filter("exact", markup.exact)
 register.filter("figure", markup.figure)
 register.filter("reason_to_stop", reason_to_stop)
 register.filter("sentence", sentence_of)
+register.filter("shorten", markup.shorten)
+register.filter("without_controls", markup.without_controls)
 register.filter("why", reason_of)
 
 _OVERVIEW: Final = "pgjobs_overview"
+
+
+@register.filter
+def gate_search(gate: str) -> str:
+    """Return the search for the jobs that a gate blocks."""
+    return f"gate:'{gate}'" if '"' in gate else f'gate:"{gate}"'
 
 
 @register.inclusion_tag("pgjobs/includes/tabs.html", takes_context=True)

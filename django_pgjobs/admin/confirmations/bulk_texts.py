@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from datetime import timedelta
 from typing import Final
 
-from django.db.models import Q
+from django.db.models import Q, QuerySet
 from django.utils import timezone
 from django.utils.formats import number_format
 from django.utils.text import Truncator
@@ -15,7 +15,7 @@ from django.utils.translation import ngettext
 
 from ...administration.bulk import Preview
 from ...conf import get_settings
-from ...models import CompletedJob
+from ...models import CompletedJob, JobAttempt
 from ...observability.durations import duration
 from ...observability.obstacles import attempts_of
 from ...states import JobStatus
@@ -102,17 +102,27 @@ def warn_of_redrive(samples: Sequence[CompletedJob]) -> tuple[str, str] | None:
             else _("A worker is still running the release on which they failed: %(release)s.")
         )
         return text % {"release": Truncator(release).chars(13)}, detail
-    if dead and (age := timezone.now() - max(job.completed_at for job in dead)) < _RECENT:
+    if not dead or (
+        get_settings().current_release
+        and _last_attempts(dead).exclude(release="").count() == len(dead)
+    ):
+        # They all failed on releases that have since been replaced.
+        return None
+    if (age := timezone.now() - max(job.completed_at for job in dead)) < _RECENT:
         return _("One of them failed only %(time)s ago.") % {"time": duration(age)}, detail
     return None
 
 
+def _last_attempts(dead: list[CompletedJob]) -> QuerySet[JobAttempt]:
+    is_last = Q(*(Q(job_id=job.pk, claim=job.claims) for job in dead), _connector=Q.OR)
+    return attempts_of(dead).filter(is_last)
+
+
 def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
     """Return a release on which one of the jobs died and that this process or a worker runs."""
-    is_last = Q(*(Q(job_id=job.pk, claim=job.claims) for job in dead), _connector=Q.OR)
     of_workers = claiming_workers().values("release")
     is_in_use = Q(release=get_settings().current_release) | Q(release__in=of_workers)
-    attempts = attempts_of(dead).filter(is_last, is_in_use).exclude(release="")
+    attempts = _last_attempts(dead).filter(is_in_use).exclude(release="")
     release: str | None = attempts.order_by("release").values_list("release", flat=True).first()
     return release
 

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from datetime import timedelta
 from typing import Any, ClassVar, Final
 
 from django.contrib import admin, messages
 from django.db import models
-from django.http import HttpRequest
+from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
@@ -15,12 +17,19 @@ from ...administration.actors import User, may
 from ...administration.probes import probe_breaker
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
+from ...observability.health import DEAD_WITHIN
 from ..common.base import ReadOnlyAdmin
-from ..common.columns import moment
 from ..common.lists import ListPage
+from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
-from .limits import read_gates
+from ..errors import ErrorRow, read_errors
+from .limits import COUNT_AT_MOST, describe_breakers, read_gates
+
+_HOUR: Final = timedelta(hours=1)
+
+#: The most job names whose errors a breaker's page reads.
+_NAMES_AT_MOST: Final = 5
 
 
 def _open_prompt(breaker: Breaker) -> Prompt:
@@ -65,6 +74,25 @@ CLOSE: Final = RowConfirmation(
 )
 
 
+def _read_errors(request: HttpRequest, job_names: Sequence[str]) -> list[ErrorRow] | None:
+    """Return the errors of a breaker's first jobs in the last hour, or None on a timeout."""
+    rows: list[ErrorRow] = []
+    for name in job_names[:_NAMES_AT_MOST]:
+        found = read_errors(
+            request,
+            within=_HOUR,
+            dead_for=DEAD_WITHIN,
+            first_within=timedelta(days=7),
+            job=name,
+            bars=60,
+            limit=5,
+        )
+        if found is None:
+            return None
+        rows += found
+    return rows
+
+
 @admin.register(Breaker)
 class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
     """The circuit breakers that jobs declare, with their state and the reason for it."""
@@ -77,30 +105,32 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
         "open_breakers": DirectAction(OPEN.permission, for_each(operations.open_breaker)),
         "close_breakers": DirectAction(CLOSE.permission, for_each(operations.close_breaker)),
     }
-    fields = (
-        "name",
-        "state",
-        "reason",
-        "changed",
-        "changed_by",
-        "retry",
-        "jobs_text",
-        "failure_ratio",
-        "minimum",
-        "period",
-        "cooldown",
-        "probes",
-    )
 
-    changed = moment("changed_at", gettext_lazy("changed at"))
-    retry = moment("retry_at", gettext_lazy("next probe"))
+    def change_view(
+        self,
+        request: HttpRequest,
+        object_id: str,
+        form_url: str = "",
+        extra_context: dict[str, Any] | None = None,
+    ) -> HttpResponse:
+        """Show a breaker's state and buttons, and the recent errors of its jobs."""
 
-    @admin.display(description=gettext_lazy("jobs"))
-    def jobs_text(self, breaker: Breaker) -> str:
-        """Return the job names or, for one key of a keyed breaker, its parent breaker."""
-        if breaker.keyed_by is not None:
-            return _("Jobs of %(breaker)s with this key") % {"breaker": breaker.keyed_by}
-        return ", ".join(breaker.job_names)
+        def read(breaker: Breaker) -> dict[str, Any]:
+            lines = with_timeout(lambda: describe_breakers([breaker]))
+            names = lines[0].job_names if lines else breaker.job_names
+            sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
+            return {
+                "title": _("Breaker %(name)s") % {"name": breaker.name},
+                "breaker": breaker,
+                "line": lines[0] if lines else None,
+                "job_names": names,
+                "sees_errors": sees_errors,
+                "errors": _read_errors(request, names) if sees_errors else None,
+                "may_manage": self.has_manage_permission(request),
+                "counted": COUNT_AT_MOST,
+            } | (extra_context or {})
+
+        return self.show_row(request, object_id, "pgjobs/breaker.html", read)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may open, close and probe breakers."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, ClassVar, Final
@@ -9,15 +10,15 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final
 from django import forms
 from django.contrib import admin
 from django.db import connections
-from django.db.models import Q
-from django.http import HttpRequest
+from django.db.models import Q, QuerySet
+from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration.actors import may
 from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_settings
-from ...models import Breaker, Limit, Quota
+from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration
 from ...store.monitoring.gates import count_held
 from ...store.monitoring.lists import BreakerHour, LimitRow, list_limits, list_outcomes
@@ -25,6 +26,7 @@ from ..common.base import ConfigAdmin
 from ..common.charts import Sparkline, sparkline
 from ..common.lists import ListPage
 from ..common.timeouts import with_timeout
+from ..jobs.tables import visible_jobs
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
@@ -35,6 +37,9 @@ COUNT_AT_MOST: Final = 10_000
 #: The most keys of limits that are scanned, and the most that are shown.
 _SCANNED: Final = 1_000
 _SHOWN: Final = 100
+
+#: The most groups that are shown.
+_GROUPS: Final = 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +66,11 @@ class LimitLine:
     part: float
     used: str
 
+    @property
+    def gate(self) -> str:
+        """The ``held_by`` of the jobs that it blocks."""
+        return f"limit {self.row.name}" + (f"/{self.row.key}" if self.row.key else "")
+
 
 def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
     """Return the template context, with the breakers and limits that the user may view."""
@@ -70,7 +80,9 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
         for model in (Breaker, Limit, Quota)
     }
     limits = with_timeout(_read_limits) if may_see[Limit] else None
+    jobs = visible_jobs(page.admin_site, request).get(ActiveJob)
     return {
+        "groups": None if jobs is None else with_timeout(lambda: _read_groups(jobs)),
         "title": _("Limits"),
         "heading": _("Circuit breakers and limits"),
         "breakers": with_timeout(_read_breakers) if may_see[Breaker] else None,
@@ -87,7 +99,6 @@ def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
 
 def _read_breakers() -> list[BreakerLine]:
     """Return the declared breakers and their keys that are not closed. Closed ones come last."""
-    connection = connections[get_settings().database]
     rows = Breaker.objects.filter(Q(keyed_by=None) | ~Q(state=Breaker.State.CLOSED))
     declared = {row.pk: row for row in rows if row.keyed_by is None}
     keys = [row for row in rows if row.keyed_by in declared]
@@ -95,12 +106,19 @@ def _read_breakers() -> list[BreakerLine]:
         [*declared.values(), *keys[:_SHOWN]],
         key=lambda breaker: (breaker.state == Breaker.State.CLOSED, breaker.name),
     )
+    return describe_breakers(breakers)
+
+
+def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
+    """Return the table row of each breaker."""
+    connection = connections[get_settings().database]
+    names = dict(Breaker.objects.filter(keyed_by=None).values_list("pk", "job_names"))
     held = {row.name: row.jobs for row in count_held(connection, limit=COUNT_AT_MOST)}
     hours = {hour.name: hour for hour in list_outcomes(connection, [row.pk for row in breakers])}
     return [
         BreakerLine(
             breaker,
-            declared[breaker.keyed_by or breaker.pk].job_names,
+            names.get(breaker.keyed_by or breaker.pk, ()),
             held.get(breaker.pk, 0),
             _chart(hours.get(breaker.pk)),
         )
@@ -108,16 +126,24 @@ def _read_breakers() -> list[BreakerLine]:
     ]
 
 
+def _read_groups(jobs: QuerySet[Any]) -> list[tuple[str, str, int]]:
+    """Return the gate, key and blocked jobs of the longest groups among the first rows."""
+    # In the column's collation, "!" directly follows the space.
+    blocked = jobs.filter(held_by__gt="group ", held_by__lt="group!").order_by("held_by")
+    counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
+    return [(gate, gate.partition("/")[2], count) for gate, count in counts.most_common(_GROUPS)]
+
+
 def _chart(hour: BreakerHour | None) -> Sparkline | None:
     return None if hour is None else sparkline(hour.successes, hour.failures)
 
 
-def _read_limits() -> list[LimitLine]:
+def _read_limits(limit: int = _SHOWN + 1) -> list[LimitLine]:
     rows = list_limits(
         connections[get_settings().database],
         walked=_SCANNED,
         counted=COUNT_AT_MOST,
-        limit=_SHOWN + 1,
+        limit=limit,
     )
     return [_line_of(row) for row in rows]
 
@@ -168,6 +194,7 @@ class LimitAdmin(ConfigAdmin, ListPage):
 
     form = LimitForm
     list_template = "pgjobs/limits.html"
+    change_form_template = "pgjobs/limit.html"
     read = read_gates
     fields: ClassVar[Any] = (
         "name",
@@ -178,6 +205,21 @@ class LimitAdmin(ConfigAdmin, ListPage):
         "period",
     )
     readonly_fields = ("name", "at_a_time", "per_period", "period")
+
+    def render_change_form(
+        self, request: HttpRequest, context: dict[str, Any], *args: Any, **kwargs: Any
+    ) -> HttpResponse:
+        """Show the limit's usage above its form."""
+        name = context["original"].name
+        lines = with_timeout(lambda: _read_limits(3 * _SCANNED))
+        own = None if lines is None else [line for line in lines if line.row.name == name]
+        context |= {
+            "subtitle": _("Limit %(name)s") % {"name": name},
+            "limits": own and own[:_SHOWN],
+            "has_more": len(own or ()) > _SHOWN,
+            "counted": COUNT_AT_MOST,
+        }
+        return super().render_change_form(request, context, *args, **kwargs)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import date, datetime, time, timedelta
 from typing import Any, Final
 
 from django.utils.formats import number_format
@@ -24,7 +24,7 @@ from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import duration
 from ...states import JobStatus
-from ..common.markup import NONE, distance, error_location, moment, short_class
+from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
 
 #: The number of characters of a job's arguments that the list shows.
@@ -65,15 +65,21 @@ def preview(payload: Any) -> str:
     except UndecodablePayload:
         return str(payload)[:_PREVIEW]
     text = " ".join(
-        f"{name}=…" if name in hidden else f"{name}={value!r}" for name, value in shown.items()
+        f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
+        for name, value in shown.items()
     )
     return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
+
+
+def _literal(value: Any) -> str:
+    """Format a value so that it can be pasted into the search."""
+    return value.isoformat() if isinstance(value, date | time) else repr(value)
 
 
 def error_text(source: CompletedJob | JobAttempt, *, shows_payloads: bool) -> str:
     """Return the error class, plus the first line of the message if the user may see it."""
     message = source.error_message if shows_payloads else None
-    first = (message or "").partition("\n")[0]
+    first = (message or "").strip().partition("\n")[0]
     return ": ".join(filter(None, (short_class(source.error_class), first)))
 
 
@@ -120,7 +126,7 @@ def _error(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
     source = job if isinstance(job, CompletedJob) else attempt
     text = error_text(source, shows_payloads=facts.shows_payloads) if source else ""
     location = error_location(attempt.end_of_traceback) if attempt else ""
-    return format_html("{}<small>{}</small>", text or NONE, location)
+    return format_html("{}<small>{}</small>", shorten(text) or NONE, location)
 
 
 def _attempts(job: ActiveJob | CompletedJob, facts: Facts) -> str:
@@ -128,9 +134,9 @@ def _attempts(job: ActiveJob | CompletedJob, facts: Facts) -> str:
 
 
 def _run_time(job: ActiveJob, facts: Facts) -> SafeString:
-    time = running_for(job, facts.now)
-    shown = moment(job.locked_at or facts.now, duration(time))
-    if is_unusual(time, facts.usual.get(job.job_name)):
+    length = running_for(job, facts.now)
+    shown = moment(job.locked_at or facts.now, duration(length))
+    if is_unusual(length, facts.usual.get(job.job_name)):
         return format_html('<span class="pg-alarm">{}</span>', shown)
     return shown
 
@@ -143,7 +149,9 @@ def _usual(job: ActiveJob, facts: Facts) -> str:
 def _progress(job: ActiveJob, facts: Facts) -> SafeString:
     text = progress_text(job, shows_payloads=facts.shows_payloads)
     return (
-        format_html("{}<small>{}</small>", progress_bar(job), text) if text else SafeString(NONE)
+        format_html("{}<small>{}</small>", progress_bar(job), shorten(text))
+        if text
+        else SafeString(NONE)
     )
 
 
@@ -162,7 +170,7 @@ def _delay(job: ActiveJob, facts: Facts) -> str:
     if attempt is None:
         return _("scheduled for later")
     reason = attempt.error_message if facts.shows_payloads else None
-    return ": ".join(filter(None, (str(attempt.get_outcome_display()), reason)))
+    return ": ".join(filter(None, (str(attempt.get_outcome_display()), shorten(reason))))
 
 
 def _finished(job: CompletedJob, facts: Facts) -> SafeString:
@@ -198,7 +206,9 @@ def state_badge(status: str) -> SafeString:
 
 
 def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
-    return format_html("{}<small>{}</small>", state_badge(job.status), _state_detail(job, facts))
+    return format_html(
+        "{}<small>{}</small>", state_badge(job.status), shorten(_state_detail(job, facts))
+    )
 
 
 _ERROR: Final = Column(gettext_lazy("Error"), _error)

@@ -78,7 +78,12 @@ class JobFilter:
 
     def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
-        return self.search.narrow(jobs.filter(**self._conditions(jobs.model)))
+        jobs = jobs.filter(**self._conditions(jobs.model))
+        return self.search.narrow(jobs, shows_payloads=self.shows_payloads)
+
+    def allows(self, status: JobStatus | None) -> bool:
+        """Return whether the list of a state can have any matches."""
+        return status is None or self.search.columns.get("status", status) == status
 
     def exact(self, model: type[models.Model]) -> dict[str, Any]:
         """Return the conditions on columns, which determine the index to use."""
@@ -87,6 +92,8 @@ class JobFilter:
     def values(self) -> dict[str, Any] | None:
         """Return the filter as bulk action parameters, or None if they can't express it."""
         exact = self.columns | self.search.columns
+        # The list adds its own state.
+        exact.pop("status", None)
         if not (self.search.is_exact and exact.keys() <= _VALUES.keys()):
             return None
         values = {_VALUES[name]: value for name, value in exact.items()}
@@ -149,11 +156,13 @@ class JobFilterForm(forms.Form):
             search = parse(self.cleaned_data["q"])
         except SearchError as error:
             raise forms.ValidationError(str(error)) from None
-        if search.is_private and not self.shows_payloads:
-            raise forms.ValidationError(
-                _("You need permission to view payloads to search by argument, tag or key.")
-            )
-        return search
+        if self.shows_payloads or not search.is_private:
+            return search
+        if search.by_id and search.by_id.is_exact and "idempotency_key" not in search.columns:
+            return search.by_id
+        raise forms.ValidationError(
+            _("You need permission to view payloads to search by argument, tag or key.")
+        )
 
     def clean(self) -> None:
         """Reject a search that contradicts a field, since a bulk action could use only one."""
@@ -162,6 +171,12 @@ class JobFilterForm(forms.Form):
         typed = self.wanted.search.columns
         if any(typed.get(name, value) != value for name, value in self.wanted.columns.items()):
             raise forms.ValidationError(_("The filter has two different values for one field."))
+
+    @property
+    def state(self) -> JobStatus | None:
+        """The state whose list a valid form asks for, or None for all jobs."""
+        given = self.cleaned_data["status"]
+        return JobStatus(given) if given else None
 
     @cached_property
     def wanted(self) -> JobFilter:

@@ -10,17 +10,16 @@ from typing import Any, Final
 
 from django.core.exceptions import PermissionDenied
 from django.db import models
-from django.db.models import Case, F, Func, IntegerField, Q, When
+from django.db.models import Q
 from django.http import HttpRequest, HttpResponse, StreamingHttpResponse
+from django.utils.text import Truncator
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.tenants import tenants_of
-from ...models import ActiveJob, CompletedJob
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
-from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
 from ..common.links import admin_url
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
@@ -30,13 +29,14 @@ from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
 from .lists import ALL, BY_STATUS, JobList
+from .paging import Page, read_page
+from .search_notes import explain_empty
 from .tables import visible_jobs
 
 #: Jobs per page.
 PAGE: Final = 100
 
-#: The list doesn't read payloads of this many bytes or more.
-_LARGE: Final = 8_000
+_FILTERS: Final = ("q", "queue", "job", "tenant", "since")
 
 TITLES: Final = {
     None: gettext_lazy("All jobs"),
@@ -63,21 +63,6 @@ class Tab:
     is_final: bool
 
 
-@dataclass(frozen=True, slots=True)
-class Page:
-    """A page of the list.
-
-    Attributes:
-        jobs: The jobs on the page.
-        next: The position of the next page, or None on the last page.
-        is_cut: A scan stopped at its row limit, so more jobs may match.
-    """
-
-    jobs: list[Any]
-    next: str | None
-    is_cut: bool
-
-
 def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | StreamingHttpResponse:
     """Show the job list, or export it as CSV.
 
@@ -90,18 +75,19 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
     shows, is_limited = may_see_payloads(request), tenants_of(request.user) is not None
     form = JobFilterForm(request.GET, shows_payloads=shows)
     problem = _problem_of(form)
-    status = (
-        None if problem else JobStatus(given) if (given := form.cleaned_data["status"]) else None
-    )
+    status = None if problem else form.state
     wanted = None if problem else form.wanted
     if wanted and "csv" in request.GET:
         pages = partial(_pages, jobs, status, wanted)
         return export_jobs(pages, shows_payloads=shows, shows_workers=not is_limited)
-    found, position = None, request.GET.get("after")
+    found, position, notes = None, request.GET.get("after"), []
     if wanted:
-        found = with_timeout(lambda: read_page(jobs, status, wanted, position=position, size=PAGE))
+        found = _read_in_time(jobs, status, wanted, position)
         if found is None:
             problem = _("The search timed out. Narrow it down by queue, job or time.")
+        elif not found.jobs and any(request.GET.get(name) for name in _FILTERS):
+            problem = wanted.search.hint
+            notes = explain_empty(request, form, jobs, partial(_find_some, jobs))
     is_all = status is None and found is not None and found.next is None and not position
     counts = _count(request, jobs, wanted, found, is_all=is_all) if wanted else {}
     tabs = list(_tabs(request, jobs, counts, status))
@@ -118,94 +104,31 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         parents=(),
         form=form,
         problem=problem,
+        notes=notes,
         tabs=tabs,
         state=status and status.label,
         order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
         acts=list(bulk_buttons_for(request, status, wanted, count))
-        if status and wanted and count != "0"
+        if status and wanted and wanted.allows(status) and count != "0"
         else [],
         **_context_of(request, shown, status, facts),
     )
 
 
-def read_page(
+def _read_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
     status: JobStatus | None,
     wanted: JobFilter,
-    *,
     position: str | None,
-    size: int,
-) -> Page:
-    """Read a page of the list.
-
-    Args:
-        jobs: The jobs that the user may see, by model.
-        status: The state to list, or None for all jobs in both tables.
-        wanted: The filter.
-        position: ``next`` of the previous page, or None for the first page.
-        size: Jobs per page.
-    """
-    lists = {_name(one): one for one in ([BY_STATUS[status]] if status else ALL)}
-    lists = {name: one for name, one in lists.items() if one.model in jobs}
-    tables = [(name, one.model, one.keyset) for name, one in lists.items()]
-    starts = (read_position(position, tables) if position else None) or {}
-    results = {
-        name: _scan_of(one, jobs[one.model], wanted, starts.get(name)).read(size)
-        for name, one in lists.items()
-        # A table that is missing from the position has been read to its end.
-        if not starts or name in starts
-    }
-    found = [job for result in results.values() for job in result.rows]
-    if len(lists) > 1:
-        found.sort(key=lambda job: -job.pk)
-    shown = found[:size]
-    ends = {name: _end(lists[name], results[name], shown, starts.get(name)) for name in results}
-    # Unless the scans share a snapshot, a job that finishes between them is found twice.
-    unique = list({job.pk: job for job in shown}.values())
-    return Page(unique, write_position(ends), any(one.is_cut for one in results.values()))
+) -> Page | None:
+    """Read a page. If that times out, examine fewer rows, so that the user can still continue."""
+    read = partial(read_page, jobs, status, wanted, position=position, size=PAGE)
+    return with_timeout(read) or with_timeout(partial(read, is_short=True))
 
 
-def _scan_of(
-    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
-) -> Scan:
-    exact = wanted.exact(one.model)
-    return Scan(
-        wanted.narrow(one.of(jobs)),
-        one.keyset,
-        after,
-        examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
-        is_common=wanted.search.is_exact and not exact,
-        shown=partial(_light, shows_payloads=wanted.shows_payloads),
-    )
-
-
-def _end(
-    one: JobList, result: ScanResult, shown: list[ActiveJob | CompletedJob], start: Key | None
-) -> Key | None:
-    """Return where the next page starts in a table. Not every row read may fit on this page."""
-    mine = [job for job in shown if isinstance(job, one.model)]
-    if len(mine) == len(result.rows):
-        return result.end
-    if mine:
-        return one.keyset.key_of(mine[-1])
-    # None of the table's rows were shown, so continue from just before the first one.
-    return start if start is not None else [result.rows[0].pk + 1]
-
-
-def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
-    """Defer the large columns, and annotate ``small_payload`` if the payload is small."""
-    fields = {field.name for field in jobs.model._meta.fields}
-    jobs = jobs.defer(*fields & {"payload", "meta", "result", "log"})
-    if not shows_payloads:
-        return jobs
-    size = Func(F("payload"), function="pg_column_size", output_field=IntegerField())
-    small = Case(When(payload_size__lt=_LARGE, then=F("payload")))
-    light: models.QuerySet[Any] = jobs.alias(payload_size=size).annotate(small_payload=small)
-    return light
-
-
-def _name(one: JobList) -> str:
-    return str(one.model._meta.model_name)
+def _find_some(jobs: dict[Any, models.QuerySet[Any]], wanted: JobFilter) -> list[Any]:
+    found = with_timeout(lambda: read_page(jobs, None, wanted, position=None, size=1))
+    return found.jobs if found else []
 
 
 def _pages(
@@ -254,7 +177,7 @@ def _count_tab(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> C
     """Count the matching jobs in one state, among a limited number of rows from an index."""
     exact = wanted.exact(one.model)
     matching = wanted.narrow(one.of(jobs))
-    if matching.query.is_empty():
+    if matching.query.is_empty() or not wanted.allows(one.status):
         return Count(0)
     if one.status in FINAL and not exact:
         # Limiting the matches is enough here. Dead and cancelled jobs have an index, and nearly
@@ -265,7 +188,7 @@ def _count_tab(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> C
         return count_jobs(matching.order_by())
     # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
     first = replace(one.keyset, columns=one.keyset.columns[:1])
-    return count_jobs(first.order(examined), Q(**exact, status=one.status))
+    return count_jobs(first.order(examined), Q(**exact | {"status": one.status}))
 
 
 def _tabs(
@@ -298,7 +221,7 @@ def _query(request: HttpRequest, **changes: str | None) -> str:
 
 
 def _title(form: JobFilterForm, status: JobStatus | None, found: Page | None) -> str:
-    typed = str(form.data.get("q", "")).strip()
+    typed = Truncator(str(form.data.get("q", "")).strip()).chars(80)
     if status is not None or not typed:
         return str(TITLES[status])
     if found is None or found.next is not None:

@@ -13,6 +13,7 @@ from django.utils.translation import gettext_lazy as _
 from ...models import ActiveJob, CompletedJob
 from ...states import WAITING, JobStatus
 from ..common.keysets import Keyset
+from .search import IDS
 
 _NEWEST: Final = Keyset(("id",), descending=True)
 _NEWEST_OF_HISTORY: Final = Keyset(("id",), descending=True, partitioned_by="completed_at")
@@ -70,7 +71,7 @@ class JobList:
             exact: The filter's conditions on columns.
             is_all: The filter has no other conditions.
         """
-        if self.is_short or "id" in exact:
+        if self.is_short or IDS in exact:
             return None
         wanted = {**exact, **self._status}
         if self.model is CompletedJob:
@@ -126,7 +127,7 @@ UNFINISHED: Final = (
         _("in claim order for each gate"),
         JobStatus.BLOCKED,
         {"held_by__isnull": False},
-        finds=frozenset({"status", "tenant_id"}),
+        finds=frozenset({"status", "held_by", "tenant_id"}),
         is_implied=True,
     ),
 )

@@ -1,34 +1,94 @@
-"""The job list's search syntax: an id, part of a name, ``queue:email`` or ``order_id=7``."""
+"""The job list's search syntax. It reads what people type or paste: ids, URLs, logs, errors."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, Final
+from urllib.parse import parse_qsl, urlsplit
 
 from django.db import models
-from django.db.models.fields.json import KeyTransform
+from django.db.models import Q
 from django.utils.translation import gettext as _
 
-from ...definitions.arguments.payloads import stored_forms
-from ..common.base import BIGINT
+from ...parsing import ParseError, parse_datetime, parse_id
+from ...states import JobStatus
+from ..common.base import BIGINT, is_storable
+from .search_terms import Argument, Error, Tag, Term, Text, Time
 
-#: The column that each search prefix filters by.
+IDS: Final = "id__in"
+
+#: The lookup that each search prefix filters by.
 WORDS: Final = {
-    "id": "id",
+    "id": IDS,
     "job": "job_name",
     "queue": "queue_name",
     "tenant": "tenant_id",
     "batch": "batch_id",
     "key": "idempotency_key",
     "fingerprint": "fingerprint",
+    "status": "status",
+    "group": "group_key",
+    "gate": "held_by",
 }
-TAG: Final = "tag"
+_PREFIXES: Final = (
+    *("id", "job", "queue", "tenant", "batch", "key", "fingerprint", "tag"),
+    *("error", "text", "status", "group", "gate"),
+)
+_ALIASES: Final = {column: word for word, column in WORDS.items()} | {
+    "ids": "id",
+    "job_id": "id",
+    "pk": "id",
+    "name": "job",
+    "state": "status",
+    "tags": "tag",
+}
 
-_NUMBERS: Final = frozenset({"id", "tenant_id", "batch_id"})
-_NUMBER: Final = re.compile(r"#?(-?[0-9]{1,19})")
+#: The prefixes that may also be followed by "=", as in a log line.
+_LOGGED: Final = frozenset({"id", "job", "queue", "tenant", "batch", "status"})
+
+#: More words than this are a sentence, which is searched for as a whole.
+_WORDS_AT_MOST: Final = 3
+_TERMS_AT_MOST: Final = 20
+_IDS_AT_MOST: Final = 1_000
+_LONGEST: Final = 10_000
+
+_TYPOGRAPHY: Final = str.maketrans("“”„\u2018\u2019", '"""\'\'', "\u200b\u200e\u200f\u2060\ufeff")
+_NUMBER: Final = r"#?[0-9]{1,19}"
+_GROUPED: Final = r"#?[1-9][0-9]{0,2}(?:[,.'_ \xa0\u202f][0-9]{3})+"
+_ID_LIST: Final = re.compile(
+    r"[\[(\"']?(?:(?:jobs?[ _]?(?:ids?)?|ids?|pk)\s?[:#]?\s?)?"
+    r"(#?[0-9][#0-9,;.'_\s]*)[\])\"':]?",
+    re.I,
+)
+_WITHOUT_COLON: Final = re.compile(r"^(queue|tenant|batch|tag|status) (?=[^\s:=]\S*$)", re.I)
+_PAGE: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0-9]{1,19})?")
+_LOG_LINE: Final = re.compile(
+    r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
+)
+_MENTION: Final = re.compile(
+    r"(?:\bjob[ _]?id|\bjob|\bid|\bpk)[\"']?\s?[=:]?\s?[\"'#]?([0-9]{1,19})\b"
+    r"|(?:#|Job: \S+ )([0-9]{1,19})\b",
+    re.I,
+)
+_EXCEPTION: Final = re.compile(r"(?<!\S)(?:\w+\.)*([A-Z][A-Z0-9_]*[a-z]\w*): ")
+_TIME: Final = (
+    r"(?:\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}|\d\d?/\d\d?/\d{4}"
+    r"|[a-z]{3,9}\.? \d\d?, \d{4}|\d\d? [a-z]{3,9} \d{4}|today|yesterday)"
+    r"(?:(?:T|,? )\d\d?:\d\d(?::\d\d(?:[.,]\d+)?)?(?: ?[ap]\.?m\b\.?)?"
+    r"(?:Z| UTC| ?[+-]\d\d(?::?\d\d)?)?(?:\[[\w/+-]+\])?)?"
+)
 _TERM: Final = re.compile(
-    r'\s*(?:(?P<word>[a-z]+):|(?P<argument>[^\W\d]\w*)=)?(?:"(?P<quoted>[^"]*)"|(?P<bare>[^\s"]+))'
+    rf"""[\s,;{{}}]*
+    (?:(?P<quote>["']?)(?P<name>[^\W\d][\w.]*)(?P=quote)\s*(?P<sign>==?|:(?!//))(?P<space>\s*))?
+    (?:"(?P<double>[^"]*)"|'(?P<single>[^']*)'(?!\w)
+      |(?:UUID|Decimal)\(['"](?P<wrapped>[^'"]*)['"]\)
+      |\[(?P<items>[^\[\]]+)\]
+      |(?P<time>(?-x:{_TIME}))(?![^\s,;}}])
+      |(?P<bare>\S*[^\s,;}}]))[,;}}]*""",
+    re.X | re.I,
 )
 
 
@@ -38,97 +98,253 @@ class SearchError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """Parsed search text. A job has to match all of it.
+    """Parsed search text. A job has to match the columns, and all terms or else the phrase.
 
     Attributes:
-        columns: Exact values by column.
-        parts: Substrings of the job name.
-        tags: Tags that the job must have.
-        arguments: Argument names, with their values as typed.
+        columns: Exact values by lookup.
+        terms: The conditions that no index covers.
+        phrase: The terms as one text, if they may be a pasted error or value.
+        by_id: A second reading, for text that may also name jobs by id. Its jobs are looked up
+            first, so they are found however old they are.
+        is_private: The search makes no sense without the permission to view payloads.
+        hint: What to tell the user if nothing is found.
     """
 
     columns: dict[str, Any] = field(default_factory=dict)
-    parts: list[str] = field(default_factory=list)
-    tags: list[str] = field(default_factory=list)
-    arguments: list[tuple[str, str]] = field(default_factory=list)
-
-    @property
-    def is_private(self) -> bool:
-        """True if the results would reveal something about payloads."""
-        return bool(self.tags or self.arguments or "idempotency_key" in self.columns)
+    terms: tuple[Term, ...] = ()
+    phrase: Text | None = None
+    by_id: Search | None = None
+    is_private: bool = False
+    hint: str = ""
 
     @property
     def is_exact(self) -> bool:
         """True if the search has only exact column values."""
-        return not (self.parts or self.tags or self.arguments)
+        return not self.terms
 
-    def narrow(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
+    def narrow(self, jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that match."""
-        if not self.columns.keys() <= {column.name for column in jobs.model._meta.fields}:
+        model = jobs.model
+        if not self.columns.keys() <= {IDS, *(column.name for column in model._meta.fields)}:
             return jobs.none()
-        jobs = jobs.filter(**self.columns)
-        for part in self.parts:
-            jobs = jobs.filter(job_name__icontains=part)
-        if self.tags:
-            jobs = jobs.filter(meta__tags__contains=self.tags)
-        for number, (name, text) in enumerate(self.arguments):
-            argument = {f"argument_{number}": KeyTransform(name, "payload")}
-            jobs = jobs.alias(**argument).filter(**{f"argument_{number}__in": stored_forms(text)})
-        return jobs
+        found = Q(*(term.condition(model, shows_payloads=shows_payloads) for term in self.terms))
+        if self.phrase:
+            found |= self.phrase.condition(model, shows_payloads=shows_payloads)
+        return jobs.filter(found, **self.columns)
+
+    def describe(self) -> list[str]:
+        """Return how each part of the text was understood."""
+        columns = [
+            f"{_ALIASES[name]}:{', '.join(map(str, value)) if name == IDS else value}"
+            for name, value in self.columns.items()
+        ]
+        return [*columns, *map(str, self.terms)]
 
 
 def parse(text: str) -> Search:
-    """Parse a search such as ``queue:email order_id=88412``.
-
-    A bare number is an id, and a bare word is part of a job name. Values that contain spaces go in
-    double quotes.
+    """Parse a search such as ``queue:email order_id=88412``. See docs/operate/admin.md.
 
     Raises:
         SearchError: The text is invalid.
     """
-    search = Search()
-    rest = text.strip()
-    while rest:
-        term = _TERM.match(rest)
-        if term is None or "\x00" in rest:
-            raise SearchError(_("“%(text)s” is not a valid search.") % {"text": rest})
-        _add(search, term)
-        rest = rest[term.end() :].lstrip()
-    return search
+    if len(text) > _LONGEST or "\x00" in text:
+        raise SearchError(_("“%(text)s” is not a valid search.") % {"text": f"{text[:50]}…"})
+    typed, text = text, text.translate(_TYPOGRAPHY).strip()
+    if ids := _read_ids(text):
+        return Search({IDS: ids})
+    if page := _PAGE.search(text):
+        return _read_url(page, text)
+    if logged := _LOG_LINE.findall(text):
+        return Search({IDS: _ids_of(logged)})
+    mentioned = _ids_of([first or second for first, second in _MENTION.findall(text)])
+    if error := _read_error(typed.strip()):
+        return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
+    return _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned)
 
 
-def whole_number(text: str) -> int:
-    """Parse a number such as ``17`` or ``#17``.
+def read_id(text: str) -> int:
+    """Parse the id of one job, in any spelling that the search accepts.
 
     Raises:
-        SearchError: The text isn't a number, or doesn't fit in a bigint.
+        SearchError: The text doesn't name exactly one job.
     """
-    match = _NUMBER.fullmatch(text)
-    if match is None or int(match[1]) not in BIGINT:
-        raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text})
-    return int(match[1])
+    search = parse(text)
+    ids: tuple[int, ...] = (search.by_id or search).columns.get(IDS, ())
+    if len(ids) != 1:
+        raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
+    return ids[0]
 
 
-def _add(search: Search, term: re.Match[str]) -> None:
-    value = term["bare"] if term["quoted"] is None else term["quoted"]
-    word = term["word"]
-    if term["argument"]:
-        search.arguments.append((term["argument"], value))
-    elif word == TAG:
-        search.tags.append(value)
-    elif word is None and not _NUMBER.fullmatch(value):
-        search.parts.append(value)
-    else:
-        _add_column(search, term[0].strip(), WORDS.get(word or "id"), value)
+def _ids_of(texts: list[str]) -> tuple[int, ...]:
+    if len(texts) > _IDS_AT_MOST:
+        raise SearchError(_("The search is too long. Use fewer ids or terms."))
+    ids = []
+    for text in texts:
+        # A number that can't be an id may still be an argument or part of an error.
+        with suppress(ParseError):
+            ids.append(parse_id(text))
+    return tuple(dict.fromkeys(ids))
 
 
-def _add_column(search: Search, text: str, column: str | None, value: str) -> None:
-    if column is None:
-        words = ", ".join(f"{word}:" for word in (*WORDS, TAG))
-        raise SearchError(
-            _("“%(text)s” is not a valid search. Use one of these prefixes: %(words)s")
-            % {"text": text, "words": words}
-        )
-    wanted = whole_number(value) if column in _NUMBERS else value
-    if search.columns.setdefault(column, wanted) != wanted:
-        raise SearchError(_("The filter has two different values for one field."))
+def _read_ids(text: str) -> tuple[int, ...]:
+    """Return the ids if the text has nothing else, such as ``job #1,317`` or ``17, 18``."""
+    found = _ID_LIST.fullmatch(text)
+    numbers = found[1].rstrip(",;. ") if found else ""
+    parts = re.split(r"[,;\s]+", numbers)
+    listed = parts if all(re.fullmatch(_NUMBER, part) for part in parts) else []
+    if not re.fullmatch(_GROUPED, numbers):
+        return _ids_of(listed)
+    # "101,102" and "17 123" can be one id or two, but nobody lists 1 and 317 as "1,317".
+    is_ambiguous = " " in numbers or len({len(part.lstrip("#")) for part in parts}) == 1
+    return _ids_of([re.sub(r"\D", "", numbers), *(listed if is_ambiguous else [])])
+
+
+def _read_url(page: re.Match[str], text: str) -> Search:
+    """Return the search for the job, batch or list that an admin URL shows."""
+    if page[2]:
+        column = "batch_id" if page[1] == "jobbatch" else IDS
+        return Search({column: _value_of(column, page[2])})
+    query = dict(parse_qsl(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query))
+    filters = [f'{name}:"{query[name]}"' for name in WORDS if name in query]
+    return _read_terms(" ".join([*filters, query.get("q", "")]).replace("\x00", ""), ())
+
+
+def _read_error(text: str) -> Error | None:
+    """Return the error if the text is ``Class: message``, or a traceback that ends in one."""
+    _frames, is_traceback, end = text.rpartition('File "')
+    found = _EXCEPTION.search(end) if is_traceback else _EXCEPTION.match(end)
+    if found is None or (not is_traceback and _word_of(found[1]) in _PREFIXES):
+        return None
+    # Without the module, because a traceback doesn't always print the one that is stored.
+    return Error(end[found.start(1) :])
+
+
+def _word_of(name: str) -> str:
+    return _ALIASES.get(name.lower(), name.lower())
+
+
+@dataclass(slots=True)
+class _Reading:
+    """The parts of a search text that have been read so far."""
+
+    columns: dict[str, Any] = field(default_factory=dict)
+    terms: list[Term] = field(default_factory=list)
+    prefixed: list[Term] = field(default_factory=list)
+    #: The text of ``terms``, which have no prefix, and the plain words among them.
+    loose: list[str] = field(default_factory=list)
+    words: list[str] = field(default_factory=list)
+    is_private: bool = False
+    hint: str = ""
+
+    def add(self, term: re.Match[str]) -> None:
+        """Add a match of ``_TERM``."""
+        kinds = ("double", "single", "wrapped", "items", "time", "bare")
+        value = next(term[kind] for kind in kinds if term[kind] is not None)
+        name, text = term["name"] or "", term[0].strip()
+        word = _word_of(name)
+        # In a sentence, "the key: …" is no prefix. In JSON, "name": is an argument.
+        is_prose = term["quote"] or (term["space"] and len(self.words) > 1)
+        if term["sign"] == ":" and word in _PREFIXES and value.strip() and not is_prose:
+            self._add_prefixed(word, value)
+            return
+        self.loose.append(text)
+        if name:
+            self._add_argument(term, value)
+        elif term["time"] and not self.words:
+            self.terms.append(_read_time(value))
+        elif value.strip():
+            self.words.append(value)
+            self.terms.append(Text(value))
+
+    def _add_prefixed(self, word: str, value: str) -> None:
+        self.is_private |= word in {"tag", "key"}
+        if word in WORDS:
+            wanted = _value_of(WORDS[word], value)
+            if self.columns.setdefault(WORDS[word], wanted) != wanted:
+                raise SearchError(_("The filter has two different values for one field."))
+        else:
+            self.prefixed.append({"tag": Tag, "error": Error, "text": Text}[word](value))
+
+    def _add_argument(self, term: re.Match[str], value: str) -> None:
+        name, word, column = term["name"], _word_of(term["name"]), None
+        if word in _LOGGED:
+            with suppress(SearchError):
+                column = WORDS[word], _value_of(WORDS[word], value)
+        if term["sign"] == ":":
+            self.hint = _(
+                "“%(text)s” is not a valid search. Use one of these prefixes: %(words)s"
+            ) % {"text": term[0].strip(), "words": ", ".join(f"{one}:" for one in _PREFIXES)}
+        else:
+            self.is_private |= column is None
+        values = [one.strip(" \"'") for one in value.split(",")] if term["items"] else [value]
+        self.terms += [Argument(name, one, column) for one in values]
+
+
+def _read_terms(text: str, mentioned: tuple[int, ...]) -> Search:
+    reading, position = _Reading(), 0
+    while term := _TERM.match(text, position):
+        reading.add(term)
+        position = term.end()
+    columns, terms, words = reading.columns, tuple(reading.terms), reading.words
+    prefixed = tuple(reading.prefixed)
+    whole = Text(" ".join(reading.loose))
+    search = Search(columns, prefixed + terms, is_private=reading.is_private, hint=reading.hint)
+    if len(words) > _WORDS_AT_MOST:
+        search = Search(columns, (*prefixed, whole), is_private="idempotency_key" in columns)
+    elif not prefixed and (reading.hint or (words and len(terms) > 1)):
+        search = replace(search, phrase=whole)
+    elif text and not (columns or search.terms):
+        search = Search(terms=(Text(text),))
+    if len(search.terms) > _TERMS_AT_MOST:
+        raise SearchError(_("The search is too long. Use fewer ids or terms."))
+    return search if IDS in columns else _with_ids(search, words, mentioned)
+
+
+def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> Search:
+    """Add the reading in which the numbers among the terms are job ids."""
+    numbers = [word for word in words if re.fullmatch(_NUMBER, word)]
+    if mentioned and (words != numbers or search.hint):
+        # A message or log line about a job. The rest of it need not match anything.
+        return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
+    if not (ids := mentioned or _ids_of(numbers)):
+        return search
+    rest = tuple(term for term in search.terms if term not in map(Text, numbers))
+    return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
+
+
+def _value_of(column: str, text: str) -> Any:
+    if column == "status":
+        return _read_status(text)
+    if column == IDS and (ids := _read_ids(text)):
+        return ids
+    if column not in {IDS, "tenant_id", "batch_id"}:
+        return text
+    if column != IDS and re.fullmatch(r"#?-?[0-9]{1,19}", text):
+        number = int(text.lstrip("#"))
+        if number in BIGINT:
+            return number
+    raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
+
+
+def _read_status(text: str) -> str:
+    for status in JobStatus:
+        if text.lower().replace("canceled", "cancelled") in {status.value, status.label.lower()}:
+            return status.value
+    known = ", ".join(str(status.label) for status in JobStatus)
+    raise SearchError(
+        _("“%(text)s” is not a state. Use one of these: %(states)s")
+        % {"text": text[:50], "states": known}
+    )
+
+
+def _read_time(text: str) -> Time:
+    """Return the term for the second, minute or day that the text names."""
+    try:
+        start = parse_datetime(text)
+    except ParseError as error:
+        raise SearchError(error.translated) from None
+    if not is_storable(start):
+        raise SearchError(_("“%(text)s” is not a valid search.") % {"text": text})
+    clock = re.search(r"\d:\d\d(:\d\d)?", text)
+    length = timedelta(days=1) if clock is None else timedelta(seconds=1 if clock[1] else 60)
+    return Time(text, start.replace(microsecond=0), length)

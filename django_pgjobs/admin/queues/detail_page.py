@@ -27,6 +27,7 @@ from ...store.monitoring.pending import PendingJobs, read_pending
 from ...store.monitoring.queues import QueueState
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
+from ..common.slots import Slots, slots_of
 from ..common.timeouts import with_timeout
 from ..common.usual_times import find_usual_times
 from ..overview.hosts import workers_with_liveness
@@ -56,6 +57,7 @@ class QueueWorker:
     worker: JobWorker
     jobs: int
     others: str
+    slots: Slots
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,7 +179,8 @@ def _read_workers(name: str) -> list[QueueWorker]:
     running = ActiveJob.objects.running().of_queue(name).filter(locked_at__isnull=False)
     jobs = Counter(running.values_list("locked_by", flat=True))
     return [
-        QueueWorker(worker, jobs[worker.pk], ", ".join(sorted(set(worker.queues) - {name})))
+        QueueWorker(worker, jobs[worker.pk], ", ".join(sorted(set(worker.queues) - {name})), slots)
         for worker in workers_with_liveness().order_by("hostname", "pid")[:_WORKERS_AT_MOST]
-        if name in worker.queues
+        for slots in slots_of(worker)
+        if name in slots.queues
     ]

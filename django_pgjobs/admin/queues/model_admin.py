@@ -14,17 +14,20 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import operations
-from ...administration.actors import shown
+from ...administration.actors import may
 from ...administration.targets import LONGEST, SHORTEST
 from ...models import QueueConfig
 from ...observability.durations import duration
 from ...store.monitoring.queues import TARGET
-from ..common.base import ConfigAdmin, LinkedAdmin
-from ..common.columns import NOTHING, moment
+from ..common.base import ConfigAdmin
 from ..common.duration_field import ShortDurationField
+from ..common.lists import ListPage
+from ..common.timeouts import with_timeout
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
+from ..jobs.filters import known_queues
 from .detail_page import show_queue
 from .pauses import PAUSE, RESUME, pause_directly
+from .rows import read_rows
 
 
 class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -60,48 +63,32 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
 
 
 @admin.register(QueueConfig)
-class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, LinkedAdmin):
-    """Lists the queues that have been paused or configured. Other queues need no row."""
+class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
+    """Lists all queues. Only those that have been paused or configured have a row."""
 
     form = QueueForm
-    list_display = (
-        "queue_name",
-        "state",
-        "paused_since",
-        "pauser",
-        "pause_reason",
-        "resumes",
-        "target_text",
-        "aging_text",
-    )
-    ordering = ("queue_name",)
-    sortable_by = ()
-    change_list_template = "pgjobs/queues.html"
+    list_template = "pgjobs/queues.html"
     pages = (PAUSE.page, RESUME.page)
     direct_actions: ClassVar[Any] = {
         "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
         "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
     }
 
-    @admin.display(description=gettext_lazy("state"))
-    def state(self, queue: QueueConfig) -> str:
-        """Return the state as text: a boolean icon would be a green check for a paused queue."""
-        return _("paused") if queue.paused else _("active")
-
-    paused_since = moment("paused_at", gettext_lazy("paused at"))
-    resumes = moment("paused_until", gettext_lazy("paused until"))
-
-    @admin.display(description=gettext_lazy("paused by"))
-    def pauser(self, queue: QueueConfig) -> str:
-        return shown(queue.paused_by) or NOTHING
-
-    @admin.display(description=gettext_lazy("target"))
-    def target_text(self, queue: QueueConfig) -> str:
-        return duration(queue.target or TARGET)
-
-    @admin.display(description=gettext_lazy("priority aging"))
-    def aging_text(self, queue: QueueConfig) -> str:
-        return duration(queue.priority_aging) if queue.priority_aging else NOTHING
+    def read(self, request: HttpRequest) -> dict[str, Any]:
+        """Return all queues that are declared, configured or in use."""
+        configured = self.get_queryset(request).in_bulk()
+        sees_jobs = may(request.user, "django_pgjobs.view_activejob")
+        rows = (with_timeout(lambda: read_rows(request)) if sees_jobs else None) or []
+        used = {row.state.queue_name: row for row in rows}
+        return {
+            "queues": [
+                (configured.get(name) or QueueConfig(queue_name=name), used.get(name))
+                for name in known_queues([*configured, *used])
+            ],
+            "has_counts": bool(used),
+            "target": TARGET,
+            "may_pause": may(request.user, operations.PAUSE_QUEUE),
+        }
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

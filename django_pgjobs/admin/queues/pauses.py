@@ -11,7 +11,7 @@ from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.db import connections
 from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
-from django.utils.formats import time_format
+from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
@@ -101,8 +101,10 @@ class _Pause(QueueConfirmation):
             "title": _("Pause queue %(queue)s?") % {"queue": name} if name else self.label,
             "button": _("Pause queue"),
             "effects": list(_effects(context["running"], context["pending"], context["rate"])),
-            "until": request.POST.get("until", "hour"),
-            "ends": {choice: time_format(end, "H:i") for choice, end in _end_times().items()},
+            "until": request.POST.get("until", "open"),
+            "ends": {
+                choice: date_format(end, "D j M, H:i") for choice, end in _end_times().items()
+            },
             "queues": known_queues(QueueConfig.objects.values_list("pk", flat=True)),
         }
 

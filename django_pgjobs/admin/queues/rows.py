@@ -13,8 +13,9 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 
 from ...conf import get_settings
+from ...observability.problems import COUNT_AT_MOST
 from ...store.monitoring.minutes import QueueHistory, read_history
-from ...store.monitoring.queues import QueueState, count_unfinished
+from ...store.monitoring.queues import QueueState, count_unfinished, read_queues
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
 from ..jobs.counts import Count
@@ -107,6 +108,17 @@ def rows_of(
         row_of(found.get(name, QueueState(name)), figures, request)
         for name in sorted(found.keys() | figures.hours.keys() | figures.blocked.keys())
     ]
+
+
+def read_rows(request: HttpRequest) -> list[QueueRow]:
+    """Read a row for each queue that is in use."""
+    settings = get_settings()
+    states = read_queues(
+        connections[settings.database],
+        limit=COUNT_AT_MOST,
+        unresponsive_after=settings.unresponsive_after,
+    )
+    return rows_of(states, read_figures(), request)
 
 
 def row_of(state: QueueState, figures: QueueFigures, request: HttpRequest) -> QueueRow:

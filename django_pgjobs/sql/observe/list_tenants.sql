@@ -193,12 +193,12 @@ SELECT chosen.tenant_id,
     pace.usual_run
 FROM chosen
 LEFT JOIN placed ON placed.tenant_id = chosen.tenant_id
--- A full sample covers less than the whole period, so its rate is measured from its oldest job.
+-- The rate is measured from the sample's oldest job, since the tenant may have been busy for only part of the period.
 LEFT JOIN LATERAL (
-    SELECT 60 * count(*) / greatest(0.001, date_part('epoch', CASE
-            WHEN count(*) < %(sampled)s::integer THEN %(within)s::interval
-            ELSE statement_timestamp() - min(last.completed_at)
-        END)) AS per_minute,
+    SELECT 60 * count(*) / greatest(
+            CASE WHEN count(*) < %(sampled)s::integer THEN 60 ELSE 0.001 END,
+            date_part('epoch', least(%(within)s::interval, statement_timestamp() - min(last.completed_at)))
+        ) AS per_minute,
         percentile_disc(0.5) WITHIN GROUP (ORDER BY last.locked_at - last.scheduled_at) AS usual_wait,
         percentile_disc(0.5) WITHIN GROUP (ORDER BY last.completed_at - last.locked_at) AS usual_run
     FROM (

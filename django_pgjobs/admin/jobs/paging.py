@@ -1,0 +1,128 @@
+"""Reading one page of the job list from both tables."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any, Final
+
+from django.db import models
+from django.db.models import Case, F, Func, IntegerField, When
+
+from ...models import ActiveJob, CompletedJob
+from ...states import JobStatus
+from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
+from .filters import JobFilter
+from .lists import ALL, BY_STATUS, JobList
+
+#: The list doesn't read payloads of this many bytes or more.
+_LARGE: Final = 8_000
+
+
+@dataclass(frozen=True, slots=True)
+class Page:
+    """A page of the list.
+
+    Attributes:
+        jobs: The jobs on the page.
+        next: The position of the next page, or None on the last page.
+        is_cut: A scan stopped at its row limit, so more jobs may match.
+    """
+
+    jobs: list[Any]
+    next: str | None
+    is_cut: bool
+
+
+def read_page(
+    jobs: dict[Any, models.QuerySet[Any]],
+    status: JobStatus | None,
+    wanted: JobFilter,
+    *,
+    position: str | None,
+    size: int,
+    is_short: bool = False,
+) -> Page:
+    """Read a page of the list.
+
+    Args:
+        jobs: The jobs that the user may see, by model.
+        status: The state to list, or None for all jobs in both tables.
+        wanted: The filter.
+        position: ``next`` of the previous page, or None for the first page.
+        size: Jobs per page.
+        is_short: Examine fewer rows than usual.
+    """
+    named = []
+    if by_id := wanted.search.by_id:
+        named = read_page(
+            jobs, status, replace(wanted, search=by_id), position=None, size=size
+        ).jobs
+        jobs = {
+            model: rows.exclude(pk__in=[job.pk for job in named]) for model, rows in jobs.items()
+        }
+    lists = {_name(one): one for one in ([BY_STATUS[status]] if status else ALL)}
+    lists = {
+        name: one for name, one in lists.items() if one.model in jobs and wanted.allows(status)
+    }
+    tables = [(name, one.model, one.keyset) for name, one in lists.items()]
+    starts = (read_position(position, tables) if position else None) or {}
+    results = {
+        name: replace(
+            _scan_of(one, jobs[one.model], wanted, starts.get(name)), is_short=is_short
+        ).read(size)
+        for name, one in lists.items()
+        # A table that is missing from the position has been read to its end.
+        if not starts or name in starts
+    }
+    found = [job for result in results.values() for job in result.rows]
+    if len(lists) > 1:
+        found.sort(key=lambda job: -job.pk)
+    shown = found[:size]
+    ends = {name: _end(lists[name], results[name], shown, starts.get(name)) for name in results}
+    # Unless the scans share a snapshot, a job that finishes between them is found twice.
+    unique = list({job.pk: job for job in (shown if starts else named + shown)}.values())
+    return Page(unique, write_position(ends), any(one.is_cut for one in results.values()))
+
+
+def _scan_of(
+    one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter, after: Key | None
+) -> Scan:
+    exact = wanted.exact(one.model)
+    return Scan(
+        wanted.narrow(one.of(jobs)),
+        one.keyset,
+        after,
+        examined=one.examined(jobs, exact, is_all=wanted.search.is_exact),
+        is_common=wanted.search.is_exact and not exact,
+        shown=partial(_light, shows_payloads=wanted.shows_payloads),
+    )
+
+
+def _end(
+    one: JobList, result: ScanResult, shown: list[ActiveJob | CompletedJob], start: Key | None
+) -> Key | None:
+    """Return where the next page starts in a table. Not every row read may fit on this page."""
+    mine = [job for job in shown if isinstance(job, one.model)]
+    if len(mine) == len(result.rows):
+        return result.end
+    if mine:
+        return one.keyset.key_of(mine[-1])
+    # None of the table's rows were shown, so continue from just before the first one.
+    return start if start is not None else [result.rows[0].pk + 1]
+
+
+def _light(jobs: models.QuerySet[Any], *, shows_payloads: bool) -> models.QuerySet[Any]:
+    """Defer the large columns, and annotate ``small_payload`` if the payload is small."""
+    fields = {field.name for field in jobs.model._meta.fields}
+    jobs = jobs.defer(*fields & {"payload", "meta", "result", "log"})
+    if not shows_payloads:
+        return jobs
+    size = Func(F("payload"), function="pg_column_size", output_field=IntegerField())
+    small = Case(When(payload_size__lt=_LARGE, then=F("payload")))
+    light: models.QuerySet[Any] = jobs.alias(payload_size=size).annotate(small_payload=small)
+    return light
+
+
+def _name(one: JobList) -> str:
+    return str(one.model._meta.model_name)

@@ -1,0 +1,124 @@
+"""The explanation of an empty job list: what was searched for, where, and what to try next."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from typing import Any
+
+from django.http import HttpRequest
+from django.utils.http import urlencode
+from django.utils.text import Truncator
+from django.utils.translation import gettext as _
+
+from ...administration.tenants import tenants_of
+from ...conf import get_settings, get_shards
+from ...definitions.registry import registry
+from ...models import ActiveJob, CompletedJob
+from ...suggestions import nearest
+from ..common.shards import with_shard
+from .filters import PERIODS, JobFilter, JobFilterForm, known_queues
+from .search import IDS, Search
+from .search_terms import Text
+
+
+@dataclass(frozen=True, slots=True)
+class Note:
+    """A sentence of the explanation, optionally followed by a link."""
+
+    text: str
+    link: str = ""
+    url: str = ""
+
+
+def explain_empty(
+    request: HttpRequest,
+    form: JobFilterForm,
+    tables: dict[Any, Any],
+    find: Callable[[JobFilter], list[Any]],
+) -> list[Note]:
+    """Explain why a search found nothing.
+
+    Args:
+        request: The request for the list.
+        form: Its valid form.
+        tables: The jobs that the user may see, by model.
+        find: Returns some jobs in any state that match a filter.
+    """
+    search, typed = form.wanted.search, form.data.get("q", "")
+    notes = []
+    if parts := search.describe():
+        text = "; ".join(Truncator(part).chars(200) for part in parts)
+        notes.append(Note(_("Searched for: %(terms)s.") % {"terms": text}))
+    if filters := list(_describe_filters(form)):
+        notes.append(Note(_("Searched only in: %(filters)s.") % {"filters": "; ".join(filters)}))
+        if parts and (jobs := find(replace(form.wanted, columns={}, period=None))):
+            text = _("Job #%(id)d (%(state)s) matches, but is outside this list.")
+            text %= {"id": jobs[0].pk, "state": jobs[0].get_status_display()}
+            return [*notes, Note(text, _("Search all jobs"), _url_of(typed))]
+    elif len(tables) > 1:
+        notes.append(Note(_("Searched in unfinished and finished jobs.")))
+    notes += [*_suggest(search, typed), *_list_gaps(request, form.wanted, tables)]
+    return [*notes, *_list_other_shards(request, search)]
+
+
+def _url_of(text: str) -> str:
+    return f"?{urlencode({'q': text})}"
+
+
+def _describe_filters(form: JobFilterForm) -> Iterator[str]:
+    given = form.cleaned_data
+    if form.state:
+        yield f"{_('State')}: {form.state.label}"
+    for name in ("queue", "job", "tenant", "since"):
+        if given[name] not in {"", None}:
+            value = PERIODS[given[name]][1] if name == "since" else given[name]
+            yield f"{form[name].label}: {value}"
+
+
+def _suggest(search: Search, typed: str) -> Iterator[Note]:
+    """Yield the other things that the text may have meant."""
+    for column, known in (("job_name", sorted(registry.names)), ("queue_name", known_queues(()))):
+        name = search.columns.get(column)
+        if name and name not in known:
+            same = (one for one in known if f".{one}".lower().endswith(f".{name}".lower()))
+            if close := next(same, None) or nearest(name, known):
+                text = _("Did you mean %(name)s?") % {"name": close}
+                yield Note(text, _("Search"), _url_of(close.join(typed.rsplit(name, 1))))
+    if IDS in search.columns and len(search.columns) == 1 and search.is_exact:
+        yield Note(
+            _(
+                "A job can't be found before its transaction commits, or after it was deleted or "
+                "its retention period has ended."
+            )
+        )
+    is_text = not search.columns and all(isinstance(term, Text) for term in search.terms)
+    if not is_text and '"' not in typed:
+        text = _("It may also be the value of an argument, or part of an error.")
+        yield Note(text, _("Search for it as text"), _url_of(f'text:"{typed.strip()}"'))
+
+
+def _list_gaps(request: HttpRequest, wanted: JobFilter, tables: dict[Any, Any]) -> Iterator[Note]:
+    """Yield what the search could not look at."""
+    if ActiveJob not in tables:
+        yield Note(_("You don't have permission to view unfinished jobs."))
+    if CompletedJob not in tables:
+        yield Note(_("You don't have permission to view finished jobs."))
+    if tenants_of(request.user) is not None:
+        yield Note(_("Only the jobs of your tenants were searched."))
+    if wanted.search.terms and wanted.shows_payloads:
+        yield Note(
+            _("Encrypted arguments, arguments in files, results and logs are not searched.")
+        )
+    elif wanted.search.terms:
+        yield Note(_("Searching arguments and error messages needs permission to view payloads."))
+
+
+def _list_other_shards(request: HttpRequest, search: Search) -> Iterator[Note]:
+    settings = get_settings()
+    # The search for one id is sent to the job's shard.
+    if settings.shards and len(search.columns.get(IDS, ())) != 1:
+        for alias in get_shards():
+            if alias != settings.database:
+                text = _("Shard %(shard)s was not searched.") % {"shard": alias}
+                yield Note(text, _("Search"), with_shard(f"?{request.GET.urlencode()}", alias))

@@ -1,0 +1,208 @@
+"""The search terms that no index covers, each with its condition on a job's row."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
+from typing import Any, Final, Protocol
+from uuid import UUID
+
+from django.db.models import BooleanField, Exists, F, Func, Model, OuterRef, Q, TextField, Value
+from django.db.models.functions import Concat
+from django.db.models.lookups import IRegex
+from django.utils import timezone
+from django.utils.translation import gettext as _
+
+from ...definitions.arguments.payloads import stored_forms
+from ...models import CompletedJob, JobAttempt
+from ...parsing import ParseError, parse_date, parse_datetime, parse_time
+from ...store.maintenance.partitions import CLOCK_SKEW
+from ..common.base import is_storable
+from ..common.columns import local_time
+
+#: The characters of an error that are compared. Its start is enough to identify it.
+_COMPARED: Final = 200
+
+#: The types that a payload stores as text, such as ``{"$uuid": "…"}``.
+_TAGS: Final = ("uuid", "decimal", "date", "datetime", "time")
+
+_CONSTANTS: Final = {"true": True, "false": False, "none": None, "null": None}
+
+
+class Term(Protocol):
+    """A part of a search. ``str()`` tells the user how it was understood."""
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        """Return the condition, which uses private columns only with ``shows_payloads``."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Text:
+    """Part of a job's name or of an error, or a whole value such as an argument or a tag."""
+
+    text: str
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        found = Q(job_name__icontains=self.text) | Q(queue_name=self.text) | Q(group_key=self.text)
+        if model is CompletedJob:
+            found |= Q(fingerprint=self.text)
+        if shows_payloads:
+            found |= Q(idempotency_key=self.text) | Q(meta__tags__contains=[self.text])
+            found |= _has_value("strict $.**", self.text)
+        return found | Error(self.text).condition(model, shows_payloads=shows_payloads)
+
+    def __str__(self) -> str:
+        return _("“%(text)s” in the job name or an error, or as a whole value") % {
+            "text": self.text
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Error:
+    """Part of ``Class: message``, from any attempt of the job."""
+
+    text: str
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        text = self.text.removesuffix("…").removesuffix("...") or self.text
+        # A search field drops line breaks or turns them into spaces.
+        pattern = r"\s*".join(map(re.escape, text[:_COMPARED].split()))
+        if text[:1].isdecimal():
+            pattern = f"(?<![0-9]){pattern}"
+        if self.text[-1:].isdecimal() and len(text) <= _COMPARED:
+            pattern += "(?![0-9])"
+        whole = Concat("error_class", Value(": "), "error_message", output_field=TextField())
+        matches = Q(IRegex(whole if shows_payloads else F("error_class"), pattern))
+        # The time prunes partitions. It also keeps the planner from hashing all attempts at once.
+        attempts = JobAttempt.objects.filter(
+            matches, job_id=OuterRef("pk"), finished_at__gt=OuterRef("created_at") - CLOCK_SKEW
+        )
+        # A finished job has its last error in its own row, so most jobs need no lookup.
+        if model is CompletedJob:
+            return matches | (Q(claims__gt=1) & Exists(attempts))
+        return Q(claims__gt=0) & Exists(attempts)
+
+    def __str__(self) -> str:
+        return _("“%(text)s” in an error") % {"text": self.text}
+
+
+@dataclass(frozen=True, slots=True)
+class Argument:
+    """An argument's value, or one item of a list. Dots in the name lead into a dict.
+
+    ``column`` is a column of the same name, which ``queue=email`` may mean as well.
+    """
+
+    name: str
+    value: str
+    column: tuple[str, Any] | None = None
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        found = Q(self.column) if self.column else Q(pk__in=[])
+        path = ".".join(["$", *map(json.dumps, self.name.split("."))])
+        return found | _has_value(path, self.value) if shows_payloads else found
+
+    def __str__(self) -> str:
+        return _("the argument %(name)s with the value “%(value)s”") % {
+            "name": self.name,
+            "value": self.value,
+        }
+
+
+@dataclass(frozen=True, slots=True)
+class Tag:
+    """One of the job's tags."""
+
+    name: str
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        return Q(meta__tags__contains=[self.name]) if shows_payloads else Q(pk__in=[])
+
+    def __str__(self) -> str:
+        return f"tag:{self.name}"
+
+
+@dataclass(frozen=True, slots=True)
+class Time:
+    """A second, minute or day in which something happened to the job, or an argument's value."""
+
+    text: str
+    start: datetime
+    length: timedelta
+
+    def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
+        found = _has_value("strict $.**", self.text) if shows_payloads else Q()
+        finished = ["completed_at"] if model is CompletedJob else []
+        for column in ("created_at", "scheduled_at", "locked_at", *finished):
+            found |= Q(**{f"{column}__gte": self.start, f"{column}__lt": self.start + self.length})
+        return found
+
+    def __str__(self) -> str:
+        return _("enqueued, due, started or finished between %(start)s and %(end)s (%(zone)s)") % {
+            "start": local_time(self.start),
+            "end": local_time(self.start + self.length),
+            "zone": timezone.get_current_timezone_name(),
+        }
+
+
+def _has_value(path: str, text: str) -> Q:
+    """Return the condition that the payload has a value at ``path`` that ``text`` may mean."""
+    query = f"{path} ? ({' || '.join(dict.fromkeys(_tests(text, path)))})"
+    return Q(
+        Func(
+            F("payload"),
+            Value(query),
+            template="(%(expressions)s::jsonpath)",
+            arg_joiner=" @? ",
+            output_field=BooleanField(),
+        )
+    )
+
+
+def _tests(text: str, path: str) -> Iterator[str]:
+    """Yield the tests of an SQL/JSON filter. JSON's literals are valid there."""
+    values = [form for form in stored_forms(text) if not isinstance(form, dict)]
+    numbers = [value for value in values if type(value) in {int, float}]
+    if text.lower() in _CONSTANTS:
+        values.append(_CONSTANTS[text.lower()])
+    with suppress(ValueError):
+        uuid = UUID(text)
+        values += [str(uuid), str(uuid).upper(), uuid.hex, uuid.hex.upper()]
+    values += _dates(text)
+    starts = list(_instants(text))
+    # The recursive path reaches the text inside {"$uuid": …} by itself.
+    items = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
+    for item in items:
+        yield from (f"{item} == {json.dumps(value)}" for value in values)
+        yield from (f"{item} starts with {json.dumps(start)}" for start in starts)
+    if len(items) > 1:
+        yield from (f'@."$decimal".double() == {json.dumps(number)}' for number in numbers)
+
+
+def _dates(text: str) -> Iterator[str]:
+    """Yield the stored form of a date, a time of day or a naive datetime."""
+    with suppress(ParseError):
+        yield parse_date(text).isoformat()
+    if ":" in text:
+        with suppress(ParseError):
+            yield parse_time(text).isoformat()
+    for instant in _read_instant(text):
+        yield instant.replace(tzinfo=None).isoformat()
+
+
+def _instants(text: str) -> Iterator[str]:
+    """Yield how an aware datetime starts when it is stored in one of the likely time zones."""
+    for instant in _read_instant(text):
+        for zone in (instant.tzinfo, UTC, timezone.get_current_timezone()):
+            yield instant.astimezone(zone).isoformat()
+
+
+def _read_instant(text: str) -> Iterator[datetime]:
+    with suppress(ParseError):
+        if ":" in text and is_storable(instant := parse_datetime(text)):
+            yield instant

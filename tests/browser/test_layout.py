@@ -1,0 +1,61 @@
+"""Layout with long text and on a phone, and the problem count on the admin's home page."""
+
+from __future__ import annotations
+
+import pytest
+from playwright.sync_api import expect
+
+from django_pgjobs.admin.jobs import list_page
+from tests.fix_browser import has_overflow
+
+#: Makes every text from users one long word.
+LENGTHEN = """
+    UPDATE jobs_completed SET error_message = repeat('x', 5000), payload = json_build_object('a', repeat('x', 900));
+    UPDATE job_attempts SET error_message = repeat('x', 5000);
+    UPDATE jobs_active SET progress = json_build_object('current', 1, 'message', repeat('x', 200))
+        WHERE status = 'running';
+    UPDATE queue_config SET pause_reason = repeat('x', 1000), paused_by = repeat('x', 150);
+    UPDATE breakers SET reason = repeat('x', 1000);
+    UPDATE job_batches SET name = repeat('x', 1000);
+    UPDATE job_workers SET hostname = repeat('x', 63), release = repeat('x', 64);
+    UPDATE cron_schedules SET name = name || repeat('x', 150);
+    INSERT INTO admin_audit_log (actor, act, subject, reason)
+        VALUES (repeat('x', 150), 'pause queue', repeat('x', 500), repeat('x', 1000));
+"""  # noqa: E501
+
+HIDDEN_BUTTONS = """
+    [...document.querySelectorAll("#pgjobs table .button")]
+        .filter((button) => !button.offsetWidth).map((button) => button.textContent)
+"""
+
+SOME = ("overview", "jobs dead", "limits")
+OTHERS = (
+    *("queue", "jobs running", "job dead", "errors", "tenants", "workers", "schedules"),
+    *("batches", "batch", "log", "list queues", "form breaker", "form worker"),
+)
+
+
+@pytest.mark.timeout(900)
+@pytest.mark.parametrize("names", [SOME, pytest.param(OTHERS, marks=pytest.mark.thorough)])
+def test_long_text_fits_and_no_button_is_hidden(visitor, pages, connection, names, monkeypatch):
+    monkeypatch.setattr(list_page, "PAGE", 6)
+    connection.execute(LENGTHEN)
+    page = visitor.open(pages["log"])
+    faults = []
+
+    for name in names:
+        page.goto(pages[name])
+        for width in (1280, 390):
+            page.set_viewport_size({"width": width, "height": 900})
+            if has_overflow(page):
+                faults.append((name, width))
+        faults += [(name, button) for button in page.evaluate(HIDDEN_BUTTONS)]
+
+    assert faults == []
+
+
+def test_the_home_page_shows_the_number_of_problems(visitor, pages, monkeypatch):
+    monkeypatch.setattr("django_pgjobs.admin.common.timeouts.LONGEST", "0")
+    page = visitor.open("/admin/")
+
+    expect(page.locator(f"th a[href='{pages['overview']}']")).to_contain_text("problems")
