@@ -13,6 +13,7 @@ from django.db.models.functions import Now
 
 from ...conf import get_settings
 from ...models import JobWorker
+from ..common.slots import count_slots
 
 _WORKERS_AT_MOST: Final = 1_000
 
@@ -27,7 +28,7 @@ class Host:
         unresponsive: How many of them have missed two heartbeats.
         draining: How many of the responsive ones have stopped claiming jobs.
         running: The number of jobs in flight.
-        slots: The total concurrency of the workers that are still claiming jobs.
+        slots: The usable slots of the workers that are still claiming jobs.
         last_seen: The oldest of the workers' latest heartbeats.
     """
 
@@ -79,6 +80,6 @@ def _host_of(name: str, workers: list[Any]) -> Host:
         sum(worker.is_unresponsive for worker in workers),
         sum(worker.is_draining for worker in alive),
         sum(worker.running for worker in workers),
-        sum(worker.concurrency for worker in alive if not worker.is_draining),
+        sum(count_slots(worker) for worker in alive if not worker.is_draining),
         min(worker.heartbeat_at for worker in workers),
     )
