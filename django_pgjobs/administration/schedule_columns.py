@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 from django.db.models import QuerySet
@@ -12,6 +13,7 @@ from ..conf import get_settings, get_shards
 from ..definitions.arguments.encryption import decrypt_arguments, encrypted_names
 from ..definitions.arguments.payloads import encode
 from ..definitions.registry import registry
+from ..definitions.schedules.expressions import read_expression
 from ..exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -56,6 +58,9 @@ def changed_columns(row: CronSchedule, columns: Mapping[str, Any]) -> set[str]:
     written = encrypted_columns(columns, row.tenant_id)["payload"]
     is_stored_alike = encrypted_names(row.payload) == encrypted_names(written)
     stored = {name: getattr(row, name) for name in columns} | {"payload": readable_payload(row)}
+    # Another spelling of the same times must not restart the schedule and lose its missed runs.
+    with suppress(InvalidSchedule):
+        stored["cron_expression"] = read_expression(row.cron_expression)[0]
     changed = {name for name, value in columns.items() if stored[name] != value}
     return changed if is_stored_alike else changed | {"payload"}
 

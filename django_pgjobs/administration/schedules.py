@@ -157,7 +157,7 @@ def put_schedule(
         job: a function decorated with ``@job``, or a job name.
         name: the schedule's name, which is unique within its tenant.
         arguments: the handler's arguments by name.
-        **options: the fields of :class:`ScheduleOptions`: cron, timezone, tenant and so on.
+        **options: the fields of :class:`ScheduleOptions`: cron or every, timezone and so on.
 
     Raises:
         PermissionRequired: the actor may not both change and run this tenant's schedules.

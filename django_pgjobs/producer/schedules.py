@@ -1,4 +1,4 @@
-"""Schedules declared in code, by ``@job(cron=…)`` or ``schedule()``."""
+"""Schedules declared in code, by ``@job(cron=…)``, ``@job(every=…)`` or ``schedule()``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,8 @@ _ANY_SIZE: Final = 2**31
 
 #: The schedule options that ``@job`` accepts. Its schedule uses the job's queue and priority.
 SCHEDULE_OPTIONS: Final = frozenset(
-    {"cron", "timezone", "catch_up", "catch_up_limit", "overlap", "jitter", "expires"}
+    {"cron", "every", "start_at", "timezone"}
+    | {"catch_up", "catch_up_limit", "overlap", "jitter", "expires"}
 )
 
 
@@ -37,9 +38,10 @@ def declare_schedule(
     for option in options:
         if option not in known:
             raise InvalidSchedule(f"A schedule has no option {option!r}. {suggest(option, known)}")
-    if "cron" not in options:
+    if options.get("cron") is None and options.get("every") is None:
         raise InvalidSchedule(
-            f"A schedule of {definition.name} needs cron, such as cron='0 6 * * *'."
+            f"A schedule of {definition.name} needs cron, such as cron='0 6 * * *', or every, "
+            "such as every=timedelta(minutes=90)."
         )
     schedule = declared(
         definition,

@@ -112,16 +112,6 @@ class LateSchedule:
     problem: str
 
 
-@dataclass(frozen=True, slots=True)
-class SlotRecord:
-    """The record of a past tick. ``status`` is that of its job; None if the job was deleted."""
-
-    slot_at: datetime
-    kind: str
-    job_id: JobId | None
-    status: str | None
-
-
 def lock_due_schedules(
     connection: Executor, *, limit: int, now: datetime | None = None
 ) -> list[DueSchedule]:
@@ -208,9 +198,3 @@ def list_late_schedules(
     """Return schedules that have not fired in time. See sql/observe/list_late_schedules.sql."""
     params = {"late_after": late_after, "limit": limit, "now": now}
     return fetch_rows(connection, "observe/list_late_schedules", params, LateSchedule)
-
-
-def list_slots(connection: Executor, *, schedule_id: int, limit: int) -> list[SlotRecord]:
-    """Return the records of a schedule's latest ticks. See sql/observe/list_slots.sql."""
-    params = {"schedule_id": schedule_id, "limit": limit}
-    return fetch_rows(connection, "observe/list_slots", params, SlotRecord)

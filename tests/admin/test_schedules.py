@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import datetime, timedelta
 
 import pytest
 from django.contrib.admin.models import LogEntry
 from django.db import connection
 from django.utils.html import escape
 
+from django_pgjobs import job
+from django_pgjobs.admin.schedules.descriptions import describe_cron
 from django_pgjobs.definitions.schedules.previews import preview
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.schedules import fire_slots, skip_slots
@@ -16,6 +18,7 @@ from tests import factories
 from tests.store.calls import firing
 
 from .conftest import messages_of, url
+from .test_config import SCHEDULE, errors_of
 
 pytestmark = pytest.mark.django_db
 MINUTE = timedelta(minutes=1)
@@ -60,6 +63,81 @@ def test_the_page_shows_the_outcomes_of_recent_runs(operator):
     assert f"#{fired.job_id}: pending" in page.lower()
     assert f"#{manual.job_id}: deleted (manual run)" in page
     assert "skipped because" in page
+    assert f'href="{url("activejob", "change", fired.job_id)}"' in page
+
+
+@pytest.mark.parametrize(
+    ("expression", "words"),
+    [
+        ("*/15 * * * *", "every 15 minutes"),
+        ("0 */6 * * *", "every 6 hours"),
+        ("0 9-9 ? * Monday", "at 09:00 every Monday"),
+        ("@every 1h30m", "every 90 minutes"),
+        ("@every 14d from 2027-01-04T09:00:00", "every 14 days"),
+        *(
+            (text, text)
+            for text in ("*/90 * * * *", "*/45 * * * *", "0 */48 * * *", "*/0 * * * *")
+        ),
+    ],
+)
+def test_an_expression_is_put_into_words_only_if_they_are_true(expression, words):
+    assert describe_cron(expression) == words
+
+
+@pytest.mark.parametrize(
+    ("changes", "value"),
+    [
+        ({"cron_expression": "0 0 6 * * *"}, "'0 6 * * *'"),
+        ({"job_name": "tests.noob"}, "former_names"),
+    ],
+)
+def test_a_likely_mistake_is_saved_and_flagged(operator, changes, value):
+    response = operator.post(url("cronschedule", "add"), SCHEDULE | changes, follow=True)
+
+    assert value in messages_of(response)[0]
+    assert escape(value) in page_of(operator, CronSchedule.objects.get())
+    assert escape(value) in operator.get(url("cronschedule")).content.decode()
+
+
+def test_the_form_reads_ordinary_input(operator, settings):
+    @job(name="tests.typed")
+    def typed(when: datetime, days: int, code: str) -> None:
+        """Do nothing."""
+
+    settings.TIME_ZONE = "Asia/Tokyo"
+    changes = {
+        "cron_expression": "every 90 minutes",
+        "timezone": "europe/berlin",
+        "job_name": "tests.typed",
+        "payload": "{'when': '2027-01-01T06:00', 'days': '7', 'code': '007',}",
+        "jitter": "5 min",
+    }
+
+    operator.post(url("cronschedule", "add"), SCHEDULE | changes)
+
+    row = CronSchedule.objects.get()
+    assert (row.cron_expression, row.timezone) == ("@every 1h30m", "Europe/Berlin")
+    assert row.payload == {
+        "when": {"$datetime": "2027-01-01T06:00:00+09:00[Asia/Tokyo]"},
+        "days": 7,
+        "code": "007",
+    }
+    assert row.jitter == 5 * MINUTE
+    wrong = SCHEDULE | changes | {"name": "other", "payload": '{"days": "week"}'}
+    assert "week" in errors_of(operator.post(url("cronschedule", "add"), wrong))["payload"][0]
+
+
+def test_a_zone_prefix_replaces_the_shown_zone_but_not_a_typed_one(operator):
+    row = factories.CronScheduleFactory(timezone=SCHEDULE["timezone"])
+    page = url("cronschedule", "change", row.pk)
+    values = SCHEDULE | {"cron_expression": "CRON_TZ=Asia/Tokyo 0 6 * * *"}
+
+    conflict = operator.post(page, values | {"timezone": "UTC"})
+    operator.post(page, values)
+
+    assert "Asia/Tokyo" in errors_of(conflict)["timezone"][0]
+    row.refresh_from_db()
+    assert (row.cron_expression, row.timezone) == ("0 6 * * *", "Asia/Tokyo")
 
 
 def test_the_time_zone_defaults_to_that_of_the_project(operator, settings):
@@ -116,8 +194,6 @@ def test_a_schedule_declared_in_code_is_read_only(operator):
 def test_the_version_of_the_arguments_is_that_of_the_job(operator, monkeypatch):
     from django_pgjobs.definitions.definition import JobDefinition
     from django_pgjobs.definitions.registry import registry
-
-    from .test_config import SCHEDULE
 
     def take(number: int = 0) -> None:
         """Do nothing."""

@@ -22,7 +22,7 @@ from django_pgjobs.exceptions import (
     UnknownJob,
 )
 from django_pgjobs.models import ActiveJob, CronSchedule
-from django_pgjobs.store.schedules import list_slots
+from django_pgjobs.store.monitoring.lists import list_runs
 from tests import factories
 from tests.app.jobs import add, send
 
@@ -110,7 +110,7 @@ class TestRun:
         schedule.refresh_from_db()
         assert schedule.last_job_id == job_id
         assert schedule.last_slot_at is None
-        (record,) = list_slots(connection, schedule_id=schedule.pk, limit=5)
+        (record,) = list_runs(connection, [schedule.pk], limit=5)
         assert (record.kind, record.job_id) == ("manual", job_id)
 
     def test_running_twice_enqueues_two_jobs(self):

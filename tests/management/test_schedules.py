@@ -7,8 +7,10 @@ import re
 
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import connection, transaction
 
 from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.checks import check_schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
 from tests import factories
@@ -65,8 +67,78 @@ def test_schedules_can_be_filtered(tell):
 
     assert len(tell("one")) == 4
     assert len(tell("one", "--tenant", "2")) == 2
-    with pytest.raises(CommandError, match="three, zero"):
+    assert len(tell("one", "--tenant", "2", "--tenant", "0,1")) == 4
+    assert tell("--tenant", "0") == []
+    with pytest.raises(CommandError, match=r"zero.*three"):
         tell("one", "zero", "three")
+
+
+def test_names_are_read_as_people_type_them(tell):
+    for name in ["shop.jobs.report", "shop.jobs.sync", "crm.jobs.sync", "Daily, late", "sync2"]:
+        factories.CronScheduleFactory(name=name)
+
+    def names(*arguments):
+        return [one["name"] for one in json.loads("".join(tell(*arguments, "--json")))]
+
+    assert names("Report, shop.jobs.sync") == ["shop.jobs.report", "shop.jobs.sync"]
+    assert names("Daily, late") == ["Daily, late"]
+    with pytest.raises(CommandError, match=r"crm\.jobs\.sync, shop\.jobs\.sync"):
+        tell("report", "sync", "--pause")
+    with pytest.raises(CommandError, match="'sync2'"):
+        tell("snyc2")
+    with pytest.raises(CommandError, match="empty"):
+        tell(",", "--pause")
+    assert not CronSchedule.objects.filter(enabled=False).exists()
+
+
+@pytest.mark.parametrize(
+    "arguments", [["--next", "-1"], ["--next", "9" * 30], ["--cron", "@daily", "--run"]]
+)
+def test_invalid_options_are_rejected(tell, arguments):
+    with pytest.raises(CommandError, match=arguments[0]):
+        tell(*arguments)
+
+
+def test_likely_mistakes_and_missing_jobs_are_flagged(tell):
+    factories.CronScheduleFactory(name="a", cron_expression="0 */5 * * * *")
+    factories.CronScheduleFactory(name="b", job_name="tests.noob")
+    factories.CronScheduleFactory(name="c", job_name="crm.sync", owner="another project")
+    factories.CronScheduleFactory(name="d", cron_expression="61 * * * *")
+
+    spring, renamed, foreign, invalid = json.loads("".join(tell("--json")))
+
+    assert "'*/5 * * * *'" in spring["warnings"][0]
+    assert re.search(r"tests\.noob.*tests\.noop", renamed["warnings"][0])
+    assert (foreign["warnings"], invalid["next"]) == ([], [])
+    assert "'61'" in invalid["problem"]
+    assert renamed["warnings"][0] in tell("b")[1]
+    assert spring["warnings"][0] in tell("--cron", "0 */5 * * * *")[0]
+
+
+def test_the_system_check_warns_of_declared_and_stored_schedules(declare):
+    @declare(cron="0 0 6 * * *")
+    def report():
+        """Do nothing."""
+
+    for tenant in (1, 2):
+        factories.CronScheduleFactory(name="gone", job_name="tests.noob", tenant_id=tenant)
+    factories.CronScheduleFactory(cron_expression="*/90 * * * *")
+    factories.CronScheduleFactory(cron_expression="*/45 * * * *", enabled=False)
+
+    (declared,) = check_schedules()
+    _, missing, uneven = check_schedules(databases=["default"])
+
+    assert (declared.id, missing.id) == ("pgjobs.W020", "pgjobs.W021")
+    assert "'0 6 * * *'" in declared.msg
+    assert "tests.noob" in missing.msg
+    assert "'@every 90m'" in uneven.msg
+
+
+def test_the_system_check_works_before_the_table_exists():
+    with transaction.atomic(), connection.cursor() as cursor:
+        cursor.execute("ALTER TABLE cron_schedules RENAME TO not_yet")
+        assert check_schedules(databases=["default"]) == []
+        transaction.set_rollback(True)
 
 
 def test_a_cron_expression_can_be_previewed(tell):

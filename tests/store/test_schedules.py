@@ -11,12 +11,12 @@ from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.observability.plans import nodes
 from django_pgjobs.states import JobStatus
 from django_pgjobs.store.monitoring.explain import explain
+from django_pgjobs.store.monitoring.lists import list_runs
 from django_pgjobs.store.schedules import (
     Advance,
     advance_schedules,
     fire_slots,
     list_late_schedules,
-    list_slots,
     list_unfinished_jobs,
     lock_due_schedules,
     prune_slots,
@@ -191,7 +191,7 @@ class TestFireSlots:
 
         fire_slots(connection, [firing(schedule, None)])
 
-        (record,) = list_slots(connection, schedule_id=schedule.id, limit=5)
+        (record,) = list_runs(connection, [schedule.id], limit=5)
         assert record.kind == "manual"
         assert before <= record.slot_at <= factories.server_now()
 
@@ -244,7 +244,7 @@ def test_a_skipped_tick_is_recorded_and_never_fires():
     skip_slots(connection, [(schedule.id, slot)])
 
     assert fire_slots(connection, [firing(schedule, slot)]) == []
-    (record,) = list_slots(connection, schedule_id=schedule.id, limit=5)
+    (record,) = list_runs(connection, [schedule.id], limit=5)
     assert (record.kind, record.job_id, record.status) == ("skipped", None, None)
 
 
@@ -310,14 +310,14 @@ class TestListSlots:
         gone = fire_slots(raw, [firing(schedule, now)])
         ActiveJob.objects.filter(id=gone[0].job_id).delete()
 
-        found = list_slots(connection, schedule_id=schedule.id, limit=10)
+        found = list_runs(connection, [schedule.id], limit=10)
 
         assert [(record.slot_at, record.status) for record in found] == [
             (now, None),
             (now - MINUTE, "pending"),
             (now - 2 * MINUTE, "completed"),
         ]
-        assert len(list_slots(connection, schedule_id=schedule.id, limit=1)) == 1
+        assert len(list_runs(connection, [schedule.id], limit=1)) == 1
 
 
 class TestListLateSchedules:

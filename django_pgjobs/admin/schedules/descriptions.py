@@ -1,51 +1,72 @@
-"""Describes common cron expressions in words."""
+"""Describes intervals and common cron expressions in words."""
 
 from __future__ import annotations
 
-import re
+from datetime import timedelta
 from typing import Final
 
 from django.utils.dates import WEEKDAYS
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-_NICKNAMES: Final = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-}
+from ...definitions.schedules.expressions import fields_of, read_expression
+from ...definitions.schedules.fields import HOUR, MINUTE
+from ...definitions.schedules.intervals import read_interval
+from ...definitions.schedules.mistakes import even_step
+from ...exceptions import InvalidSchedule
+
 _DAYS: Final = ("sun", "mon", "tue", "wed", "thu", "fri", "sat", "sun")
 
 
 def describe_cron(expression: str) -> str:
     """Describe a cron expression in words. One that is too complex is returned unchanged."""
-    fields = _NICKNAMES.get(expression.lower(), expression).lower().split()
-    if len(fields) != 5:  # noqa: PLR2004 - an expression with seconds has more fields
+    try:
+        normalized = read_expression(expression)[0]
+    except InvalidSchedule:
         return expression
+    if interval := read_interval(normalized):
+        return _every(interval.every)
+    return _describe_fields(fields_of(normalized)) or expression
+
+
+def _describe_fields(fields: list[str]) -> str:
+    if len(fields) != 5:  # noqa: PLR2004 - an expression with seconds has more fields
+        return ""
     minute, hour, *days = fields
     if days == ["*", "*", "*"] and hour == "*":
-        return _within_hours(minute) or expression
-    if days == ["*", "*", "*"] and minute == "0" and (step := re.fullmatch(r"\*/(\d+)", hour)):
-        return ngettext("every %(count)d hour", "every %(count)d hours", int(step[1])) % {
-            "count": int(step[1])
-        }
+        return _within_hours(minute)
+    if days == ["*", "*", "*"] and minute == "0" and (step := even_step(HOUR, hour)):
+        return _every(timedelta(hours=step))
     if not (minute.isdecimal() and hour.isdecimal()):
-        return expression
-    return _on_days(f"{int(hour):02}:{int(minute):02}", *days) or expression
+        return ""
+    return _on_days(f"{int(hour):02}:{int(minute):02}", *days)
 
 
 def _within_hours(minute: str) -> str:
     if minute == "*":
         return _("every minute")
-    if step := re.fullmatch(r"\*/(\d+)", minute):
-        return ngettext("every %(count)d minute", "every %(count)d minutes", int(step[1])) % {
-            "count": int(step[1])
-        }
+    if step := even_step(MINUTE, minute):
+        return _every(timedelta(minutes=step))
     if minute == "0":
         return _("every hour")
     return ""
+
+
+def _every(interval: timedelta) -> str:
+    """Describe an interval in the largest unit that divides it."""
+    if not interval % timedelta(days=1):
+        count = interval.days
+        text = ngettext("every %(count)d day", "every %(count)d days", count)
+    elif not interval % timedelta(hours=1):
+        count = interval // timedelta(hours=1)
+        text = ngettext("every %(count)d hour", "every %(count)d hours", count)
+    elif not interval % timedelta(minutes=1):
+        count = interval // timedelta(minutes=1)
+        text = ngettext("every %(count)d minute", "every %(count)d minutes", count)
+    else:
+        count = interval // timedelta(seconds=1)
+        text = ngettext("every %(count)d second", "every %(count)d seconds", count)
+    return text % {"count": count}
 
 
 def _on_days(time: str, day: str, month: str, weekday: str) -> str:

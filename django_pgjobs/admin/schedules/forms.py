@@ -6,6 +6,7 @@ import json
 from typing import Any, ClassVar
 
 from django import forms
+from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.forms.fields import InvalidJSONInput
 from django.utils.translation import gettext as _
@@ -19,9 +20,11 @@ from ...definitions.arguments.encryption import (
     upcast_arguments,
 )
 from ...definitions.arguments.payloads import decode_payload, encode_payload
+from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES
 from ...definitions.registry import registry
 from ...definitions.schedules.declaration import ScheduleOptions
+from ...definitions.schedules.timetables import read_timing
 from ...exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -30,6 +33,8 @@ from ...exceptions import (
     UndecodablePayload,
 )
 from ...models import CronSchedule
+from ...parsing import ParseError, parse_time_zone
+from ..common.duration_field import ShortDurationField
 
 #: Maps form fields to the arguments of ScheduleOptions.
 _OPTIONS = {
@@ -50,12 +55,12 @@ class PayloadField(forms.JSONField):
     """A JSON field that redisplays the submitted text: the parsed value may not be printable."""
 
     def to_python(self, value: Any) -> Any:
-        try:
+        if self.disabled or not isinstance(value, str):
             return super().to_python(value)
-        except RecursionError:
-            raise ValidationError(
-                self.error_messages["invalid"], code="invalid", params={"value": "…"}
-            ) from None
+        try:
+            return read_json(value) if value.strip() else None
+        except ParseError as error:
+            raise ValidationError(error.translated, code="invalid") from None
 
     def bound_data(self, data: Any, initial: Any) -> Any:
         return initial if self.disabled else InvalidJSONInput(data or "")
@@ -83,11 +88,16 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             "jitter",
             "expires",
         )
-        field_classes: ClassVar[Any] = {"payload": PayloadField}
+        field_classes: ClassVar[Any] = {
+            "payload": PayloadField,
+            "jitter": ShortDurationField,
+            "expires": ShortDurationField,
+        }
         widgets: ClassVar[Any] = {"payload": forms.Textarea({"rows": 8, "cols": 60})}
         help_texts: ClassVar[Any] = {
             "cron_expression": gettext_lazy(
-                "Minute, hour, day of month, month and day of week, such as 30 6 * * 1-5."
+                "Minute, hour, day of month, month and day of week, such as 30 6 * * 1-5. "
+                "Or an interval, such as @every 90 minutes."
             ),
             "timezone": gettext_lazy("The time zone of the expression, such as Europe/Vienna."),
             "job_name": gettext_lazy("The name of a registered job."),
@@ -96,6 +106,7 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
+        self._zone: str | None = None
         stored = self.instance.payload
         self._encrypted = encrypted_names(stored) if isinstance(stored, dict) else set()
         self._payload, self._problem = _current_payload(self.instance)
@@ -113,6 +124,29 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def clean_job_name(self) -> str:
         return _name(self.cleaned_data["job_name"])
+
+    def clean_cron_expression(self) -> str:
+        expression: str = self.cleaned_data["cron_expression"]
+        try:
+            expression, self._zone = read_timing(expression, None)
+        except InvalidSchedule as error:
+            raise ValidationError(str(error)) from None
+        return expression
+
+    def clean_timezone(self) -> str:
+        try:
+            zone = parse_time_zone(self.cleaned_data["timezone"]).key
+        except ParseError as error:
+            raise ValidationError(error.translated) from None
+        # A CRON_TZ= prefix replaces the zone that the form was shown with, but not a typed one.
+        shown = self.instance.timezone if self.instance.pk else settings.TIME_ZONE
+        if self._zone not in {None, zone} and zone != shown:
+            text = _("The cron expression names another time zone: %(zone)s.")
+            raise ValidationError(text % {"zone": self._zone})
+        if self._zone not in {None, shown} and "timezone" not in self.changed_data:
+            # Only changed fields are saved.
+            self.changed_data.append("timezone")
+        return self._zone or zone
 
     def clean_queue_name(self) -> str:
         name: str = self.cleaned_data["queue_name"]
@@ -154,12 +188,17 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
             self._keep(payload, values)
             return
         try:
-            arguments = definition.bind((), decode_payload(json.dumps(payload)))
+            arguments = decode_payload(json.dumps(payload))
+            if "payload" in self.changed_data:
+                arguments = read_arguments(definition.schema or definition.function, arguments)
+            arguments = definition.bind((), arguments)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
             columns = {"job_name": definition.name, "payload": encoded}
             written = encrypted_columns(columns, values["tenant_id"])["payload"]
+        except ParseError as error:
+            raise ValidationError({"payload": error.translated}) from None
         except (InvalidPayload, InvalidSchedule, UndecodablePayload) as error:
             raise ValidationError(str(error)) from None
         self._keep(written, values)

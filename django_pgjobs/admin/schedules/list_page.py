@@ -16,6 +16,7 @@ from django.utils import timezone
 from django.utils.formats import date_format
 from django.utils.translation import gettext as _
 
+from ...administration.schedule_warnings import warnings_of
 from ...conf import get_settings
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule
@@ -70,6 +71,7 @@ class ScheduleLine:
         is_late: whether the schedule is overdue.
         further: the scheduled times after the next one.
         pause: the audit entry that says who paused it and why.
+        warnings: why it may not do what was intended.
     """
 
     schedule: CronSchedule
@@ -79,6 +81,7 @@ class ScheduleLine:
     last: Run | None
     chart: RunChart | None
     pause: AuditEntry | None
+    warnings: list[str]
 
 
 def read_schedules(rows: models.QuerySet[CronSchedule], text: str) -> list[ScheduleLine]:
@@ -123,6 +126,7 @@ def _line_of(
         last=Run(runs[0], _label_of(runs[0])) if runs else None,
         chart=_chart(schedule.name, runs) if runs else None,
         pause=None if schedule.enabled else pauses.get((schedule.name, schedule.tenant_id)),
+        warnings=warnings_of(schedule),
     )
 
 

@@ -9,24 +9,27 @@ from django.conf import settings
 from django.contrib import admin, messages
 from django.db import connections, models
 from django.http import HttpRequest
+from django.urls import reverse
 from django.utils import timezone
 from django.utils.formats import date_format
-from django.utils.html import format_html_join
+from django.utils.html import format_html, format_html_join
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration import schedules
 from ...administration.actors import User, may
+from ...administration.schedule_warnings import warnings_of
 from ...conf import get_settings
-from ...definitions.registry import registry
 from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
-from ...states import JobStatus
-from ...store.schedules import SlotRecord, list_slots
+from ...observability.durations import duration
+from ...states import FINAL, JobStatus
+from ...store.monitoring.lists import RunRow, list_runs
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
 from ..common.lists import ListPage
+from ..common.markup import short_class
 from ..common.timeouts import with_timeout
 from ..confirmations.base import Prompt, RowConfirmation
 from .forms import ScheduleForm
@@ -68,11 +71,12 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     ordering = ("name", "tenant_id")
     readonly_fields = (
         "state",
-        "declared_by",
-        "next_run",
-        "upcoming",
+        "warnings",
         "last_run",
         "recent",
+        "next_run",
+        "upcoming",
+        "declared_by",
         "created",
     )
     actions = ("pause_schedules", "resume_schedules", "run_schedules")
@@ -100,7 +104,10 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
         """Return the fields. The payload requires the permission to view payloads."""
-        fields = [*ScheduleForm.Meta.fields, *(self.readonly_fields if obj else ())]
+        status = [
+            one for one in self.readonly_fields if obj and (one != "warnings" or warnings_of(obj))
+        ]
+        fields = [*status, *ScheduleForm.Meta.fields]
         return fields if may_see_payloads(request) else [f for f in fields if f != "payload"]
 
     def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
@@ -141,6 +148,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             return _("paused")
         return schedule.problem or _("active")
 
+    @admin.display(description=gettext_lazy("warnings"))
+    def warnings(self, schedule: CronSchedule) -> str:
+        """Return the reasons why the schedule may not do what was intended."""
+        return format_html_join("", '<div class="pg-alarm">{}</div>', zip(warnings_of(schedule)))
+
     @admin.display(description=gettext_lazy("declared by"))
     def declared_by(self, schedule: CronSchedule) -> str:
         """Return the codebase that declares the schedule."""
@@ -159,11 +171,16 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def recent(self, schedule: CronSchedule) -> str:
         """Return the latest scheduled times, each with its job."""
         connection = connections[get_settings().database]
-        records = list_slots(connection, schedule_id=schedule.pk, limit=_RECENT)
-        return (
-            _lines((local_time(record.slot_at), _describe(record)) for record in records)
-            or NOTHING
-        )
+        runs = list_runs(connection, [schedule.pk], limit=_RECENT)
+        return _lines((local_time(run.slot_at), self._link(run)) for run in runs) or NOTHING
+
+    def _link(self, run: RunRow) -> str:
+        if run.status is None:
+            return _describe(run)
+        model = "completedjob" if run.status in FINAL else "activejob"
+        url = reverse(f"{self.admin_site.name}:django_pgjobs_{model}_change", args=[run.job_id])
+        facts = [duration(run.took) if run.took else "", short_class(run.error_class)]
+        return format_html('<a href="{}">{}</a> {}', url, _describe(run), " ".join(facts))
 
     # Saving
 
@@ -173,8 +190,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             for name, value in schedules.restart().items():
                 setattr(obj, name, value)
         super().save_model(request, obj, form, change)
-        if obj.job_name not in registry:
-            self.message_user(request, registry.explain_missing(obj.job_name), messages.WARNING)
+        for warning in warnings_of(obj):
+            self.message_user(request, warning, messages.WARNING)
 
     def written_fields(self, form: Any) -> list[str]:
         fields = super().written_fields(form)
@@ -236,7 +253,7 @@ def _lines(pairs: Iterable[tuple[object, object]]) -> str:
     return format_html_join("", "<div>{} {}</div>", pairs)
 
 
-def _describe(record: SlotRecord) -> str:
+def _describe(record: RunRow) -> str:
     if record.job_id is None:
         return _("skipped because the previous job had not finished")
     status = JobStatus(record.status).label if record.status else _("deleted")

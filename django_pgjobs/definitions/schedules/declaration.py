@@ -1,18 +1,21 @@
-"""Schedule declaration: a job's cron expression, time zone, policies and arguments."""
+"""Schedule declaration: a job's cron expression or interval, time zone, policies and arguments."""
 
 from __future__ import annotations
 
 import dataclasses
 import json
 from collections.abc import Mapping
-from datetime import timedelta
+from datetime import datetime, timedelta
 from typing import Any, Final
 
 from ...exceptions import InvalidPayload, InvalidSchedule
+from ...parsing import convert_durations
 from ...schedule_policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
-from .timetables import read_timetable
+from .fields import CronError
+from .intervals import Interval
+from .timetables import read_timing
 
 MAX_NAME_BYTES: Final = 255
 MOST_CAUGHT_UP: Final = 1_000
@@ -24,8 +27,13 @@ _BIGINT: Final = range(-(2**63) + 1, 2**63)
 class ScheduleOptions:
     """Options of a schedule: when it enqueues its job, and how.
 
+    Durations may also be given in seconds or as text, and the time zone as a ``ZoneInfo``.
+
     Attributes:
         cron: five fields, six with seconds last, or a shortcut such as ``@daily``.
+        every: the time between runs, in place of ``cron``.
+        start_at: the first run of ``every``. A naive datetime is in ``timezone``. Without it, runs
+            are counted from January 1, 1970, at 00:00 UTC.
         timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
         tenant: the tenant of its jobs, or 0 for none.
         queue: overrides the job's queue.
@@ -42,7 +50,9 @@ class ScheduleOptions:
         InvalidSchedule: a value is invalid, or the expression is never due.
     """
 
-    cron: str
+    cron: str | None = None
+    every: timedelta | None = None
+    start_at: datetime | None = None
     timezone: str | None = None
     tenant: int = 0
     queue: str | None = None
@@ -55,10 +65,34 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
-        # Settings are not read while jobs are imported. Django validates TIME_ZONE itself.
-        read_timetable(self.cron, "UTC" if self.timezone is None else self.timezone)
+        for problem in convert_durations(self, "every", "jitter", "expires"):
+            raise InvalidSchedule(problem)
+        expression, timezone = read_timing(expression_of(self), self.timezone)
+        object.__setattr__(self, "timezone", timezone)
+        if self.cron is not None:
+            object.__setattr__(self, "cron", expression)
         for problem in _problems(self):
             raise InvalidSchedule(problem)
+
+
+def expression_of(options: ScheduleOptions) -> str:
+    """Return the text that is stored for ``cron`` or ``every``, or raise InvalidSchedule."""
+    every, start_at = options.every, options.start_at
+    if every is None and options.cron is not None:
+        if start_at is not None:
+            raise InvalidSchedule("start_at works only with every, not with cron.")
+        return options.cron
+    if every is None or options.cron is not None:
+        raise InvalidSchedule(
+            "A schedule needs cron, such as cron='0 6 * * *', or every, such as "
+            "every=timedelta(minutes=90), but not both."
+        )
+    if not isinstance(start_at, datetime | None):
+        raise InvalidSchedule(f"start_at must be a datetime, not {start_at!r}.")
+    try:
+        return str(Interval(every, start_at))
+    except CronError as error:
+        raise InvalidSchedule(f"The interval is invalid: {error}") from None
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -81,7 +115,7 @@ class Schedule:
         options = self.options
         return {
             "job_name": self.job_name,
-            "cron_expression": options.cron,
+            "cron_expression": expression_of(options),
             "timezone": options.timezone or default_timezone,
             "queue_name": options.queue or "",
             "priority": options.priority,

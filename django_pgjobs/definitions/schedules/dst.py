@@ -8,9 +8,10 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from zoneinfo import ZoneInfo
 
 from ...exceptions import InvalidSchedule
+from ...parsing import ParseError, parse_time_zone
 
 _SECOND = timedelta(seconds=1)
 
@@ -45,14 +46,12 @@ class ClockChange:
         return self.at.replace(tzinfo=None) + max(self.before, self.after)
 
 
-def zone_of(name: str) -> ZoneInfo:
+def zone_of(name: object) -> ZoneInfo:
     """Return the time zone called ``name``, or raise InvalidSchedule."""
     try:
-        return ZoneInfo(name)
-    except (ZoneInfoNotFoundError, ValueError, TypeError, OSError):
-        raise InvalidSchedule(
-            f"Unknown time zone {name!r}. Use an IANA name such as 'Europe/Berlin'."
-        ) from None
+        return parse_time_zone(name)
+    except ParseError as error:
+        raise InvalidSchedule(str(error)) from None
 
 
 def instant_of(wall: datetime, zone: ZoneInfo, *, fold: int = 0) -> datetime:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from datetime import UTC, datetime
+from datetime import UTC, datetime, tzinfo
 from itertools import islice
 
+from django.conf import settings
 from django.utils.translation import gettext as _
 
-from .timetables import Slot, Timetable, read_timetable
+from .mistakes import find_mistakes
+from .timetables import CronTimetable, Slot, Timetable, read_timetable, read_timing
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,36 +20,45 @@ class UpcomingSlot:
     Attributes:
         at: the time, in the schedule's time zone.
         note: how a DST change affects this run. Empty on an ordinary day.
+        warning: why the expression looks like a mistake, or empty. The same for all its times.
     """
 
     at: datetime
     note: str
+    warning: str = ""
 
 
 def preview(
-    expression: str, timezone: str, *, count: int = 10, after: datetime | None = None
+    expression: str,
+    timezone: str | tzinfo | None = None,
+    *,
+    count: int = 10,
+    after: datetime | None = None,
 ) -> list[UpcomingSlot]:
-    """Return the next times at which a cron expression is due.
+    """Return the next times at which a cron expression or an interval is due.
 
     Args:
-        expression: five fields, six with seconds last, or a shortcut such as ``@daily``.
-        timezone: the IANA time zone of the expression.
+        expression: five fields, six with seconds last, a shortcut such as ``@daily``, or an
+            interval such as ``@every 90m``.
+        timezone: the IANA time zone of the expression. Defaults to ``TIME_ZONE``.
         count: how many times to return.
         after: an aware datetime to start from. Defaults to now.
 
     Raises:
         InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
-    timetable = read_timetable(expression, timezone)
-    slots = islice(timetable.slots(after or datetime.now(UTC)), count)
+    normalized, zone = read_timing(expression, timezone)
+    timetable = read_timetable(normalized, zone or settings.TIME_ZONE)
+    warning = " ".join(find_mistakes(normalized))
     return [
-        UpcomingSlot(slot.at.astimezone(timetable.zone), _note(timetable, slot)) for slot in slots
+        UpcomingSlot(slot.at.astimezone(timetable.zone), _note(timetable, slot), warning)
+        for slot in islice(timetable.slots(after or datetime.now(UTC)), count)
     ]
 
 
 def _note(timetable: Timetable, slot: Slot) -> str:
     change = slot.change
-    if change is None:
+    if change is None or not isinstance(timetable, CronTimetable):
         return ""
     wall = slot.wall.time().isoformat("auto" if slot.wall.second else "minutes")
     if change.is_gap:

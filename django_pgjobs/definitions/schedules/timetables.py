@@ -1,4 +1,4 @@
-"""Compute the scheduled times of a cron expression in a time zone, across DST changes.
+"""Compute the scheduled times of a cron expression or an interval, across DST changes.
 
 croniter only parses the expression and searches naive datetimes. DST is handled here:
 
@@ -6,35 +6,35 @@ croniter only parses the expression and searches naive datetimes. DST is handled
   matches: twice for repeated times, and never for skipped times.
 - An expression with specific hours is due once for each matching time. A repeated time is due at
   its first occurrence. Skipped times are due together, at the first instant after the gap.
+- An interval follows elapsed time, and ignores the local time.
 """
 
 from __future__ import annotations
 
 import copy
-import re
+from abc import ABC, abstractmethod
 from collections import deque
 from collections.abc import Iterator
 from dataclasses import dataclass
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta, tzinfo
 from functools import lru_cache
 from itertools import islice, takewhile
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
 from croniter import croniter
-from croniter.croniter import CroniterError
+from croniter.croniter import CroniterError, CroniterUnsupportedSyntaxError
 
-from ...exceptions import InvalidSchedule
 from .dst import ClockChange, change_at, instant_of, zone_of
-
-#: croniter's random fields, such as R or R(0-10). No month or weekday name matches this.
-_RANDOM: Final = re.compile(r"\br\b", re.IGNORECASE)
+from .expressions import invalid, read_expression
+from .intervals import read_interval
 
 #: An arbitrary starting point for checking that an expression is ever due.
 _SOME_TIME: Final = datetime(2026, 1, 1)
 
-_MAX_LENGTH: Final = 500
-_MAX_FIELDS: Final = 6
+#: Intervals without a start are counted from here, so that all processes agree on their times.
+_EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
+
 _HOURS_OF_A_DAY: Final = 24
 _SECOND: Final = timedelta(seconds=1)
 
@@ -55,17 +55,15 @@ class Slot:
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Timetable:
-    """A cron expression in a time zone. ``is_hourly`` means that it matches every hour."""
+class Timetable(ABC):
+    """The scheduled times of a normalized expression in a time zone."""
 
     expression: str
     zone: ZoneInfo
-    is_hourly: bool
-    _cron: Any
 
+    @abstractmethod
     def next(self, after: datetime) -> Slot:
         """Return the next scheduled time. Raise InvalidSchedule if there is none in 50 years."""
-        return self._next_of_all(after) if self.is_hourly else self._next_of_named(after)
 
     def slots(self, after: datetime) -> Iterator[Slot]:
         """Yield every scheduled time after ``after``, without end."""
@@ -97,6 +95,33 @@ class Timetable:
 
     def _until(self, after: datetime, until: datetime) -> Iterator[datetime]:
         return takewhile(lambda at: at <= until, (slot.at for slot in self.slots(after)))
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class IntervalTimetable(Timetable):
+    """Scheduled times that are ``every`` apart, beginning with ``first``, which is in UTC."""
+
+    every: timedelta
+    first: datetime
+
+    def next(self, after: datetime) -> Slot:
+        try:
+            count = max(0, (after.astimezone(UTC) - self.first) // self.every + 1)
+            at = self.first + count * self.every
+            return Slot(at, at.astimezone(self.zone).replace(tzinfo=None))
+        except OverflowError:
+            raise invalid(self.expression, "it is not due again before the year 10000.") from None
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class CronTimetable(Timetable):
+    """The times that match a cron expression. ``is_hourly`` means that it matches every hour."""
+
+    is_hourly: bool
+    _cron: Any
+
+    def next(self, after: datetime) -> Slot:
+        return self._next_of_all(after) if self.is_hourly else self._next_of_named(after)
 
     def _next_of_named(self, after: datetime) -> Slot:
         wall, fold, change = self._read_clock(after)
@@ -137,43 +162,55 @@ class Timetable:
         # Use a copy, because a croniter is stateful and this one is shared between threads.
         try:
             following: datetime = copy.copy(self._cron).get_next(datetime, start_time=wall)
-        except (CroniterError, ValueError, OverflowError) as error:
-            raise _invalid(self.expression, error) from None
+        except (CroniterError, ValueError, OverflowError):
+            problem = "it is never due, because none of its months has such a day."
+            raise invalid(self.expression, problem) from None
         return following
 
 
-def read_timetable(expression: str, timezone: str) -> Timetable:
-    """Parse a cron expression for an IANA time zone.
+def read_timetable(expression: str, timezone: str | tzinfo) -> Timetable:
+    """Parse a cron expression or an interval for an IANA time zone.
 
     Raises:
         InvalidSchedule: the expression or time zone is invalid, or the expression is never due.
     """
-    if not isinstance(expression, str):
-        raise _invalid(expression, "it must be a string, such as '0 6 * * *'.")
-    if len(expression) > _MAX_LENGTH:
-        raise _invalid(expression[:20] + "…", f"it has more than {_MAX_LENGTH} characters.")
-    if _RANDOM.search(expression):
-        raise _invalid(expression, "random fields (R) are not allowed. Use jitter instead.")
-    return _read(expression, zone_of(timezone))
+    normalized, zone = read_timing(expression, zone_of(timezone))
+    return _read(normalized, zone_of(zone))
+
+
+def read_timing(expression: str, timezone: str | tzinfo | None) -> tuple[str, str | None]:
+    """Return the expression and the time zone to store. The zone is None if neither names one.
+
+    Raises:
+        InvalidSchedule: as for ``read_timetable``, or the two name different zones.
+    """
+    normalized, prefix = read_expression(expression)
+    zones = [zone_of(name).key for name in (prefix, timezone) if name is not None]
+    if len(set(zones)) > 1:
+        problem = f"it names the time zone {zones[0]}, but the schedule's is {zones[1]}."
+        raise invalid(expression, f"{problem} Remove one of them.")
+    zone = zones[0] if zones else None
+    # Settings are not read while jobs are imported. Django validates TIME_ZONE itself.
+    _read(normalized, zone_of(zone or "UTC"))
+    return normalized, zone
 
 
 @lru_cache(maxsize=1024)
 def _read(expression: str, zone: ZoneInfo) -> Timetable:
-    if not expression.isascii():
-        # Some croniter versions accept non-ASCII digits.
-        raise _invalid(expression, "it has characters that are not ASCII.")
-    if len(expression.split()) > _MAX_FIELDS:
-        raise _invalid(expression, "it has more than six fields.")
+    if (interval := read_interval(expression)) is not None:
+        first = interval.start_at or _EPOCH
+        first = first.astimezone(UTC) if first.tzinfo else instant_of(first, zone)
+        return IntervalTimetable(expression, zone, interval.every, first)
     try:
         cron = croniter(expression, _SOME_TIME)
-    except (CroniterError, ValueError, KeyError) as error:
-        raise _invalid(expression, error) from None
+    except CroniterUnsupportedSyntaxError:
+        problem = "it mixes plain days of the week with # or L. Use two schedules."
+        raise invalid(expression, problem) from None
+    except (CroniterError, ValueError, KeyError):
+        problem = "the installed version of croniter does not support it. W needs a recent one."
+        raise invalid(expression, problem) from None
     hours = cron.expanded[1]
     is_hourly = "*" in hours or len(set(hours)) == _HOURS_OF_A_DAY
-    timetable = Timetable(expression, zone, is_hourly, cron)
+    timetable = CronTimetable(expression, zone, is_hourly, cron)
     timetable.next(instant_of(_SOME_TIME, zone))
     return timetable
-
-
-def _invalid(expression: str, problem: object) -> InvalidSchedule:
-    return InvalidSchedule(f"The cron expression {expression!r} is invalid: {problem}")

@@ -8,20 +8,27 @@ from dataclasses import asdict
 from itertools import chain
 from typing import Any
 
-from django.conf import settings
 from django.core.management.base import CommandError
+from django.db.models import QuerySet
 
 from ...administration.actors import Actor
 from ...administration.declared_schedules import compare, synchronize
+from ...administration.schedule_warnings import warnings_of
 from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
 from ...conf import get_settings
 from ...definitions.registry import registry
+from ...definitions.schedules.mistakes import find_mistakes
 from ...definitions.schedules.previews import preview
-from ...exceptions import InvalidSchedule
+from ...exceptions import InvalidSchedule, ShardUnavailable
 from ...models import CronSchedule
 from ...observability.schema import require_schema
+from ...parsing import parse_list
+from ...shards import ask_each
+from ...suggestions import nearest
+from ..arguments import positive, tenant
+from ..options import Many
 from ..output import add_json_option, write_result
-from ..shard_command import ShardCommand
+from ..shard_command import ShardCommand, chosen_shards
 from ..shell_user import shell_user
 
 
@@ -30,13 +37,18 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("name", nargs="*", help="Schedule names. Defaults to all schedules.")
-        parser.add_argument("--tenant", type=int, help="Only schedules of this tenant.")
-        parser.add_argument("--next", type=int, default=1, help="How many upcoming times to show.")
-        parser.add_argument("--cron", help="Only preview the next times of this cron expression.")
         parser.add_argument(
-            "--timezone", default=settings.TIME_ZONE, help="For --cron. Defaults to TIME_ZONE."
+            "--tenant", action=Many, type=tenant, help="Only these tenants' schedules."
         )
+        parser.add_argument(
+            "--next", type=_count, default=1, help="How many upcoming times to show."
+        )
+        parser.add_argument("--timezone", help="For --cron. Defaults to TIME_ZONE.")
         only = parser.add_mutually_exclusive_group()
+        only.add_argument(
+            "--cron",
+            help="Only preview this cron expression, or an interval such as '@every 90m'.",
+        )
         only.add_argument("--pause", action="store_true", help="Pause the named schedules.")
         only.add_argument("--resume", action="store_true", help="Resume the named schedules.")
         only.add_argument("--run", action="store_true", help="Run the named schedules now.")
@@ -49,6 +61,7 @@ class Command(ShardCommand):
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         if options["cron"] is not None:
             return {}
+        options = _with_full_names(options)
         return self.divide_names(
             options, "name", lambda name: self._find(options | {"name": [name]})
         )
@@ -60,9 +73,11 @@ class Command(ShardCommand):
             raise CommandError(str(error)) from None
 
     def _handle(self, options: dict[str, Any]) -> None:
+        self._warn_of_unused(options)
         if options["cron"] is not None:
             times = _next_times(options["cron"], options["timezone"], options["next"])
-            write_result(self.stdout, times, _lines_of_times(times), options)
+            warnings = _lines_of_warnings(find_mistakes(options["cron"]))
+            write_result(self.stdout, times, chain(warnings, _lines_of_times(times)), options)
             return
         require_schema(get_settings().database)
         if options["sync"] or options["diff"]:
@@ -77,7 +92,7 @@ class Command(ShardCommand):
         chosen = [action for name, action in actions.items() if options[name]]
         if chosen and not options["name"]:
             raise CommandError("--pause, --resume and --run require at least one schedule name.")
-        schedules = self._find(options)
+        schedules = self._find(_with_full_names(options))
         for schedule in schedules:
             for action in chosen:
                 action(shell_user(), schedule.pk)
@@ -85,10 +100,15 @@ class Command(ShardCommand):
         facts = [_facts_of(schedule, options["next"]) for schedule in schedules]
         write_result(self.stdout, facts, chain.from_iterable(map(_lines_of, facts)), options)
 
+    def _warn_of_unused(self, options: dict[str, Any]) -> None:
+        if options["timezone"] is not None and options["cron"] is None:
+            self.stderr.write("--timezone is ignored: it applies only to --cron.")
+        is_about_all = options["cron"] is not None or options["sync"] or options["diff"]
+        if is_about_all and (options["name"] or options["tenant"]):
+            self.stderr.write("Names and --tenant are ignored by --cron, --sync and --diff.")
+
     def _find(self, options: dict[str, Any]) -> list[CronSchedule]:
-        found = CronSchedule.objects.order_by("name", "tenant_id")
-        if options["tenant"] is not None:
-            found = found.filter(tenant_id=options["tenant"])
+        found = _of_tenants(options).order_by("name", "tenant_id")
         if not options["name"]:
             return list(found)
         rows = list(found.filter(name__in=options["name"]))
@@ -98,9 +118,60 @@ class Command(ShardCommand):
         return rows
 
 
+def _of_tenants(options: dict[str, Any]) -> QuerySet[CronSchedule]:
+    rows = CronSchedule.objects.all()
+    return rows.filter(tenant_id__in=options["tenant"]) if options["tenant"] else rows
+
+
+def _with_full_names(options: dict[str, Any]) -> dict[str, Any]:
+    """Resolve the names among those of all shards, so that each stands for one schedule name."""
+    if not options["name"]:
+        return options
+    try:
+        known = ask_each(
+            lambda: set(_of_tenants(options).values_list("name", flat=True).distinct()),
+            chosen_shards(options),
+        )
+    except ShardUnavailable:
+        # The shard that is down may have a better match, so only exact names are safe.
+        return options
+    return options | {"name": _resolve(options["name"], set().union(*known.values()))}
+
+
+def _count(text: str) -> int:
+    return 0 if text == "0" else positive(text)
+
+
+def _resolve(texts: list[str], known: set[str]) -> list[str]:
+    """Return the names that were meant, in any case, and without the module of a job's name."""
+    names, problems = [], []
+    # A name may contain a comma.
+    for name in (one for text in texts for one in ([text] if text in known else parse_list(text))):
+        close = sorted(one for one in known if f".{one}".lower().endswith(f".{name}".lower()))
+        if name in known or len(close) == 1:
+            names.append(name if name in known else close[0])
+        elif close:
+            problems.append(f"{name!r} matches several schedules: {', '.join(close)}.")
+        else:
+            guess = nearest(name, known)
+            problems.append(
+                f"No such schedule: {name!r}." + (f" Did you mean {guess!r}?" if guess else "")
+            )
+    if problems or not names:
+        raise CommandError(" ".join(problems) or "The schedule name is empty.")
+    return names
+
+
 def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
     """Return a schedule's fields, with its next scheduled times if it is going to fire."""
     fires = schedule.enabled and schedule.removed_at is None and not schedule.problem
+    problem, times = schedule.problem, []
+    try:
+        if fires:
+            times = _next_times(schedule.cron_expression, schedule.timezone, count)
+    except InvalidSchedule as error:
+        # The maintenance process has not seen this row yet.
+        problem = str(error)
     return {
         "name": schedule.name,
         "tenant": schedule.tenant_id,
@@ -109,25 +180,31 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
         "timezone": schedule.timezone,
         "removed": schedule.removed_at is not None,
         "paused": not schedule.enabled,
-        "problem": schedule.problem,
-        "next": _next_times(schedule.cron_expression, schedule.timezone, count) if fires else [],
+        "problem": problem,
+        "warnings": warnings_of(schedule),
+        "next": times,
     }
 
 
-def _next_times(expression: str, timezone: str, count: int) -> list[dict[str, Any]]:
+def _next_times(expression: str, timezone: str | None, count: int) -> list[dict[str, Any]]:
     return [asdict(tick) for tick in preview(expression, timezone, count=count)]
 
 
 def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
-    tenant = f" of tenant {facts['tenant']}" if facts["tenant"] else ""
-    yield f"{facts['name']}{tenant}: {facts['job']} at {facts['cron']} ({facts['timezone']})"
+    whose = f" of tenant {facts['tenant']}" if facts["tenant"] else ""
+    yield f"{facts['name']}{whose}: {facts['job']} at {facts['cron']} ({facts['timezone']})"
     if facts["removed"]:
         yield "  removed from code"
     elif facts["paused"]:
         yield "  paused"
     elif facts["problem"]:
         yield f"  {facts['problem']}"
+    yield from _lines_of_warnings(facts["warnings"])
     yield from _lines_of_times(facts["next"])
+
+
+def _lines_of_warnings(warnings: list[str]) -> list[str]:
+    return [f"  Warning: {warning}" for warning in warnings]
 
 
 def _lines_of_times(times: list[dict[str, Any]]) -> Iterator[str]:

@@ -1,0 +1,84 @@
+"""Translate the six- and seven-field cron lines of Spring, Quartz and AWS to ours.
+
+    Spring  second minute hour day month weekday
+    Quartz  second minute hour day month weekday [year]    one day field is ?, and Sunday is 1
+    AWS     minute hour day month weekday year             likewise
+    ours    minute hour day month weekday [second]
+
+A translation is only ever suggested: some lines are valid in several dialects.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from .fields import FIELDS, CronError, normalize_fields
+
+_YEARS: Final = re.compile(r"\*|\?|\*/\d+|(19|2[01])\d\d([-,/]\d+)*")
+
+#: A weekday's number, unlike that of a step or of a week of the month.
+_WEEKDAY_NUMBER: Final = re.compile(r"(?<![/#\d])\d+")
+
+
+@dataclass(frozen=True, slots=True)
+class Translation:
+    """Our equivalent of another system's line.
+
+    Attributes:
+        system: the name of that system.
+        expression: our expression.
+        years: the years that the line is restricted to, which we cannot express.
+        needs_both_days: whether the line restricts both day fields. Spring requires both to match.
+    """
+
+    system: str
+    expression: str
+    years: str
+    needs_both_days: bool
+
+
+def translate(fields: Sequence[str]) -> list[Translation]:
+    """Return the different things that a line means in the systems that accept it."""
+    found: dict[str, Translation] = {}
+    for system, second, five, year in _readings(fields):
+        ours = ["*" if one == "?" else one for one in five]
+        if system != "Spring":
+            ours[4] = _from_sunday_as_1(ours[4])
+        try:
+            expression = normalize_fields(ours if second in {"0", "00"} else [*ours, second])
+        except CronError:
+            continue
+        found[expression] = Translation(
+            f"{found[expression].system}/{system}" if expression in found else system,
+            expression,
+            years="" if year in {"*", "?"} else year,
+            needs_both_days="*" not in {ours[2], ours[4]},
+        )
+    return list(found.values())
+
+
+def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]]:
+    """Return the system, the second, the five common fields and the year of each reading."""
+    size = len(FIELDS)
+    if len(fields) == size + 1 and _YEARS.fullmatch(fields[-1]):
+        return [("Quartz", fields[0], fields[1:-1], fields[-1])]
+    if len(fields) != size:
+        return []
+    if _YEARS.fullmatch(year := fields[-1]) and (
+        "?" in {fields[2], fields[4]} or year[0].isdigit()
+    ):
+        return [("AWS", "0", fields[:-1], year)]
+    systems = ["Spring", "Quartz"] if "?" in fields else ["Spring"]
+    return [(system, fields[0], fields[1:], "*") for system in systems]
+
+
+def _from_sunday_as_1(weekdays: str) -> str:
+    if weekdays.lower() == "l":
+        return "6"
+    # 0 becomes -1 and 8 becomes 9, which are invalid here as they are there.
+    return _WEEKDAY_NUMBER.sub(
+        lambda one: "9" if one[0] == "8" else str(int(one[0]) - 1), weekdays
+    )

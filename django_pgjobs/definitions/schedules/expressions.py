@@ -1,0 +1,148 @@
+"""Read a cron expression as people type or paste it, and return the text to store."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from typing import Final
+
+from ...exceptions import InvalidSchedule
+from ...suggestions import nearest
+from .dialects import Translation, translate
+from .fields import FIELDS, CronError, normalize_fields
+from .intervals import read_interval
+
+SHORTCUTS: Final = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+
+_MAX_LENGTH: Final = 500
+_USUAL_FIELDS: Final = 5
+_FOREIGN: Final = (
+    "it looks like a line from another scheduler. Here, minutes come first, optional seconds come "
+    "last, and there is no year field."
+)
+_QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u201e "
+_ZONE: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) (.*)", re.IGNORECASE)
+_AWS: Final = re.compile(r"cron ?\((.*)\)", re.IGNORECASE)
+
+#: croniter's random fields and Jenkins's hashed ones, such as R or H(0-10).
+_RANDOM: Final = re.compile(r"(^|[ ,])[rh]($|[ ,(/])", re.IGNORECASE)
+
+
+def read_expression(expression: str) -> tuple[str, str | None]:
+    """Return a normalized cron expression or interval, and the zone in its ``CRON_TZ=`` prefix.
+
+    Raises:
+        InvalidSchedule: the expression is invalid.
+    """
+    if not isinstance(expression, str):
+        raise invalid(
+            expression, "it must be a string, such as '0 6 * * *'. For an interval, use every=…."
+        )
+    if len(expression) > _MAX_LENGTH:
+        raise invalid(expression[:20] + "…", f"it has more than {_MAX_LENGTH} characters.")
+    text, zone = " ".join(expression.split()).partition(" # ")[0].strip(_QUOTES), None
+    if found := _ZONE.fullmatch(text):
+        zone, text = found[1].strip(_QUOTES), found[2].strip(_QUOTES)
+    try:
+        normalized = _normalize(text)
+    except CronError as error:
+        raise invalid(expression, error) from None
+    return normalized, zone
+
+
+def fields_of(normalized: str) -> list[str]:
+    """Return the lowercase fields of a normalized cron expression, with ``*`` for ``?``."""
+    return SHORTCUTS.get(normalized.lower(), normalized).lower().replace("?", "*").split()
+
+
+def invalid(expression: object, problem: object) -> InvalidSchedule:
+    """Return the error for an invalid expression."""
+    return InvalidSchedule(f"The cron expression {expression!r} is invalid: {problem}")
+
+
+def _normalize(text: str) -> str:
+    if text.lower() in SHORTCUTS:
+        return text
+    if (interval := read_interval(text)) is not None:
+        return str(interval)
+    text = re.sub(r" ?, ?", ",", re.sub(r" ?\u2013 ?| - ", "-", text.replace(" / ", "/")))
+    if not text.isascii():
+        odd = next(character for character in text if not character.isascii())
+        raise CronError(f"it has the character {odd!a}, which is not ASCII.")
+    if _RANDOM.search(text):
+        raise CronError("random (R) and hashed (H) fields are not allowed. Use jitter instead.")
+    if found := _AWS.fullmatch(text):
+        problem = _describe(translate(found[1].split())) or "remove cron(…) and the year."
+        raise CronError(f"{problem} AWS uses UTC, unless the schedule names a time zone.")
+    if len(text.split()) < _USUAL_FIELDS or text.startswith("@"):
+        raise CronError(_problem_of_short(text.split()))
+    return _normalize_line(text.split())
+
+
+def _normalize_line(fields: Sequence[str]) -> str:
+    problem = f"it has {len(fields)} fields. Use five, or six with seconds last."
+    if len(fields) <= len(FIELDS):
+        try:
+            return normalize_fields(fields)
+        except CronError as error:
+            problem = str(error)
+    if translations := translate(fields):
+        raise CronError(_describe(translations))
+    if len(fields) > _USUAL_FIELDS and "?" in {fields[3], fields[5]}:
+        # Seconds come first, so it is the other five that can't be translated.
+        try:
+            normalize_fields(fields[1:6])
+        except CronError as error:
+            problem = f"Also, {error}"
+        raise CronError(f"{_FOREIGN} {problem}")
+    raise CronError(_find_command(fields) or problem)
+
+
+def _problem_of_short(fields: Sequence[str]) -> str:
+    word = fields[0].lower() if fields else ""
+    if word == "@reboot":
+        return "there is no @reboot. Enqueue the job from your deploy script instead."
+    if word in SHORTCUTS:
+        return f"it has more text after {word}. Use only {word!r}, or five fields."
+    if word.startswith("@") or word.isalpha():
+        close = nearest("@" + word.lstrip("@"), SHORTCUTS)
+        guess = f"Did you mean {close!r}? " if close else ""
+        return f"{guess}Use five fields, '@every 5 minutes', or one of {', '.join(SHORTCUTS)}."
+    return (
+        "it needs five fields with spaces between them (minute, hour, day of the month, month and "
+        f"day of the week), but has {len(fields)}. For example, '30 6 * * *' is every day at 6:30."
+    )
+
+
+def _describe(translations: Sequence[Translation]) -> str:
+    if not translations:
+        return ""
+    lines = " or ".join(f"{one.expression!r} (if it is from {one.system})" for one in translations)
+    text = f"{_FOREIGN} Write {lines}."
+    if years := translations[0].years:
+        text += f" That runs in every year, not only in {years}."
+    if translations[0].needs_both_days:
+        text += " That runs when either day field matches, not only when both do."
+    return text
+
+
+def _find_command(fields: Sequence[str]) -> str:
+    """Explain a line from a crontab file, which has a command after the five fields."""
+    rest = " ".join(fields[_USUAL_FIELDS:])
+    if not re.search("[a-z]", rest, re.IGNORECASE):
+        return ""
+    try:
+        expression = normalize_fields(fields[:_USUAL_FIELDS])
+    except CronError as error:
+        return str(error)
+    return (
+        f"it ends with {rest!r}, but a schedule runs a job, not a command. Write {expression!r}."
+    )

@@ -1,0 +1,153 @@
+"""Validate the fields of a cron expression, and rewrite the forms that croniter misreads.
+
+Other forms keep their spelling. The result means the same to every supported version of croniter,
+and so to the maintenance process of an earlier release.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+_ITEM: Final = re.compile(r"(?:\*|(?P<first>\w+)(?:-(?P<last>\w+))?)(?:/(?P<step>\d+))?")
+_NEAREST_WEEKDAY: Final = re.compile(r"(\d+)w|w(\d+)")
+_LAST_OF_MONTH: Final = re.compile(r"l(\w+)|(\w+)l")
+_SHORT_NAME: Final = 3
+_WEEKS: Final = range(1, 6)
+
+
+class CronError(ValueError):
+    """What is wrong with an expression, worded to follow "is invalid:"."""
+
+
+@dataclass(frozen=True, slots=True)
+class Field:
+    """A field of a cron expression.
+
+    Attributes:
+        label: its name in messages.
+        cycle: its values.
+        forms: what it accepts, for messages.
+        names: the names of its values, in order.
+    """
+
+    label: str
+    cycle: range
+    forms: str
+    names: tuple[str, ...] = ()
+
+    def number_of(self, text: str) -> int:
+        """Return the value of a number or a lowercase name. Sunday may be 7."""
+        if text.isdigit() and (int(text) in self.cycle or (self is WEEKDAY and int(text) == 7)):  # noqa: PLR2004
+            return int(text)
+        for number, name in zip(self.cycle, self.names, strict=False):
+            if len(text) >= _SHORT_NAME and name.startswith(text):
+                return number
+        raise self.error(text)
+
+    def error(self, text: str) -> CronError:
+        """Return the error for text that this field does not accept."""
+        return CronError(f"{text!r} is not valid in the {self.label} field. Use {self.forms}.")
+
+
+MINUTE: Final = Field("minute", range(60), "0 to 59, or forms such as *, 0,30, 10-20 and */5")
+HOUR: Final = Field("hour", range(24), "0 to 23, or forms such as *, 6,18, 9-17 and */2")
+DAY: Final = Field(
+    "day of the month",
+    range(1, 32),
+    "1 to 31, or forms such as *, 1,15, 1-7, L (the last day) and 15W (the nearest weekday)",
+)
+MONTH: Final = Field(
+    "month",
+    range(1, 13),
+    "1 to 12, jan to dec, or forms such as *, 1,7, 3-5 and */3",
+    (
+        *("january", "february", "march", "april", "may", "june", "july", "august"),
+        *("september", "october", "november", "december"),
+    ),
+)
+WEEKDAY: Final = Field(
+    "day of the week",
+    range(7),
+    "0 to 7, sun to sat, or forms such as *, 1,3, mon-fri, 5#2 (the second Friday) and L5 (the "
+    "last Friday)",
+    ("sunday", "monday", "tuesday", "wednesday", "thursday", "friday", "saturday"),
+)
+SECOND: Final = Field("second", range(60), "0 to 59, or forms such as *, 0,30 and */10")
+
+FIELDS: Final = (MINUTE, HOUR, DAY, MONTH, WEEKDAY, SECOND)
+
+
+def normalize_fields(texts: Sequence[str]) -> str:
+    """Return the expression that has these five or six fields, or raise CronError."""
+    return " ".join(_field(field, text) for field, text in zip(FIELDS, texts, strict=False))
+
+
+def _field(field: Field, text: str) -> str:
+    if text == "?" and field in {DAY, WEEKDAY}:
+        return text
+    if field is DAY and text.lower() == "lw":
+        # In a shorter month, 31W is the weekday that is nearest to the last day.
+        return "31W"
+    if field is DAY and (found := _NEAREST_WEEKDAY.fullmatch(text.lower())):
+        field.number_of(found[1] or found[2])
+        return text
+    items = text.split(",")
+    if "" in items:
+        raise field.error(text)
+    read = _weekdays if field is WEEKDAY else _values
+    return ",".join(_spelled_as(item, read(field, item.lower())) for item in items)
+
+
+def _spelled_as(typed: str, normalized: str) -> str:
+    return typed if typed.lower() == normalized.lower() else normalized
+
+
+def _weekdays(field: Field, item: str) -> str:
+    if found := _LAST_OF_MONTH.fullmatch(item):
+        try:
+            return f"L{field.number_of(found[1] or found[2])}"
+        except CronError:
+            raise field.error(item) from None
+    days, is_nth, week = item.partition("#")
+    if not is_nth:
+        return _values(field, item)
+    if not (week.isdigit() and int(week) in _WEEKS) or not re.fullmatch(r"\w+(-\w+)?", days):
+        raise field.error(item)
+    return f"{_values(field, days)}#{week}"
+
+
+def _values(field: Field, item: str) -> str:
+    """Normalize a value, a range or a step."""
+    if field is DAY and item == "l":
+        return item
+    found = _ITEM.fullmatch(item)
+    if found is None or (step := int(found["step"] or 1)) == 0 or found["first"] == "l":
+        raise field.error(item)
+    if found["first"] is None:
+        return item
+    first, size = field.number_of(found["first"]), len(field.cycle)
+    is_open = found["last"] is None and found["step"]
+    if is_open or (field is DAY and found["last"] == "l"):
+        last = field.cycle[-1]
+    else:
+        last = field.number_of(found["last"] or found["first"])
+    if field is WEEKDAY and last != first:
+        # As the start of a range, 7 is the Sunday that begins the week.
+        first %= size
+    # croniter reads a range of one value, such as 9-9, as the whole field.
+    if first == last:
+        return _short(found["first"])
+    # Its versions disagree about steps in a range that wraps around, such as 22-4/3.
+    if first > last and step > 1:
+        start = field.cycle.start
+        return ",".join(
+            str((one - start) % size + start) for one in range(first, last + size + 1, step)
+        )
+    return _short(item)
+
+
+def _short(text: str) -> str:
+    return re.sub(r"([a-z]{3})[a-z]+", r"\1", text)

@@ -1,0 +1,107 @@
+"""Warnings about cron expressions that are valid, but probably don't mean what was intended."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from django.utils.translation import gettext as _
+
+from ...exceptions import InvalidSchedule
+from .dialects import translate
+from .expressions import fields_of, read_expression
+from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
+from .intervals import read_interval
+
+_WEEK: Final = len(WEEKDAY.cycle)
+_UNITS: Final = {SECOND: "s", MINUTE: "m", HOUR: "h", DAY: "d"}
+
+
+def find_mistakes(expression: str) -> list[str]:
+    """Return a warning for each likely mistake. An invalid expression has none."""
+    try:
+        normalized = read_expression(expression)[0]
+    except InvalidSchedule:
+        return []
+    if read_interval(normalized):
+        return []
+    fields = fields_of(normalized)
+    return list(_of_dialects(normalized.split())) or [
+        *_of_steps(fields),
+        *_of_minutes(fields),
+        *_of_days(fields),
+    ]
+
+
+def even_step(field: Field, text: str) -> int | None:
+    """Return the n of ``*/n`` if the field's values are always that far apart."""
+    found = re.fullmatch(r"\*/(\d+)", text)
+    return int(found[1]) if found and len(field.cycle) % int(found[1]) == 0 else None
+
+
+def _of_dialects(fields: Sequence[str]) -> Iterator[str]:
+    if len(fields) < len(FIELDS) or set(fields) == {"*"}:
+        return
+    first, _hour, day, _month, weekday, last = fields
+    # Spring's lines begin with second 0, and may end with weekdays, which pass for seconds here.
+    has_weekdays = (first, weekday) == ("0", "*") and "/" not in last and (day, last) != ("*", "0")
+    others = translate(fields) if last == "*" or has_weekdays else []
+    if last != "*" and not others:
+        return
+    text = _("The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s.")
+    sentences = [text % {"second": last.replace("*", "0-59"), "minute": first}]
+    for other in others:
+        text = _("If the line is from %(system)s, write '%(expression)s' instead.")
+        sentences.append(text % {"system": other.system, "expression": other.expression})
+        if other.needs_both_days:
+            sentences.append(_either_day())
+    yield " ".join(sentences)
+
+
+def _of_steps(fields: Sequence[str]) -> Iterator[str]:
+    for field, text in zip(FIELDS, fields, strict=False):
+        found = re.fullmatch(r"(?:\*|\d+|(\d+)-(\d+))/(\d+)", text)
+        if found is None or (found[1] and int(found[2]) - int(found[1]) + 1 < len(field.cycle)):
+            continue
+        if _is_uneven(field, step := int(found[3])):
+            warning = _(
+                "The runs of '%(text)s' are not always %(step)d apart, because a step starts "
+                "again at the end of its field."
+            ) % {"text": text, "step": step}
+            if field in _UNITS:
+                advice = _("For equal gaps, use the interval '%(interval)s'.")
+                warning += " " + advice % {"interval": f"@every {step}{_UNITS[field]}"}
+            yield warning
+
+
+def _is_uneven(field: Field, step: int) -> bool:
+    # Nobody expects */2 in a day field to be exact, but */7 and */14 are meant as weeks.
+    if field is DAY:
+        return step >= _WEEK
+    return step > _WEEK if field is WEEKDAY else len(field.cycle) % step != 0
+
+
+def _of_minutes(fields: Sequence[str]) -> Iterator[str]:
+    minute, hour = fields[:2]
+    if minute == "*" and len(fields) < len(FIELDS) and re.fullmatch(r"\d+|\*/(?!1$)\d+", hour):
+        yield _(
+            "This runs every minute of those hours. To run once in each, write '%(expression)s'."
+        ) % {"expression": " ".join(["0", *fields[1:]])}
+
+
+def _of_days(fields: Sequence[str]) -> Iterator[str]:
+    day, weekday = fields[2], fields[4]
+    if "*" in {day, weekday} or "w" in day or re.search("#|l", weekday):
+        return
+    span = re.fullmatch(r"(\d+)-(\d+)", day)
+    if day.startswith("*") or weekday.startswith("*"):
+        other = _("Debian's cron requires both to match, because one of them starts with *.")
+        yield f"{_either_day()} {other}"
+    elif span and int(span[2]) - int(span[1]) + 1 == _WEEK:
+        advice = _("For the first Monday of the month, use * and 1#1.")
+        yield f"{_either_day()} {advice}"
+
+
+def _either_day() -> str:
+    return _("A run is due when either the day of the month or the day of the week matches.")
