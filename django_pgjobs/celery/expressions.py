@@ -1,9 +1,8 @@
-"""Convert Celery's crontab and interval schedules to cron expressions."""
+"""Convert Celery's crontab schedules to cron expressions."""
 
 from __future__ import annotations
 
 from collections.abc import Collection
-from datetime import UTC, datetime, timedelta
 from itertools import groupby
 from typing import Final, Protocol
 
@@ -51,44 +50,6 @@ def expression_of(crontab: Crontab) -> str:
         weekday = ",".join(f"{one}#{week}" for week in sorted(weeks) for one in sorted(weekdays))
     minute, hour = _field(crontab.minute, range(60)), _field(crontab.hour, range(24))
     return f"{minute} {hour} {day} {_field(crontab.month_of_year, range(1, 13))} {weekday}"
-
-
-def expression_every(interval: timedelta, *, since: datetime) -> str:
-    """Return a cron expression, in UTC, that fires once per ``interval``.
-
-    It is aligned with ``since``, a time at which the task was due, so that staggered schedules
-    stay staggered.
-
-    Raises:
-        InvalidSchedule: There is no equivalent expression.
-    """
-    since = since.astimezone(UTC)
-    minute, hour = since.minute, since.hour
-    if (seconds := _steps(interval, timedelta(seconds=1), 60, since.second)) is not None:
-        return f"* * * * * {seconds}"
-    if (minutes := _steps(interval, timedelta(minutes=1), 60, minute)) is not None:
-        return f"{minutes} * * * *"
-    if (hours := _steps(interval, timedelta(hours=1), 24, hour)) is not None:
-        return f"{minute} {hours} * * *"
-    if interval == timedelta(days=1):
-        return f"{minute} {hour} * * *"
-    if interval == timedelta(weeks=1):
-        return f"{minute} {hour} * * {since.isoweekday() % _WEEK}"
-    raise InvalidSchedule(
-        f"No cron expression runs every {interval}. Use an interval that evenly divides a minute, "
-        "an hour or a day, or one of exactly a week."
-    )
-
-
-def _steps(interval: timedelta, unit: timedelta, units: int, since: int) -> str | None:
-    """Return a field that steps by ``interval``, or None. The field has ``units`` values."""
-    step, rest = divmod(interval, unit)
-    if rest or not 1 <= step < units or units % step:
-        return None
-    if step == 1:
-        return "*"
-    first = since % step
-    return f"*/{step}" if first == 0 else f"{first}-{units - 1}/{step}"
 
 
 def _field(values: Collection[int], possible: range) -> str:

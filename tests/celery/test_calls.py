@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from django.utils import timezone
@@ -63,12 +63,23 @@ def test_datetimes_are_passed_on():
     assert ActiveJob.objects.get(id=second.id).expires_at >= eta + 2 * MINUTE
 
 
+def test_naive_datetimes_are_in_utc(settings):
+    settings.TIME_ZONE = "Asia/Tokyo"
+    eta = datetime.now(UTC) + MINUTE
+    naive = eta.replace(tzinfo=None)
+
+    with_delay(describe).apply_async(eta=naive, expires=naive + MINUTE)
+
+    row = ActiveJob.objects.get()
+    assert (row.scheduled_at, row.expires_at) == (eta, eta + MINUTE)
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [
         ({"link": None}, r"tests\.describe.*'link'.*using\(after="),
         ({"contdown": 3}, "'contdown'.*countdown, eta, expires, queue, priority"),
-        ({"countdown": "soon"}, "countdown .*'soon'"),
+        ({"countdown": "soon"}, "countdown.*'soon'"),
         ({"countdown": 60, "expires": 60}, r"expires .*timedelta\(0\)"),
     ],
 )

@@ -1,14 +1,14 @@
-"""Converting Celery's crontabs and intervals to cron expressions."""
+"""Converting Celery's crontabs to cron expressions."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime, timedelta
-from itertools import islice, pairwise
+from datetime import UTC, datetime
+from itertools import islice
 from types import SimpleNamespace
 
 import pytest
 
-from django_pgjobs.celery.expressions import expression_every, expression_of
+from django_pgjobs.celery.expressions import expression_of
 from django_pgjobs.definitions.schedules.timetables import read_timetable
 from django_pgjobs.exceptions import InvalidSchedule
 
@@ -61,33 +61,3 @@ def test_both_days_have_to_match():
 def test_days_that_cron_cannot_express_are_rejected():
     with pytest.raises(InvalidSchedule, match=r"month \(13\).*week \(5\)"):
         expression_of(crontab(day_of_month={13}, day_of_week={5}))
-
-
-@pytest.mark.parametrize(
-    ("every", "expression"),
-    [
-        ({"seconds": 1}, "* * * * * *"),
-        ({"seconds": 30}, "* * * * * 5-59/30"),
-        ({"minutes": 1}, "* * * * *"),
-        ({"seconds": 600}, "7-59/10 * * * *"),
-        ({"minutes": 60}, "47 * * * *"),
-        ({"hours": 6}, "47 */6 * * *"),
-        ({"hours": 4}, "47 2-23/4 * * *"),
-        ({"days": 1}, "47 18 * * *"),
-        ({"weeks": 1}, "47 18 * * 0"),
-    ],
-)
-def test_an_interval_keeps_its_alignment(every, expression):
-    since, interval = datetime(2026, 2, 1, 18, 47, 35, tzinfo=UTC), timedelta(**every)
-
-    assert expression_every(interval, since=since) == expression
-    slots = [slot.at for slot in islice(read_timetable(expression, "UTC").slots(since), 30)]
-    assert {later - earlier for earlier, later in pairwise(slots)} == {interval}
-
-
-@pytest.mark.parametrize(
-    "every", [{"seconds": 45}, {"minutes": 90}, {"hours": 5}, {"days": 2}, {"microseconds": 1}]
-)
-def test_an_interval_that_cron_cannot_express_is_rejected(every):
-    with pytest.raises(InvalidSchedule, match=str(timedelta(**every))):
-        expression_every(timedelta(**every), since=START)

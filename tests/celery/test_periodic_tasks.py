@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 import re
 from datetime import UTC, datetime, timedelta
+from decimal import Decimal
+from uuid import uuid4
 
 import pytest
 from django.apps import apps
@@ -13,11 +15,16 @@ from django.core.management import CommandError, call_command
 from django.db import connection
 from django.utils import timezone
 
+from django_pgjobs import preview_schedule
+from django_pgjobs.definitions.arguments.payloads import decode_payload
+from django_pgjobs.definitions.registry import registry
+from django_pgjobs.definitions.schedules.slots import Defaults
+from django_pgjobs.maintenance.scheduler import Scheduler
 from django_pgjobs.models import ActiveJob, CronSchedule
 
 pytestmark = pytest.mark.django_db
 
-HOUR = timedelta(hours=1)
+HOUR, SECOND = timedelta(hours=1), timedelta(seconds=1)
 
 
 def test_without_beat_there_is_nothing_to_import():
@@ -122,17 +129,115 @@ def test_crontabs_are_read_by_celery(make, run):
     assert list(expressions) == [("*/15 0-1,22-23 * * *", "UTC"), ("0 6 * * 1#1", "UTC")]
 
 
-def test_an_interval_is_aligned_with_its_last_run(make, run):
-    make(
-        "hourly",
-        args="[1]",
-        interval={"every": 1, "period": "hours"},
-        last_run_at=datetime(2026, 3, 1, 5, 23, 40, tzinfo=UTC),
+def due_in_beat(task):
+    """Return the earliest and the latest time at which beat's own scheduler finds a task due."""
+    from celery import Celery
+    from django_celery_beat.schedulers import ModelEntry
+
+    task.refresh_from_db()
+    entry = ModelEntry(task, app=Celery(set_as_current=False))
+    before = timezone.now()
+    is_due, seconds = entry.is_due()
+    wait = timedelta(seconds=0 if is_due else seconds)
+    # Beat rounds up to whole seconds, and schedules round down.
+    return before + wait - 2 * SECOND, timezone.now() + wait + SECOND
+
+
+@pytest.mark.parametrize("one_off", [False, True])
+@pytest.mark.parametrize(
+    ("every", "times"),
+    [
+        (90, {}),
+        (90, {"last_run_at": -HOUR}),
+        (7 * 24 * 60, {"last_run_at": -50 * HOUR, "start_time": -99 * HOUR}),
+        (24 * 60, {"start_time": 15 * HOUR}),
+        (90, {"last_run_at": -HOUR, "start_time": 15 * HOUR}),
+    ],
+)
+def test_an_interval_is_first_due_when_it_is_in_beat(make, run, every, times, one_off):
+    fields = {name: timezone.now() + offset for name, offset in times.items()}
+    interval = {"every": every, "period": "minutes"}
+    earliest, latest = due_in_beat(
+        make("sum", args="[1]", interval=interval, one_off=one_off, **fields)
     )
 
     run()
 
-    assert CronSchedule.objects.get().cron_expression == "23 * * * *"
+    if one_off:
+        assert earliest <= ActiveJob.objects.get().scheduled_at <= latest
+    else:
+        first, second = preview_schedule(CronSchedule.objects.get().cron_expression, count=2)
+        assert earliest <= first.at <= latest
+        assert second.at.timestamp() - first.at.timestamp() == every * 60
+
+
+@pytest.mark.parametrize("one_off", [False, True])
+@pytest.mark.parametrize("since", ["last_run_at", "start_time"])
+@pytest.mark.parametrize(
+    "timing",
+    [{"interval": {"every": 2, "period": "days"}}, {"crontab": {"minute": "0", "hour": "6"}}],
+)
+def test_a_task_that_is_overdue_in_beat_runs_once(make, run, timing, since, one_off):
+    task = make(
+        "sum", args="[1]", one_off=one_off, **timing, **{since: timezone.now() - 170 * HOUR}
+    )
+    earliest, _ = due_in_beat(task)
+    assert earliest < timezone.now()
+
+    run()
+
+    scheduler = Scheduler(registry=registry, defaults=Defaults(queue="default", max_attempts=1))
+    scheduler.run_once(connection.connection, batch_size=10)
+    assert ActiveJob.objects.get().scheduled_at <= timezone.now()
+
+
+def test_arguments_are_decoded_as_beat_decodes_them(make, run, declare):
+    from kombu.utils.json import dumps
+
+    @declare(name="tests.anything")
+    def anything(first, **others):
+        """Do nothing."""
+
+    first, others = Decimal("1.50"), {"at": timezone.now(), "ids": [uuid4()]}
+    make("typed", task="tests.anything", args=dumps([first]), kwargs=dumps(others))
+
+    run()
+
+    stored = decode_payload(json.dumps(CronSchedule.objects.get().payload))
+    assert stored == {"first": first, **others}
+
+
+def test_options_without_effect_do_not_prevent_an_import(make, run):
+    make("sum", args="[1]", queue="mail", routing_key="mail", headers="{}", expire_seconds=0)
+
+    run()
+
+    assert CronSchedule.objects.get().expires is None
+
+
+def test_odd_rows_are_named_and_the_others_imported(make, run):
+    odd = [
+        *({"day_of_week": text} for text in ("7", "1-7", "?")),
+        *({"minute": text} for text in ("0/15", "", "*/0")),
+        {"day_of_month": "31", "month_of_year": "2"},
+        {"day_of_month": "L"},
+        {"hour": "24"},
+        {"timezone": "Asia/Tokyo"},
+    ]
+    for number, crontab in enumerate(odd):
+        make(f"odd {number}", args="[1]", crontab=crontab)
+    with connection.cursor() as cursor:
+        cursor.execute(
+            "UPDATE django_celery_beat_crontabschedule SET timezone = 'Mars/Olympus' "
+            "WHERE timezone = 'Asia/Tokyo'"
+        )
+    make("sum", args="[1]")
+
+    tasks = json.loads("".join(run("--json")))
+
+    assert [task["name"] for task in tasks if task["is_taken"]] == ["sum"]
+    assert len(tasks) == len(odd) + 1
+    assert CronSchedule.objects.get().name == "sum"
 
 
 def test_a_disabled_task_becomes_a_paused_schedule(make, run):
@@ -171,12 +276,33 @@ SKIPPED = {
         r"shop\.jobs\.report.*@job\(name='shop\.tasks\.report'\)",
     ),
     "other arguments": ({"kwargs": '{"wrong": 1}'}, r"tests\.add.*'wrong'"),
-    "malformed arguments": ({"args": "{}"}, "args .*list: {}"),
+    "malformed arguments": ({"args": "{}"}, "args .*list: '{}'"),
     "solar": (
         {"solar": {"event": "sunrise", "latitude": 48, "longitude": 16}, "args": "[1]"},
         r"Sunrise \(48.*using\(at=",
     ),
-    "odd interval": ({"interval": {"every": 90, "period": "minutes"}, "args": "[1]"}, "1:30:00"),
+    "unknown type": ({"args": '[{"__type__": "x", "__value__": 1}]'}, "args .*__type__"),
+    "short interval": (
+        {"interval": {"every": 5, "period": "microseconds"}, "args": "[1]"},
+        "5 micro",
+    ),
+    "long interval": (
+        {"interval": {"every": 2**31 - 1, "period": "days"}, "args": "[1]"},
+        "2147483647",
+    ),
+    "unknown period": ({"interval": {"every": 1, "period": "moons"}, "args": "[1]"}, "moons"),
+    "headers": ({"headers": '{"_schema_name": "acme"}', "args": "[1]"}, "_schema_name"),
+    "routing key": ({"routing_key": "mail.urgent", "args": "[1]"}, "mail.urgent"),
+    "exchange": ({"exchange": "events", "args": "[1]"}, "events"),
+    "expires first": (
+        {
+            "clocked": {"clocked_time": datetime(2101, 1, 1, tzinfo=UTC)},
+            "one_off": True,
+            "expires": datetime(2100, 1, 1, tzinfo=UTC),
+            "args": "[1]",
+        },
+        "2100-01-01",
+    ),
     "invalid queue": ({"queue": "two words", "args": "[1]"}, "queue .*'two words'"),
     "expired": ({"expires": datetime(2026, 1, 1, tzinfo=UTC)}, "expired .*2026-01-01 00:00 UTC"),
     "with an end": (
@@ -219,7 +345,6 @@ def test_a_schedule_of_the_same_name_is_left_alone(make, run):
 
 def test_a_task_is_found_in_the_module_of_jobs(make, run, monkeypatch):
     from django_pgjobs import job
-    from django_pgjobs.definitions.registry import registry
 
     def report():
         """Do nothing."""
