@@ -46,3 +46,17 @@ SELECT 1 + mod(id, 6), created_at, created_at, id FROM jobs_completed WHERE id >
 INSERT INTO admin_audit_log (actor, act, subject, reason)
 SELECT 'anna', 'pause queue', ({queues}::text[])[1 + mod(n, 6)], 'A release.'
 FROM generate_series(1, {finished} / 100) AS n;
+
+-- An operator is looking at the stack and log of one running job.
+UPDATE jobs_active
+SET inspect_until = now() + interval '1 h',
+    inspection = jsonb_build_object('fence_token', fence_token, 'taken_at', now(),
+        'stack', E'  File "billing/client.py", line 31, in post\n    urlopen(request)\n',
+        '$log', 'INFO billing.client: POST https://bank.example/' || repeat('v2/transfers/', 20))
+WHERE id = {finished} + 30;
+
+-- A chain outside any batch: two jobs follow the first, and the last follows both.
+UPDATE jobs_active SET batch_id = id WHERE id - {finished} BETWEEN 56 AND 59;
+INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants)
+SELECT {finished} + job, {finished} + parent, false, 'success'
+FROM (VALUES (57, 56), (58, 56), (59, 57), (59, 58)) AS chain (job, parent);
