@@ -184,6 +184,35 @@ def check_row_security(
     ]
 
 
+@register(Tags.database, deploy=True)
+def check_statement_timeout(
+    app_configs: Sequence[AppConfig] | None = None,
+    databases: Sequence[str] | None = None,
+    **kwargs: Any,
+) -> list[CheckMessage]:
+    """Warn if the connections that producers and handlers use have no statement timeout."""
+    from .store.monitoring.server import read_statement_timeout  # noqa: PLC0415
+
+    try:
+        shards = get_shards()
+    except ImproperlyConfigured:
+        # check_settings reports this.
+        return []
+    return [
+        Warning(
+            f"DATABASES[{alias!r}] has no statement_timeout. A runaway query in a view or a job "
+            "keeps its locks and holds back vacuum, which slows down the queue.",
+            hint="Run ALTER ROLE … SET statement_timeout = '5min', or add "
+            "'options': '-c statement_timeout=5min' to the database's OPTIONS.",
+            id="pgjobs.W020",
+        )
+        for alias in databases or ()
+        if alias in shards
+        and connections[alias].vendor == "postgresql"
+        and not read_statement_timeout(connections[alias])
+    ]
+
+
 def _problems_of_outbox(targets: Mapping[str, Any] | None) -> list[CheckMessage]:
     problems: list[CheckMessage] = []
     if not targets:

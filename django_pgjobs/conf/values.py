@@ -11,6 +11,7 @@ from typing import Any, Final
 from django.core.exceptions import ImproperlyConfigured
 
 from ..suggestions import suggest
+from .alerts import check_alerts
 from .reading import read_settings
 from .validation import LONGEST_DURATION, MAX_RELEASE_LENGTH, check_fields, check_values
 
@@ -208,6 +209,7 @@ class PgJobsSettings:
         check_fields(self)
         _derive_defaults(self)
         check_values(self)
+        check_alerts(self)
 
     @classmethod
     def from_mapping(cls, mapping: Mapping[str, Any]) -> PgJobsSettings:
