@@ -15,7 +15,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from datetime import timedelta
 from types import ModuleType
-from typing import Any, Final
+from typing import Any, Final, Literal
 
 from django.apps import apps
 
@@ -35,7 +35,7 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
     """
 
     max_attempts: int | None = None
-    timeout: timedelta | None = None
+    timeout: timedelta | Literal[False] | None = None
     backoff: BackoffPolicy | None = None
     retry_on: type[Exception] | Iterable[type[Exception]] | None = None
     discard_on: type[Exception] | Iterable[type[Exception]] | None = None

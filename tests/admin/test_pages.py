@@ -135,7 +135,7 @@ def test_the_page_of_a_job_links_to_its_dependencies_and_dependents(viewer):
 
     relatives = viewer.get(url("activejob", "change", job.id)).context["relatives"]
 
-    assert [(one.link.id, one.link.is_parent) for one in relatives] == [
+    assert [(one.link.id, one.link.is_parent) for one in relatives.direct] == [
         (parent.id, True),
         (child.id, False),
     ]
