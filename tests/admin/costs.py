@@ -56,6 +56,8 @@ BUDGETS = {
     "job": Budget(10_000, ALL + RECENT),
     "errors": Budget(80_000, 2 * ALL),
     "tenants": Budget(120_000, RECENT),
+    "names": Budget(110_000),
+    "name": Budget(110_000),
     "workers": Budget(200),
     "schedules": Budget(500, ALL),
     "limits": Budget(25_000),

@@ -33,6 +33,7 @@ EXAMPLES = {
     "pgjobs_sweep": [""],
     "pgjobs_pause": ["default"],
     "pgjobs_resume": ["default"],
+    "pgjobs_enqueue": ["fail --at 1h"],
     "pgjobs_move": ["{job} --to-queue default", "--all --to-queue default --dry-run"],
     "pgjobs_reschedule": ["{job}"],
     "pgjobs_cancel": ["{job}", "--all --dry-run", "--all --background"],
