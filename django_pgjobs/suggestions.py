@@ -19,15 +19,21 @@ _SYNONYMS: Final = {
     "time_limit": "timeout",
 }
 
+#: The most names that one message lists.
+_LISTED: Final = 80
+
 
 def suggest(name: str, known: Collection[str]) -> str:
-    """Return a sentence that suggests the closest known name, or else lists all of them."""
-    close = nearest(name, known)
-    return f"Did you mean {close!r}?" if close else f"Known: {', '.join(known)}."
+    """Return a sentence that suggests the closest known name, or else lists them."""
+    if close := nearest(name, known):
+        return f"Did you mean {close!r}?"
+    more = f" and {len(known) - _LISTED:,} more" if len(known) > _LISTED else ""
+    return f"Known: {', '.join(list(known)[:_LISTED]) or 'none'}{more}."
 
 
 def nearest(name: str, known: Collection[str]) -> str | None:
     """Return the known name that was probably meant, if there is one."""
     if name in _SYNONYMS and _SYNONYMS[name] in known:
         return _SYNONYMS[name]
-    return next(iter(get_close_matches(name, known, n=1)), None)
+    by_lower = {one.lower(): one for one in known}
+    return next((by_lower[one] for one in get_close_matches(name.lower(), by_lower, n=1)), None)

@@ -1,8 +1,28 @@
-"""Console logging: show our log lines on stderr, unless the project configures logging."""
+"""Console output: our log lines on stderr, and the progress of long operations."""
 
 from __future__ import annotations
 
 import logging
+import sys
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Final
+
+#: Set by a command that shows a progress bar.
+progress_listener: Final[ContextVar[Callable[[str, int | None, int | None], None] | None]] = (
+    ContextVar("pgjobs_progress_listener", default=None)
+)
+
+
+def note_progress(step: str, done: int | None = None, total: int | None = None) -> None:
+    """Tell the command that is running, if there is one, how far a long operation has got."""
+    if listener := progress_listener.get():
+        listener(step, done, total)
+
+
+def count_for_progress(count: Callable[[], int]) -> int | None:
+    """Return the total for ``note_progress``, or None if it isn't worth a query."""
+    return count() if progress_listener.get() and sys.stderr.isatty() else None
 
 
 def log_to_stderr(label: str = "") -> None:

@@ -7,20 +7,20 @@ doesn't reach the write-ahead log, lagging replicas or backups.
 
 from __future__ import annotations
 
-import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
-from functools import partial
+from functools import cached_property, partial
 from typing import Any, Final
 
 from django.db import connections, models, transaction
-from django.db.models import Exists, Func, OuterRef, Q, Value
+from django.db.models import Exists, F, Func, OuterRef, Q, Value
+from django.db.models.fields.json import KeyTransform
 from django.db.models.functions import Cast
 
 from ..conf import get_settings
 from ..definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
 from ..definitions.arguments.files import FILE_MARK, delete_files, files_of, read_files
-from ..definitions.arguments.payloads import encode, encode_value, stored_forms
+from ..definitions.arguments.payloads import encode, encode_value
 from ..exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -34,12 +34,14 @@ from ..store.administer import erase_attempts, erase_jobs, erase_text
 from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
 from ..store.gates.hooks import find_hook_jobs
+from ..terminal import count_for_progress, note_progress
 from .actors import Actor, require
 from .all_shards import on_all_shards
 from .audit import record
 from .operations import cancel
 from .operations.reasons import check_reason
 from .operations.selection import BATCH, batched
+from .spellings import Spellings, spell_uuids
 from .tenants import tenants_of, within
 from .visibility import require_all_rows
 
@@ -56,7 +58,15 @@ _TASK_KWARGS: Final = "kwargs"
 
 #: The columns that may contain personal data.
 _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
-    ActiveJob: ("payload", "meta", "progress", "idempotency_key", "group_key", "cancel_reason"),
+    ActiveJob: (
+        "payload",
+        "meta",
+        "progress",
+        "idempotency_key",
+        "group_key",
+        "cancel_reason",
+        "inspection",
+    ),
     CompletedJob: (
         "payload",
         "meta",
@@ -78,8 +88,8 @@ class Person:
 
     Attributes:
         tag: a job tag, as in ``using(tags=["customer:42"])``.
-        arguments: argument names and values, as in ``{"customer_id": 42}``. A string also matches
-            a number, UUID or date that is written the same way.
+        arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
+            date, time or email address matches in any ordinary spelling.
         text: case-insensitive text anywhere in a job, such as an email address.
 
     Raises:
@@ -135,11 +145,12 @@ class Erasure:
 
 
 @on_all_shards
-def erase(actor: Actor, person: Person, *, reason: str = "") -> Erasure:
+def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Erasure:
     """Remove a person's data from the job tables, and cancel their unfinished jobs.
 
     Each batch is committed separately, unless the caller has opened a transaction. It is safe to
     run this again. The reason is stored in the audit log, so don't name the person in it.
+    ``others`` are erased in the same search.
 
     Raises:
         PermissionRequired: the actor may not erase data or cancel jobs.
@@ -151,7 +162,7 @@ def erase(actor: Actor, person: Person, *, reason: str = "") -> Erasure:
     require_all_rows()
     connection = connections[get_settings().database]
     tenants = tenants_of(actor)
-    search = _Search(person, tenants)
+    search = _Search((person, *others), tenants)
     done = Erasure()
     ids = search.find(ActiveJob)
     # Cancel before the slow search of the history, so that none of them starts in the meantime.
@@ -161,10 +172,11 @@ def erase(actor: Actor, person: Person, *, reason: str = "") -> Erasure:
         # In this order, a job that finishes in between is reported or erased, but never missed.
         done.running += _unfinished(part)
         _erase_finished(actor, part, reason, done)
+        note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
         _delete_schedules(search.find(CronSchedule), done)
         # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
-        texts = _texts(person) if tenants is None else set()
+        texts = search.texts if tenants is None else set()
         done.entries = sum(erase_text(connection, text) for text in texts)
         if done.schedules or texts:
             details = {"schedules": done.schedules, "entries": done.entries}
@@ -174,14 +186,14 @@ def erase(actor: Actor, person: Person, *, reason: str = "") -> Erasure:
 
 
 @on_all_shards
-def count(person: Person) -> int:
+def count(*persons: Person) -> int:
     """Return how many jobs and schedules ``erase`` would find.
 
     Raises:
         OperationError: row-level security may hide some of them from this process.
     """
     require_all_rows()
-    search = _Search(person, None)
+    search = _Search(persons, None)
     jobs = {*search.find(ActiveJob), *search.find(CompletedJob)}
     hooks = find_hook_jobs(connections[get_settings().database], jobs)
     return len({*jobs, *hooks}) + len(search.find(CronSchedule))
@@ -239,13 +251,25 @@ def _delete_schedules(ids: list[int], done: Erasure) -> None:
     done.schedules, _ = rows.exclude(pk__in=declared).delete()
 
 
-@dataclass(slots=True)
+@dataclass
 class _Search:
     """A full scan for a person's data, which remembers the rows that it couldn't decrypt."""
 
-    person: Person
+    persons: tuple[Person, ...]
     tenants: Tenants
     unreadable: set[str] = field(default_factory=set)
+
+    @cached_property
+    def arguments(self) -> list[tuple[str, Spellings]]:
+        """The names and values of the arguments to find."""
+        pairs = (pair for person in self.persons for pair in person.arguments.items())
+        return [(name, Spellings(value)) for name, value in pairs]
+
+    @cached_property
+    def texts(self) -> set[str]:
+        """The texts to find, as they appear in a text column and in a JSON column."""
+        texts = {text for one in self.persons if one.text for text in spell_uuids(one.text)}
+        return texts | {encode(text)[1:-1] for text in texts}
 
     def find(self, model: type[Any]) -> list[Any]:
         """Return the sorted ids of all rows that contain the person's data."""
@@ -253,7 +277,8 @@ class _Search:
         with bound_on_server(connections[get_settings().database]):
             for rows in _windows(within(model.objects.order_by("pk"), self.tenants)):
                 found.update(rows.filter(self._conditions(model)).values_list("pk", flat=True))
-                if self.person.arguments or self.person.text:
+                found.update(self._find_arguments(rows))
+                if self.arguments or self.texts:
                     opaque = rows.filter(Q(_text__contains=MARK) | Q(_text__contains=FILE_MARK))
                     for row in opaque.only("payload", "job_name", "tenant_id"):
                         if row.pk not in found and self._is_about(row):
@@ -263,17 +288,26 @@ class _Search:
     def _conditions(self, model: type[Any]) -> Q:
         conditions = Q(pk__in=[])
         is_job = model is not CronSchedule
-        if self.person.tag and is_job:
-            conditions |= Q(meta__tags__contains=[self.person.tag])
-        for name, value in _arguments(self.person):
-            conditions |= Q(payload__contains={name: value})
-            conditions |= Q(payload__contains={_TASK_KWARGS: {name: value}})
-        for text in _texts(self.person):
+        for person in self.persons:
+            for tag in spell_uuids(person.tag) if person.tag and is_job else ():
+                conditions |= Q(meta__tags__contains=[tag])
+        for name, value in self.arguments:
+            conditions |= Q(payload__contains={name: value.stored})
+            conditions |= Q(payload__contains={_TASK_KWARGS: {name: value.stored}})
+        for text in self.texts:
             conditions |= Q(_text__icontains=text)
             for part in (JobAttempt, JobCursor) if is_job else ():
                 parts = _with_text(part.objects.filter(job_id=OuterRef("pk")))
                 conditions |= Q(Exists(parts.filter(_text__icontains=text)))
         return conditions
+
+    def _find_arguments(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
+        """Yield the ids of the rows that have one of the arguments in another spelling."""
+        for name, wanted in self.arguments:
+            for parent in (F("payload"), KeyTransform(_TASK_KWARGS, "payload")):
+                values = rows.annotate(_value=KeyTransform(name, parent))
+                found = values.filter(_value__isnull=False).values_list("pk", "_value")
+                yield from (pk for pk, value in found if wanted.matches(value))
 
     def _is_about(self, row: ActiveJob | CompletedJob | CronSchedule) -> bool:
         """Return whether a row's encrypted arguments or argument files match the person."""
@@ -289,17 +323,20 @@ class _Search:
             kind = "schedule" if isinstance(row, CronSchedule) else "job"
             self.unreadable.add(f"{kind} {row.pk}")
             return False
-        if any(_has_argument(payload, *argument) for argument in _arguments(self.person)):
+        if any(_has_argument(payload, *argument) for argument in self.arguments):
             return True
-        return any(text.lower() in encode(payload).lower() for text in _texts(self.person))
+        return any(text.lower() in encode(payload).lower() for text in self.texts)
 
 
 def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:
     """Split rows into querysets that are small enough for one query each."""
-    last = 0
+    last, done, total = 0, 0, count_for_progress(rows.count)
+    step = f"Searching {rows.model._meta.verbose_name_plural}"
+    note_progress(step, done, total)
     while ids := list(rows.filter(pk__gt=last).values_list("pk", flat=True)[:_WINDOW]):
         yield _with_text(rows.filter(pk__gt=last, pk__lte=ids[-1]))
-        last = ids[-1]
+        last, done = ids[-1], done + len(ids)
+        note_progress(step, done, total)
 
 
 def _with_text(rows: models.QuerySet[Any]) -> Any:
@@ -312,23 +349,9 @@ def _with_text(rows: models.QuerySet[Any]) -> Any:
     return rows.alias(_text=Func(text, *removal, function="regexp_replace", output_field=kind))
 
 
-def _arguments(person: Person) -> Iterator[tuple[str, Any]]:
-    """Yield argument names and values, in every form in which they may be stored."""
-    for name, value in person.arguments.items():
-        if isinstance(value, str):
-            yield from ((name, form) for form in stored_forms(value))
-        else:
-            yield name, json.loads(encode_value(value, name))
-            yield name, str(value)
-
-
-def _has_argument(payload: Any, name: str, value: Any) -> bool:
+def _has_argument(payload: Any, name: str, wanted: Spellings) -> bool:
     if not isinstance(payload, dict):
         return False
-    nested = payload.get(_TASK_KWARGS)
-    return (name, value) in payload.items() or _has_argument(nested, name, value)
-
-
-def _texts(person: Person) -> set[str]:
-    """Return the search text as it appears in a text column and in a JSON column."""
-    return {person.text, encode(person.text)[1:-1]} if person.text else set()
+    if name in payload and wanted.matches(payload[name]):
+        return True
+    return _has_argument(payload.get(_TASK_KWARGS), name, wanted)

@@ -29,6 +29,7 @@ from ..exceptions import (
 )
 from ..models import ActiveJob, CompletedJob, CronSchedule
 from ..store.connections.hidden_values import bound_on_server
+from ..terminal import count_for_progress, note_progress
 from .all_shards import on_all_shards
 from .visibility import require_all_rows
 
@@ -92,10 +93,11 @@ class _Pass:
 def _ids(model: type[Any]) -> Iterator[list[int]]:
     """Yield the ids of all rows, in batches."""
     rows = model.objects.order_by("pk").values_list("pk", flat=True)
-    last = 0
+    last, done, total = 0, 0, count_for_progress(rows.count)
     while ids := list(rows.filter(pk__gt=last)[:_BATCH]):
         yield ids
-        last = ids[-1]
+        last, done = ids[-1], done + len(ids)
+        note_progress(f"Checking {model._meta.verbose_name_plural}", done, total)
 
 
 def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:

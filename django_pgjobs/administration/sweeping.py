@@ -18,6 +18,7 @@ from ..definitions.arguments.files import delete_files, list_files
 from ..exceptions import OperationError, StorageUnavailable
 from ..models import ActiveJob
 from ..store.administer import list_payload_files
+from ..terminal import note_progress
 from .visibility import require_all_rows
 
 #: A newer file may belong to a job that isn't committed yet.
@@ -51,9 +52,12 @@ def sweep(*, dry_run: bool = False) -> Sweep:
         unused = set(old)
         for alias in list(connections) * _PASSES:
             if unused:
+                note_progress(f"Reading the jobs in {alias}")
                 unused.difference_update(_files_in(alias))
         if not dry_run:
-            delete_files(unused)
+            for done, name in enumerate(unused, 1):
+                delete_files([name])
+                note_progress("Files deleted", done, len(unused))
     except StorageUnavailable as error:
         raise OperationError(str(error)) from error
     return Sweep(used=len(old) - len(unused), unused=len(unused))

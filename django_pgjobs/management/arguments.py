@@ -2,12 +2,25 @@
 
 from __future__ import annotations
 
+import re
 from argparse import ArgumentParser, ArgumentTypeError
-from datetime import datetime
-from math import inf, nan
+from collections.abc import Iterator
+from contextlib import contextmanager
+from datetime import datetime, timedelta
+from math import inf
+from typing import Any
 
-from django.utils import timezone
-from django.utils.dateparse import parse_datetime
+from django.core.management.base import CommandError
+
+from ..parsing import (
+    ParseError,
+    parse_datetime,
+    parse_decimal,
+    parse_duration,
+    parse_integer,
+    parse_size,
+)
+from .options import Ids, Many
 
 
 def add_reason_option(parser: ArgumentParser) -> None:
@@ -15,54 +28,119 @@ def add_reason_option(parser: ArgumentParser) -> None:
     parser.add_argument("--reason", default="", help="A reason to record in the audit log.")
 
 
+def add_ids_argument(parser: ArgumentParser, text: str, *, nargs: str = "+") -> None:
+    """Add job ids as positional arguments."""
+    parser.add_argument("id", action=Ids, nargs=nargs, help=text)
+
+
 def add_job_filter_options(parser: ArgumentParser) -> None:
     """Add ``--job``, ``--queue`` and ``--tenant``."""
-    parser.add_argument("--job", help="Only jobs with this name.")
-    parser.add_argument("--queue", help="Only jobs in this queue.")
-    parser.add_argument("--tenant", type=int, help="Only jobs of this tenant; 0 means no tenant.")
+    add_job_option(parser, "Only jobs with these names.")
+    parser.add_argument("--queue", action=Many, help="Only jobs in these queues.")
+    parser.add_argument(
+        "--tenant", action=Many, type=tenant, help="Only jobs of these tenants; 0 means no tenant."
+    )
 
 
-def positive(text: str, *, below: int = 2**31) -> int:
-    """Parse a positive integer."""
-    if not (text.isascii() and text.isdigit() and int(text) >= 1):
-        raise ArgumentTypeError(f"must be an integer of at least 1, not {text!r}")
-    if int(text) >= below:
+def add_job_option(parser: ArgumentParser, text: str) -> None:
+    """Add ``--job``. A name may contain a comma, so it is ``resolve_jobs`` that splits lists."""
+    parser.add_argument(
+        "--job", action=Many, split=False, help=f"{text} The last part of a name is enough."
+    )
+
+
+def add_period_options(parser: ArgumentParser, event: str) -> None:
+    """Add ``--since`` and ``--until``, which apply to an event such as "enqueued"."""
+    for flag, word in (("--since", "since"), ("--until", "before")):
+        parser.add_argument(
+            flag,
+            type=past,
+            metavar="TIME",
+            help=f"Only jobs {event} {word} this time, such as 2026-02-28T03:00 or 1h (ago).",
+        )
+
+
+def check_period(options: dict[str, Any]) -> None:
+    """Raise CommandError if no time lies between ``--since`` and ``--until``."""
+    since, until = options.get("since"), options.get("until")
+    if since and until and since > until:
+        raise CommandError(
+            f"--since ({since:%Y-%m-%d %H:%M %Z}) is later than --until "
+            f"({until:%Y-%m-%d %H:%M %Z}), so no job can match. Swap them."
+        )
+
+
+@contextmanager
+def _keeping_message(requirement: str = "") -> Iterator[None]:
+    """Report why a value can't be read. For a ValueError, argparse says only "invalid value"."""
+    try:
+        yield
+    except ParseError as error:
+        raise ArgumentTypeError(f"{error} {requirement}".rstrip()) from None
+
+
+def tenant(text: str) -> int:
+    """Parse a tenant id, which is a bigint."""
+    if re.fullmatch(r"0\d\d", text):
+        raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
+    with _keeping_message():
+        number = parse_integer(text.removeprefix("#"))
+    if not -(2**63) <= number < 2**63:
         raise ArgumentTypeError(f"{text} is too large")
-    return int(text)
+    return number
 
 
-def identifier(text: str) -> int:
-    """Parse a job id, which is a bigint."""
-    return positive(text, below=2**63)
+def positive(text: str) -> int:
+    """Parse a positive integer."""
+    with _keeping_message():
+        number = parse_integer(text)
+    if number < 1:
+        raise ArgumentTypeError(f"must be an integer of at least 1, not {text!r}")
+    if number >= 2**31:
+        raise ArgumentTypeError(f"{text} is too large")
+    return number
+
+
+def byte_size(text: str) -> int:
+    """Parse a positive number of bytes, or a size with a unit."""
+    with _keeping_message():
+        return positive(str(parse_size(text)))
 
 
 def above_zero(text: str) -> float:
     """Parse a number greater than zero."""
-    if not 0 < _number(text) < inf:
+    with _keeping_message("It must be above 0."):
+        number = float(parse_decimal(text))
+    if not 0 < number < inf:
         raise ArgumentTypeError(f"must be a number above 0, not {text!r}")
-    return float(text)
+    return number
 
 
 def zero_or_more(text: str) -> float:
     """Parse a non-negative number."""
-    if not 0 <= _number(text) < inf:
+    with _keeping_message("It must be at least 0."):
+        number = float(parse_decimal(text))
+    if not 0 <= number < inf:
         raise ArgumentTypeError(f"must be a number of at least 0, not {text!r}")
-    return float(text)
+    return number
 
 
-def _number(text: str) -> float:
-    try:
-        return float(text)
-    except ValueError:
-        return nan
+def in_seconds(text: str) -> float:
+    """Parse a positive duration into seconds."""
+    with _keeping_message():
+        duration = parse_duration(text)
+    if duration <= timedelta(0):
+        raise ArgumentTypeError(f"must be a duration above 0, not {text!r}")
+    return duration.total_seconds()
 
 
-def instant(text: str) -> datetime:
-    """Parse a date and time. Without a UTC offset, it is in the project's time zone."""
-    try:
-        value = parse_datetime(text)
-    except ValueError:
-        value = None
-    if value is None:
-        raise ArgumentTypeError(f"must be a date and time such as 2026-02-28T03:00, not {text!r}")
-    return value if timezone.is_aware(value) else timezone.make_aware(value)
+def past(text: str) -> datetime:
+    """Parse a date and time, or a duration before now."""
+    with _keeping_message():
+        return parse_datetime(text, direction="past")
+
+
+def future(text: str) -> datetime:
+    """Parse a date and time, or a duration after now."""
+    with _keeping_message():
+        return parse_datetime(text, direction="future")

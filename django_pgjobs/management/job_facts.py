@@ -5,13 +5,14 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Any, Final, cast
+from typing import Any, Final
 
 from ..models import ActiveJob, CompletedJob
 from ..states import JobStatus
+from .options import Many
 
-#: Columns that are large or may contain personal data. They are read only to show a single job.
-LARGE: Final = ("payload", "meta", "result", "progress", "error_message")
+#: Columns that can be large. They are read only to show a single job.
+LARGE: Final = ("payload", "meta", "result", "progress", "log", "inspection")
 
 #: Text output uses these names for two stored statuses. JSON keeps the stored values.
 _SHOWN: Final = {JobStatus.FAILED.value: "retrying", JobStatus.RETRYABLE.value: "snoozed"}
@@ -35,9 +36,11 @@ def add_status_option(
     names = (name for status in statuses for name in (shown_status(status.value), status.value))
     parser.add_argument(
         "--status",
+        action=Many,
+        type=stored_status,
         choices=list(dict.fromkeys(names)),
         metavar="STATUS",
-        help="Only jobs with this status: %(choices)s. 'failed' is the stored value of "
+        help="Only jobs with these statuses: %(choices)s. 'failed' is the stored value of "
         f"'retrying', and 'retryable' that of 'snoozed'. {note}",
     )
 
@@ -61,10 +64,10 @@ def facts_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     }
 
 
-def since(job: ActiveJob | CompletedJob) -> datetime | None:
-    """Return when a job entered its current status, or when it is due."""
+def time_of(job: ActiveJob | CompletedJob) -> tuple[str, datetime]:
+    """Return the time that matters most in a job's status, and a word for what it is."""
     if isinstance(job, CompletedJob):
-        name = "completed_at"
-    else:
-        name = "locked_at" if job.status == JobStatus.RUNNING else "scheduled_at"
-    return cast("datetime | None", getattr(job, name))
+        return "finished", job.completed_at
+    if job.status == JobStatus.RUNNING and job.locked_at:
+        return "started", job.locked_at
+    return "due", job.scheduled_at

@@ -12,8 +12,8 @@ from typing import Any, Final
 from django.core.management.base import OutputWrapper
 from django.core.serializers.json import DjangoJSONEncoder
 
-#: Control characters other than newline and tab.
-_CONTROLS: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f]")
+#: Control characters, and those that break a line or change the direction of the text.
+_CONTROLS: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 
 
 def add_json_option(parser: ArgumentParser) -> None:
@@ -26,9 +26,16 @@ def as_json(data: Any) -> str:
     return json.dumps(data, indent=2, cls=DjangoJSONEncoder)
 
 
-def printable(value: object) -> str:
+def printable(value: object, *, keep: str = "\n\t") -> str:
     """Escape terminal control characters, because an error may quote untrusted input."""
-    return _CONTROLS.sub(lambda found: ascii(found[0])[1:-1], str(value))
+    return _CONTROLS.sub(
+        lambda found: found[0] if found[0] in keep else ascii(found[0])[1:-1], str(value)
+    )
+
+
+def one_line(value: object) -> str:
+    """Like ``printable``, but also escape line breaks and tabs, which would split a row."""
+    return printable(value, keep="")
 
 
 def write_result(
@@ -39,7 +46,7 @@ def write_result(
         out.write(as_json(data if isinstance(data, dict | list) else asdict(data)))
         return
     for line in lines:
-        out.write(printable(line))
+        out.write(one_line(line))
 
 
 def write_table(
@@ -48,7 +55,7 @@ def write_table(
     """Print columns that are as wide as their longest value. None is printed as a dash."""
     lines = [
         list(titles),
-        *(["-" if value is None else printable(value) for value in row] for row in rows),
+        *(["-" if value is None else one_line(value) for value in row] for row in rows),
     ]
     widths = [max(map(len, column)) for column in zip(*lines, strict=True)]
     for line in lines:

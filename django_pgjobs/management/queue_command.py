@@ -1,24 +1,25 @@
-"""Base class for the commands that take queue names: pause and resume."""
+"""Base class for the commands that take queue names or job names: pause and resume."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from functools import partial
 from typing import Any, ClassVar
 
-from django.db import connections
+from django.core.management.base import CommandError
 
+from ..administration.operations.reasons import check_reason
 from ..conf import get_settings
-from ..definitions.registry import registry
 from ..observability.schema import require_schema
-from ..store.monitoring.queues import read_queues
-from ..suggestions import suggest
-from .arguments import add_reason_option
+from .arguments import add_job_option, add_reason_option
+from .names import explain_queue, find_unknown_queues, resolve_jobs
+from .options import Many
 from .output import add_json_option, write_result
 from .shard_command import ShardCommand
 
 
 class QueueCommand(ShardCommand):
-    """Applies an action to each of the named queues.
+    """Applies an action to each of the named queues and jobs.
 
     Attributes:
         participle: the word for a changed queue in the output, such as "paused".
@@ -29,34 +30,39 @@ class QueueCommand(ShardCommand):
     unchanged: ClassVar[str]
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("queue", nargs="+", help="One or more queue names.")
+        parser.add_argument("queue", action=Many, nargs="*", help="Queue names.")
+        add_job_option(parser, "The jobs with these names, in any queue.")
         add_reason_option(parser)
         add_json_option(parser)
 
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        if not (options["queue"] or options["job"]):
+            raise CommandError("Specify a queue name or --job.")
+        check_reason(options["reason"])
+        # Not an error: a queue can be paused before its first job.
+        for name, known in find_unknown_queues(options["queue"]).items():
+            self.note_unknown(options, explain_queue(name, known))
+        return options | {"job": resolve_jobs(options["job"], partial(self.note_unknown, options))}
+
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
-        names = options["queue"]
-        self._warn_of_unknown(names)
-        changed = [name for name in names if self.apply(name, options)]
-        data = {self.participle: changed, "unchanged": [n for n in names if n not in changed]}
-        lines = (f"{n}: {self.participle if n in changed else self.unchanged}" for n in names)
-        write_result(self.stdout, data, lines, options)
+        outcomes = [(name, self.apply(name, options)) for name in options["queue"]]
+        outcomes += [(name, self.apply_to_job(name, options)) for name in options["job"]]
+        data = {
+            self.participle: [name for name, is_changed in outcomes if is_changed],
+            "unchanged": [name for name, is_changed in outcomes if not is_changed],
+        }
+        words = {True: self.participle, False: self.unchanged}
+        write_result(self.stdout, data, (f"{name}: {words[c]}" for name, c in outcomes), options)
 
-    def _warn_of_unknown(self, names: list[str]) -> None:
-        """Warn about likely typos. They're allowed: a queue can be paused before its first job."""
-        settings = get_settings()
-        in_use = read_queues(
-            connections[settings.database], limit=1, unresponsive_after=settings.unresponsive_after
-        )
-        known = {queue.queue_name for queue in in_use} | {settings.default_queue}
-        known |= {job.queue for job in registry if job.queue}
-        for name in names:
-            if name not in known:
-                self.stderr.write(
-                    f"Warning: no job declares queue {name!r}, and it has no pending or running "
-                    f"jobs. {suggest(name, sorted(known))}"
-                )
+    def note_unknown(self, options: dict[str, Any], message: str) -> None:
+        """Warn of a name that nothing uses."""
+        self.warn(message)
 
     def apply(self, queue: str, options: dict[str, Any]) -> bool:
         """Change one queue. Return False if it needed no change."""
+        raise NotImplementedError
+
+    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
+        """Change the jobs with one name. Return False if they needed no change."""
         raise NotImplementedError

@@ -1,4 +1,4 @@
-"""Base classes for commands: broken pipes, readable errors, and running on each shard."""
+"""Base classes for commands: options, Ctrl-C, readable errors, and running on each shard."""
 
 from __future__ import annotations
 
@@ -12,17 +12,20 @@ from io import StringIO
 from typing import Any, Final
 
 import psycopg
-from django.core.management.base import BaseCommand, CommandError, CommandParser
+from django.core.management.base import BaseCommand, CommandError, CommandParser, OutputWrapper
 from django.db import DatabaseError, OperationalError
 
-from ..conf import get_settings, get_shards
+from ..conf import chosen_shard, get_settings, get_shards
 from ..exceptions import OperationError, ShardUnavailable
 from ..observability.schema import command_error_for, first_line
-from ..shards import noting_outage, on_shard, shard_of, shards_in_reach, split_by_shard
+from ..shards import noting_outage, on_shard, shards_in_reach, split_by_shard
 from ..suggestions import suggest
-from .output import as_json
+from .interaction import ask_to_confirm
+from .options import Many, read_keywords, refuse_repeats
+from .output import as_json, one_line
 
-#: The exit code that shells report for SIGPIPE.
+#: The exit codes that shells report for SIGINT and SIGPIPE.
+_INTERRUPTED: Final = 130
 _BROKEN_PIPE: Final = 141
 
 
@@ -30,9 +33,10 @@ def add_shard_option(parser: ArgumentParser) -> None:
     """Add ``--shard``."""
     parser.add_argument(
         "--shard",
-        action="append",
+        action=Many,
+        may_be_empty=True,
         metavar="ALIAS",
-        help="Use only this database from PGJOBS['SHARDS']. Can be repeated. Defaults to all.",
+        help="Use only these databases from PGJOBS['SHARDS']. Defaults to all.",
     )
 
 
@@ -42,16 +46,36 @@ def chosen_shards(options: dict[str, Any]) -> list[str]:
     Raises:
         CommandError: an alias isn't a shard.
     """
-    given = options.get("shard") or shards_in_reach()
-    aliases = [given] if isinstance(given, str) else list(dict.fromkeys(given))
+    aliases: list[str] = options.get("shard") or shards_in_reach()
     for alias in aliases:
         if alias not in get_shards():
             raise CommandError(f"Unknown shard {alias!r}. {suggest(alias, list(get_shards()))}")
     return aliases
 
 
-class PrintingCommand(BaseCommand):
-    """A command that exits quietly on a broken pipe, as when its output is piped to ``head``."""
+class ParsingCommand(BaseCommand):
+    """A command that drops no value of an option, whether a shell or Python calls it."""
+
+    _parser: CommandParser | None = None
+
+    def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
+        self._parser = super().create_parser(prog_name, subcommand, **kwargs)
+        refuse_repeats(self._parser)
+        return self._parser
+
+    def execute(self, *args: Any, **options: Any) -> Any:
+        parser = self._parser or self.create_parser("", "")
+        return self.execute_parsed(*args, **read_keywords(parser, options))
+
+    def execute_parsed(self, *args: Any, **options: Any) -> Any:
+        """Like Django's ``execute``, but all options have been read."""
+        return super().execute(*args, **options)
+
+
+class PrintingCommand(ParsingCommand):
+    """A command that exits without a traceback on Ctrl-C, and when piped to ``head``."""
+
+    stealth_options = ("interactive",)
 
     def run_from_argv(self, argv: list[str]) -> None:
         try:
@@ -63,14 +87,31 @@ class PrintingCommand(BaseCommand):
             # Python flushes once more when it exits.
             os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
             sys.exit(_BROKEN_PIPE)
+        except KeyboardInterrupt as interrupt:
+            self.stderr.write(" ".join(["Interrupted.", *getattr(interrupt, "__notes__", ())]))
+            sys.exit(_INTERRUPTED)
+
+    def is_interactive(self, options: dict[str, Any]) -> bool:
+        """Return whether a person typed the command at a terminal, and may be asked."""
+        is_typed = getattr(self, "_called_from_command_line", False) and not options["no_input"]
+        return bool(is_typed and sys.stdin and sys.stdin.isatty() and sys.stdout.isatty())
+
+    def ask(self, question: str) -> None:
+        """Ask for confirmation, and raise CommandError unless it is given."""
+        shard = chosen_shard.get() if get_settings().shards else None
+        ask_to_confirm(f"{shard}: {question}" if shard else question)
+
+    def warn(self, message: str) -> None:
+        """Print a warning to stderr."""
+        self.stderr.write(f"Warning: {one_line(message)}")
 
 
 class DatabaseCommand(PrintingCommand):
     """A command that reports operation and database errors as a message, not a traceback."""
 
-    def execute(self, *args: Any, **options: Any) -> Any:
+    def execute_parsed(self, *args: Any, **options: Any) -> Any:
         with _as_command_errors():
-            return super().execute(*args, **options)
+            return super().execute_parsed(*args, **options)
 
 
 @contextmanager
@@ -97,19 +138,24 @@ class ShardCommand(PrintingCommand):
         add_shard_option(parser)
         return parser
 
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        """Check the options and resolve names, once and before any shard changes."""
+        return options
+
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Return the options for each shard that has work to do. Empty means: run just once."""
         return dict.fromkeys(chosen_shards(options), options)
 
     def divide_jobs(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         """Give each shard the ``id`` arguments of the jobs that it has."""
-        if options["shard"]:
-            return dict.fromkeys(chosen_shards(options), options)
-        if isinstance(options["id"], int):
-            return {shard_of(options["id"]): options}
-        return {
-            alias: options | {"id": ids} for alias, ids in split_by_shard(options["id"]).items()
-        }
+        chosen = options["shard"] or list(get_shards())
+        if len(options["shard"]) == 1:
+            return {chosen[0]: options}
+        parts: dict[str, list[int]] = {}
+        for alias, ids in split_by_shard(options["id"]).items():
+            # A job on a shard that wasn't chosen is reported as unknown.
+            parts.setdefault(alias if alias in chosen else chosen[0], []).extend(ids)
+        return {alias: options | {"id": ids} for alias, ids in parts.items()}
 
     def divide_names(
         self, options: dict[str, Any], argument: str, find: Callable[[str], object]
@@ -131,32 +177,37 @@ class ShardCommand(PrintingCommand):
                 raise errors[0]
         return {alias: options | {argument: names} for alias, names in parts.items()}
 
-    def execute(self, *args: Any, **options: Any) -> Any:
+    def execute_parsed(self, *args: Any, **options: Any) -> Any:
+        if options.get("stderr"):
+            self.stderr = OutputWrapper(options["stderr"])
         if not options["skip_checks"]:
             # Run the checks before reading the settings: they explain what is wrong with them.
             self.check()
         options |= {"skip_checks": True}
         chosen_shards(options)
         with _as_command_errors():
-            parts = self.divide(options) if get_settings().shards else {}
-            return (
-                self._execute_each(parts, options) if parts else super().execute(*args, **options)
-            )
+            options = self.prepare(options)
+            if parts := self.divide(options) if get_settings().shards else {}:
+                return self._execute_each(parts, options)
+            return super().execute_parsed(*args, **options)
 
     def _execute_each(self, parts: dict[str, dict[str, Any]], options: dict[str, Any]) -> None:
         out, is_json = options.get("stdout") or sys.stdout, options.get("json")
-        results: dict[str, Any] = {}
         failures: dict[str, CommandError] = {}
-        for alias, own in parts.items():
-            buffer = StringIO()
-            if not is_json:
-                # The heading is an SQL comment, because pgjobs_roles prints SQL.
-                out.write(f"-- {alias}\n")
-            if failure := self._execute_on(alias, own | {"stdout": buffer if is_json else out}):
-                failures[alias] = failure
-            results[alias] = json.loads(buffer.getvalue() or "null")
-        if is_json:
-            out.write(as_json(results) + "\n")
+        buffers: dict[str, StringIO] = {}
+        try:
+            for alias, own in parts.items():
+                if not is_json:
+                    # The heading is an SQL comment, because pgjobs_roles prints SQL.
+                    out.write(f"-- {alias}\n")
+                stdout = buffers.setdefault(alias, StringIO()) if is_json else out
+                if failure := self._execute_on(alias, own | {"stdout": stdout}):
+                    failures[alias] = failure
+        finally:
+            # Also after Ctrl-C, to say what was done.
+            if is_json:
+                results = {name: json.loads(b.getvalue() or "null") for name, b in buffers.items()}
+                out.write(as_json(results) + "\n")
         if failures:
             raise CommandError(
                 "\n".join(f"{alias}: {failure}" for alias, failure in failures.items()),
@@ -166,7 +217,7 @@ class ShardCommand(PrintingCommand):
     def _execute_on(self, alias: str, options: dict[str, Any]) -> CommandError | None:
         try:
             with on_shard(alias):
-                super().execute(**options)
+                super().execute_parsed(**options)
         except CommandError as error:
             return error
         except OperationError as error:

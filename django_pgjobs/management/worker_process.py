@@ -15,6 +15,7 @@ from typing import Final, NoReturn
 
 from django.db import connections
 
+from ..alerts.watcher import alert_threads
 from ..conf import PgJobsSettings, get_settings
 from ..definitions.registry import registry
 from ..maintenance.maintainer import Maintainer
@@ -108,7 +109,7 @@ def run_worker(
     warn_of_small_pools(options, registry)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
-    with maintenance_threads(options.served if maintains else []):
+    with maintenance_threads(options.served if maintains else []), alert_threads(options.served):
         reason = run_in_thread(
             worker.run,
             is_stopping=lambda: worker.is_stopping,

@@ -81,16 +81,17 @@ def test_finished_batches_are_reported_after_ctrl_c(monkeypatch):
 
 
 def test_jobs_are_cancelled_by_id_and_by_filter():
-    job, running = factories.pending_job(), factories.running_job(tenant_id=3)
+    job = factories.pending_job()
+    factories.running_job(tenant_id=3)
 
     assert run("pgjobs_cancel", "--tenant", 3, "--dry-run") == ["would cancel: 1"]
     assert run("pgjobs_cancel", "--tenant", 3) == ["cancelled: 0", "asked to stop: 1"]
-    assert run("pgjobs_cancel", job.id, running.id + 100, "--reason", "old") == [
+    assert run("pgjobs_cancel", job.id, factories.dead_job().id, "--reason", "old") == [
         "cancelled: 1",
         "asked to stop: 0",
         "skipped (finished, not found or locked): 1",
     ]
-    message = CompletedJob.objects.get().error_message
+    message = CompletedJob.objects.get(pk=job.id).error_message
     assert re.fullmatch(r"Cancelled by \S+@\S+: old", message)
 
 
@@ -102,8 +103,8 @@ def test_jobs_are_cancelled_by_id_and_by_filter():
         (["1", "--job", "a"], CHOOSE),
         (["--all", "--job", "a"], CHOOSE),
         (["1", "--dry-run"], "--dry-run .*ids"),
-        (["0"], "id .*not 0"),
-        (["--job", ""], "job .*255.* ''"),
+        (["0"], "id: .*0"),
+        (["--job", ""], "--job: .*''"),
         (["--since", "soon"], "--since: .*'soon'"),
         (["--since", "2026-02-30T00:00"], "--since: .*'2026-02-30T00:00'"),
     ],
@@ -134,7 +135,7 @@ def test_jobs_are_purged_by_id_and_by_filter(monkeypatch):
         "skipped (running, not found or locked): 1",
     ]
     monkeypatch.setattr("builtins.input", lambda question: "no")
-    with pytest.raises(CommandError, match="Nothing was deleted"):
+    with pytest.raises(CommandError, match="Not confirmed"):
         run("pgjobs_purge", "--queue", "mail")
     monkeypatch.setattr("builtins.input", lambda question: "yes")
     assert run("pgjobs_purge", "--queue", "mail") == ["purged: 2"]
@@ -175,5 +176,17 @@ def test_waiting_jobs_are_rescheduled():
     assert ActiveJob.objects.get(pk=waiting.id).scheduled_at.year == 2100
     assert run("pgjobs_reschedule", waiting.id) == ["rescheduled: 1"]
     assert ActiveJob.objects.get(pk=waiting.id).status == "pending"
-    with pytest.raises(CommandError, match=r"id .*not 0"):
+    with pytest.raises(CommandError, match=r"id: .*0"):
         run("pgjobs_reschedule", 0)
+
+
+@pytest.mark.parametrize("by_id", [True, False])
+def test_force_cancels_running_jobs_at_once(by_id):
+    ids = [factories.pending_job().id, factories.running_job().id]
+
+    lines = run("pgjobs_cancel", *(ids if by_id else ["--all"]), "--force")
+
+    assert lines[:2] == ["cancelled: 2", "asked to stop: 0"]
+    assert not ActiveJob.objects.exists()
+    with pytest.raises(CommandError, match=r"--force.*--background"):
+        run("pgjobs_cancel", "--all", "--force", "--background")

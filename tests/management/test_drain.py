@@ -32,7 +32,7 @@ def test_a_host_a_process_or_a_worker_is_drained_and_resumed(capsys):
     call_command("pgjobs_drain", "media-1:7", "media-1:8:b", "--undo")
     assert draining() == []
     assert "media-1:8:b is claiming jobs again" in capsys.readouterr().out
-    with pytest.raises(CommandError, match=r"'media'.* media-1"):
+    with pytest.raises(CommandError, match=r"'media'.*'media-1'"):
         call_command("pgjobs_drain", "media")
 
 

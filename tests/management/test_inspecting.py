@@ -5,12 +5,14 @@ from __future__ import annotations
 import io
 import json
 import re
+from datetime import timedelta
 
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.models import ActiveJob, AuditEntry, JobAttempt, QueueConfig
+from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt, QueueConfig
 from tests import factories
+from tests.app.jobs import noop
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -35,8 +37,8 @@ def test_jobs_of_both_tables_are_listed_newest_first():
     assert ids("--status", "dead") == ids("--queue", "mail") == ids("--tenant", 7) == [dead.id]
     assert ids("--job", "shop.old", "--status", "pending") == [pending.id]
     titles, line = run("pgjobs_list", "--status", "dead").splitlines()
-    assert titles.split() == ["ID", "STATUS", "SINCE", "QUEUE", "TENANT", "JOB"]
-    assert re.fullmatch(rf"{dead.id} +dead +\S+ \S+ +mail +7 +{dead.job_name}", line)
+    assert titles.split() == ["ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR"]
+    assert re.fullmatch(rf"{dead.id} +dead +finished \S+ \S+ +mail +7 +{dead.job_name} .*", line)
 
 
 def test_a_job_is_shown_with_its_arguments_and_attempts():
@@ -115,3 +117,69 @@ def test_a_misspelled_queue_gets_a_warning(command, capsys):
     assert capsys.readouterr().err == ""
     run(command, "payrol")
     assert "Did you mean 'payroll'?" in capsys.readouterr().err
+
+
+def test_the_list_shows_the_latest_error_and_what_each_time_means():
+    dead = factories.dead_job(error_class="KeyError", error_message="no\nkey " + "x" * 5_000)
+    failed, running = factories.failed_job(attempt=2), factories.running_job()
+    JobAttempt.objects.filter(job_id=failed.id, claim=2).update(
+        error_class="E", error_message="second"
+    )
+
+    rows = {int(line.split()[0]): line for line in run("pgjobs_list").splitlines()[1:]}
+
+    assert [rows[job.id].split()[2] for job in (dead, failed, running)] == [
+        "finished",
+        "due",
+        "started",
+    ]
+    assert "KeyError: no key x" in rows[dead.id]
+    assert len(rows[dead.id]) < 250
+    assert rows[failed.id].endswith("second")
+    assert rows[running.id].endswith("-")
+
+
+def test_the_list_is_limited_to_a_period():
+    old, new, dead = factories.pending_job(), factories.pending_job(), factories.dead_job()
+    earlier = factories.server_now() - timedelta(hours=5)
+    ActiveJob.objects.filter(pk=old.id).update(created_at=earlier)
+    CompletedJob.objects.update(created_at=earlier, completed_at=factories.server_now())
+
+    assert set(ids("--since", "1h")) == {new.id, dead.id}
+    assert ids("--until", "2h") == [old.id]
+
+
+@pytest.mark.parametrize("command", ["pgjobs_list", "pgjobs_why", "pgjobs_show"])
+def test_a_line_break_does_not_split_a_row(command):
+    job = factories.dead_job(job_name="one\ntwo\u2028three", error_message="one\ntwo")
+
+    lines = run(command, *([] if command == "pgjobs_list" else [job.id])).splitlines()
+
+    assert not [line for line in lines if line.startswith(("two", "three"))]
+
+
+def test_the_kept_logs_are_shown_once_each():
+    job = factories.dead_job(attempt=2, log="last try")
+    JobAttempt.objects.update(log="first try")
+    completed = factories.completed_job(log="all done")
+    JobAttempt.objects.filter(claim=2).update(log="last try")
+
+    text = run("pgjobs_show", job.id, completed.id)
+
+    assert [text.count(log) for log in ("first try", "last try", "all done")] == [1, 1, 1]
+    assert json.loads(run("pgjobs_show", completed.id, "--json"))["log"] == "all done"
+
+
+def test_stats_counts_blocked_jobs_even_if_their_queue_has_no_others():
+    noop.using(after=noop.enqueue(), queue="later").enqueue()
+
+    queues = json.loads(run("pgjobs_stats", "--json"))
+
+    assert {row["queue"]: row["blocked"] for row in queues} == {"default": 0, "later": 1}
+
+
+def test_why_gives_the_reason_for_a_pause_and_the_command_that_ends_it():
+    job = factories.pending_job(queue_name="mail")
+    run("pgjobs_pause", "mail", "--reason", "bounces")
+
+    assert re.search(r"bounces.*pgjobs_resume mail", run("pgjobs_why", job.id))

@@ -9,8 +9,14 @@ import pytest
 
 from django_pgjobs.management import commands
 
-#: Two run until they are stopped, two print SQL, and one always prints JSON.
-WITHOUT = {"pgjobs_worker", "pgjobs_maintain", "pgjobs_roles", "sqlsequencereset", "pgjobs_health"}
+#: Two run until they are stopped, two print SQL, and one has only an exit code to report.
+WITHOUT = {
+    "pgjobs_worker",
+    "pgjobs_maintain",
+    "pgjobs_roles",
+    "sqlsequencereset",
+    "pgjobs_test_alert",
+}
 
 
 @pytest.mark.parametrize(

@@ -36,9 +36,10 @@ CANARY = "jane@example.com"
 ERASED = {
     "pgjobs_batch_outcomes.result",
     "pgjobs_gate_changes.gate",
+    "pgjobs_job_pauses.pause_reason",
     "pgjobs_reservations.costs",
     "pgjobs_reservations.waits_for",
-    *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "progress")),
+    *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "inspection", "progress")),
     *(f"jobs_completed.{name}" for name in ("error_message", "log", "result")),
     *(
         f"{jobs}.{name}"
@@ -68,7 +69,7 @@ NAMES = re.findall(
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
     "owner paused_by problem queue_name queues release state stopped tenants timezone "
-    "wanted wants job_batches.outsiders job_workers.slots watched worker_id",
+    "wanted wants job_batches.outsiders job_workers.slots watched watcher_id worker_id",
 )
 
 
@@ -227,11 +228,6 @@ def test_text_that_occurs_in_a_ciphertext_by_chance_does_not_match(tables, setti
     _, token = ActiveJob.objects.get().payload["iban"]["$encrypted"]
 
     assert erase(None, Person(text=token[40:50])).jobs == 0
-
-
-def test_two_values_for_one_argument_are_rejected(tables):
-    with pytest.raises(CommandError, match="one value"):
-        call_command("pgjobs_erase", "--argument=employee=1", "--argument=employee=2")
 
 
 def test_a_text_is_found_in_any_case_and_in_what_jobs_leave_behind(tables, conninfo, settings):

@@ -6,40 +6,81 @@ from argparse import ArgumentParser
 from collections.abc import Iterator
 from typing import Any
 
+from django.core.management.base import CommandError
+
 from ...administration.filters import UnfinishedFilter
-from ...administration.operations import Cancellation, cancel, iter_cancellations
+from ...administration.operations import Cancellation, cancel, force_stop, iter_cancellations
+from ...exceptions import OperationError
 from ...states import FINAL, JobStatus
-from ..arguments import instant
+from ..arguments import add_period_options
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
-from ..shell_user import shell_user
 
 
 class Command(MatchingCommand[UnfinishedFilter, Cancellation]):
     help = "Cancel unfinished jobs. Running jobs are asked to stop."
     verb = "cancel"
     filters = ("job", "queue", "tenant", "status", "since", "until")
+    question = "Cancel {jobs}?"
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         super().add_arguments(parser)
         add_status_option(parser, (status for status in JobStatus if status not in FINAL))
-        parser.add_argument("--since", type=instant, help="Only jobs enqueued since this time.")
-        parser.add_argument("--until", type=instant, help="Only jobs enqueued before this time.")
+        add_period_options(parser, "enqueued")
+        parser.add_argument(
+            "--force",
+            action="store_true",
+            help="Force stop running jobs: cancel them now, without waiting for their handlers.",
+        )
+
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        if options["force"] and options["background"]:
+            raise CommandError("--force can't be combined with --background.")
+        return super().prepare(options)
+
+    def needs_confirmation(self, options: dict[str, Any]) -> bool:
+        return self.is_interactive(options) and (options["force"] or not options["id"])
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        self._forced: list[int] = []
+        self._errors: list[str] = []
+        super().handle(*args, **options)
+        if self._errors:
+            raise CommandError(" ".join(self._errors))
 
     def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> UnfinishedFilter:
         return UnfinishedFilter(**filters)
 
     def apply(self, ids: list[int], options: dict[str, Any]) -> Cancellation:
-        return cancel(shell_user(), ids, reason=options["reason"])
+        return self._force(cancel(self.actor, ids, reason=options["reason"]), options)
 
     def apply_in_batches(
         self, wanted: UnfinishedFilter, options: dict[str, Any]
     ) -> Iterator[Cancellation]:
-        return iter_cancellations(shell_user(), wanted, reason=options["reason"])
+        parts = iter_cancellations(self.actor, wanted, reason=options["reason"])
+        return (self._force(part, options) for part in parts)
+
+    def _force(self, done: Cancellation, options: dict[str, Any]) -> Cancellation:
+        # A job is also skipped if its own handler has locked its row.
+        for ids in (done.requested, done.skipped) if options["force"] else ():
+            for job_id in ids.copy():
+                try:
+                    if force_stop(self.actor, job_id, reason=options["reason"]):
+                        ids.remove(job_id)
+                        done.cancelled.append(job_id)
+                        self._forced.append(job_id)
+                except OperationError as error:
+                    self._errors.append(str(error))
+        return done
 
     def report(self, results: list[Cancellation], options: dict[str, Any]) -> None:
         done = Cancellation.sum(results)
         lines = [f"cancelled: {len(done.cancelled)}", f"asked to stop: {len(done.requested)}"]
+        if self._forced:
+            lines.append(
+                f"of these force stopped: {len(self._forced)} (a thread can't be killed, so a "
+                "handler in one may still be running)"
+            )
         if done.skipped:
             lines.append(f"skipped (finished, not found or locked): {len(done.skipped)}")
         self.write(done, lines, options)

@@ -15,7 +15,7 @@ from typing import Any, Final
 from django.template.defaultfilters import filesizeformat
 
 from ...conf import get_settings
-from ..arguments import above_zero, positive, zero_or_more
+from ..arguments import above_zero, byte_size, in_seconds, zero_or_more
 from ..output import add_json_option, write_result
 from ..shard_command import PrintingCommand
 
@@ -90,8 +90,13 @@ class Command(PrintingCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("rate", type=above_zero, help="Throughput in jobs per second.")
         for flag, kind, default, text in (
-            ("--seconds", above_zero, 1.0, "Mean duration of an attempt, in seconds"),
-            ("--size", positive, 100, "Size of a job's arguments, in bytes"),
+            (
+                "--seconds",
+                in_seconds,
+                1.0,
+                "Mean duration of an attempt, in seconds or with a unit",
+            ),
+            ("--size", byte_size, 100, "Size of a job's arguments, in bytes or with a unit"),
             ("--retries", zero_or_more, 0.0, "Mean number of retries per job, such as 0.02"),
         ):
             parser.add_argument(

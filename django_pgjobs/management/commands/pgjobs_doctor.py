@@ -23,6 +23,8 @@ from ...store.maintenance.database_state import (
     inspect_server,
     inspect_tables,
 )
+from ...suggestions import suggest
+from ..options import Many
 from ..output import add_json_option
 from ..shard_command import ShardCommand
 
@@ -41,20 +43,18 @@ class Command(ShardCommand):
         add_json_option(parser)
         parser.add_argument(
             "--skip",
-            action="append",
-            default=[],
+            action=Many,
+            may_be_empty=True,
             metavar="CHECK",
-            help="Skip the check with this id, which is shown in brackets. Can be repeated.",
+            help="Skip the checks with these ids, which are shown in brackets.",
         )
 
     def handle(self, *args: Any, **options: Any) -> None:
         checks = _examine(get_settings())
         unknown = set(options["skip"]) - {check.id for check in checks}
         if unknown and checks[-1].id != INCOMPLETE:
-            known = ", ".join(check.id for check in checks)
-            raise CommandError(
-                f"Unknown check {min(unknown)!r}. Choose from: {known}.", returncode=NOT_EXAMINED
-            )
+            hint = suggest(min(unknown), [check.id for check in checks])
+            raise CommandError(f"Unknown check {min(unknown)!r}. {hint}", returncode=NOT_EXAMINED)
         checks = [check for check in checks if check.id not in options["skip"]]
         if options["json"]:
             self.stdout.write(json.dumps(as_dict(checks), indent=2))

@@ -15,7 +15,11 @@ from ...exceptions import OperationError
 from ...models import JobWorker
 from ...observability.schema import require_schema
 from ...store.monitoring.lists import WorkerRow, list_workers
+from ...suggestions import suggest
+from ...terminal import note_progress
 from ..arguments import add_reason_option
+from ..interaction import showing_progress
+from ..options import Many
 from ..output import add_json_option, as_json
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
@@ -37,7 +41,7 @@ class Command(ShardCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
-            "worker", nargs="+", help="A host name, host:pid, or a full worker id."
+            "worker", action=Many, nargs="+", help="A host name, host:pid, or a full worker id."
         )
         parser.add_argument("--undo", action="store_true", help="Let them claim jobs again.")
         parser.add_argument("--wait", action="store_true", help="Wait until they are all idle.")
@@ -59,7 +63,8 @@ class Command(ShardCommand):
         if not options["json"]:
             self._print(done)
         if options["wait"]:
-            _wait_for(ids)
+            with showing_progress(self.stderr, "They keep draining. To stop that, use --undo."):
+                _wait_for(ids)
         if options["json"]:
             self.stdout.write(as_json(done))
         elif options["wait"]:
@@ -71,7 +76,7 @@ class Command(ShardCommand):
         )
         found = list(workers.order_by("pk").values_list("pk", flat=True))
         if not found:
-            raise CommandError(f"No worker matches {name!r}. {_known()}")
+            raise CommandError(f"No worker matches {name!r}. {_suggest_worker(name)}")
         return found
 
     def _print(self, done: dict[str, list[str]]) -> None:
@@ -95,11 +100,13 @@ def _apply(worker_id: str, options: dict[str, Any]) -> bool:
 def _wait_for(ids: list[str]) -> None:
     """Wait until each worker has exited, or has noticed the drain and is idle."""
     before = {worker.worker_id: worker.heartbeat_at for worker in _workers()}
-    while any(
-        worker.running or worker.heartbeat_at == before[worker.worker_id]
+    watched = before.keys() & ids
+    while busy := sum(
+        bool(worker.running) or worker.heartbeat_at == before[worker.worker_id]
         for worker in _workers()
-        if worker.worker_id in ids and worker.worker_id in before
+        if worker.worker_id in watched
     ):
+        note_progress("Workers drained", len(watched) - busy, len(watched))
         sleep(_POLL_EVERY)
 
 
@@ -111,6 +118,7 @@ def _workers() -> list[WorkerRow]:
     )
 
 
-def _known() -> str:
-    hosts = JobWorker.objects.order_by("hostname").values_list("hostname", flat=True).distinct()
-    return f"Hosts with workers: {', '.join(hosts[:10])}." if hosts else "No workers are running."
+def _suggest_worker(name: str) -> str:
+    column = "pk" if ":" in name else "hostname"
+    known = list(JobWorker.objects.order_by(column).values_list(column, flat=True).distinct())
+    return suggest(name, known) if known else "No workers are running."

@@ -11,6 +11,7 @@ from ...administration.reencryption import reencrypt
 from ...conf import get_settings
 from ...definitions.arguments.encryption import new_key
 from ...observability.schema import require_schema
+from ..interaction import showing_progress
 from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand
 
@@ -38,7 +39,8 @@ class Command(ShardCommand):
                 "PGJOBS['ENCRYPTION_KEYS'] is empty. Generate a key with pgjobs_encrypt --new-key."
             )
         require_schema(settings.database)
-        done = reencrypt()
+        with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
+            done = reencrypt()
         write_result(self.stdout, done, [f"re-encrypted: {done.changed}"], options)
         if done.unreadable:
             raise CommandError(

@@ -2,19 +2,28 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from argparse import ArgumentParser, ArgumentTypeError
-from collections.abc import Iterator
-from typing import Any
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from typing import Any, Final
 
 from django.core.management.base import CommandError
 
 from ...administration.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
+from ...exceptions import OperationError
 from ...observability.schema import require_schema
+from ...parsing import parse_list
+from ..interaction import add_no_input_option, showing_progress
+from ..options import Many
 from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand
 from ..shell_user import shell_user
+
+#: An id or an email address, unlike the parts of a name or a postal address.
+_IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
 
 
 class Command(ShardCommand):
@@ -24,42 +33,53 @@ class Command(ShardCommand):
     )
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("--tag", help="Match jobs with this tag, such as customer:42.")
+        # Personal data can contain commas. See _split_lists.
+        many: dict[str, Any] = {"action": Many, "split": False, "may_be_empty": True}
+        parser.add_argument("--tag", **many, help="Match jobs with this tag, such as customer:42.")
         parser.add_argument(
             "--argument",
+            **many,
             type=argument,
-            action="append",
-            default=[],
             metavar="NAME=VALUE",
-            help="Match jobs with this argument, such as customer_id=42. Can be repeated.",
+            help="Match jobs with this argument, such as customer_id=42.",
         )
         parser.add_argument(
             "--text",
+            **many,
+            type=str,
             help="Match anything that contains this text, such as an email address. Use - to read "
-            "it from standard input, which keeps it out of the process list.",
+            "lines from standard input, which keeps them out of the process list.",
         )
         parser.add_argument(
             "--reason", default="", help="A reason for the audit log. Don't name the person."
         )
         parser.add_argument("--dry-run", action="store_true", help="Only count the matches.")
+        add_no_input_option(parser)
         add_json_option(parser)
 
-    def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
-        # Standard input can be read only once.
-        return super().divide(options | {"text": _text_of(options)})
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        texts = [one for text in options["text"] for one in _read_texts(text)]
+        arguments = [pair for given in options["argument"] for pair in given.items()]
+        persons = [
+            *(Person(tag=tag) for tag in options["tag"]),
+            *(Person(arguments={name: value}) for name, value in arguments),
+            *(Person(text=text) for text in texts),
+        ]
+        with showing_progress(self.stderr, "Nothing was changed."):
+            return options | {"persons": _split_lists(persons or [Person()])}
 
     def handle(self, *args: Any, **options: Any) -> None:
-        text = _text_of(options)
-        arguments = dict(options["argument"])
-        if len(arguments) < len(options["argument"]):
-            raise CommandError("--argument takes one value per name. Erase once for each value.")
         require_schema(get_settings().database)
-        person = Person(tag=options["tag"], arguments=arguments, text=text)
-        if options["dry_run"]:
-            total = count(person)
-            write_result(self.stdout, {"matching": total}, [f"would erase: {total}"], options)
-            return
-        done = erase(shell_user(), person, reason=options["reason"])
+        persons = options["persons"]
+        if options["dry_run"] or self.is_interactive(options):
+            with showing_progress(self.stderr, "Nothing was changed."):
+                total = count(*persons)
+            if options["dry_run"]:
+                write_result(self.stdout, {"matching": total}, [f"would erase: {total}"], options)
+                return
+            self.ask(f"Matching jobs and schedules: {total:,}. Permanently erase the data?")
+        with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
+            done = erase(shell_user(), *persons, reason=options["reason"])
         write_result(self.stdout, done, _lines_of(done), options)
         if done.unreadable:
             raise CommandError(
@@ -74,8 +94,54 @@ class Command(ShardCommand):
             )
 
 
-def _text_of(options: dict[str, Any]) -> str | None:
-    return sys.stdin.readline().strip() if options["text"] == "-" else options["text"]
+def _read_texts(text: str) -> list[str]:
+    if text != "-":
+        return [text.strip()]
+    # At a terminal, Enter ends the input.
+    lines = [sys.stdin.readline()] if sys.stdin.isatty() else list(sys.stdin)
+    return [line.strip() for line in lines if line.strip()] or [""]
+
+
+def _split_lists(persons: list[Person]) -> list[Person]:
+    """Read values with commas as lists of tags, unless a job has them as they are.
+
+    Raises:
+        CommandError: an argument or a text is a list. Splitting ``1,317`` on a guess could
+            erase other people's data.
+    """
+    result = []
+    for person in persons:
+        result.append(person)
+        parts = _parts_of(person)
+        if not parts or count(person):
+            continue
+        if person.tag:
+            result += parts
+        elif any(count(part) for part in parts):
+            option = "--text" if person.text else "--argument"
+            raise CommandError(
+                f"A value of {option} matches nothing as a whole, but parts of it between commas "
+                f"do. Nothing was changed. For several values, repeat {option}."
+            )
+    return result
+
+
+def _parts_of(person: Person) -> list[Person]:
+    """Return a person for each comma-separated part of the only attribute, if it has several."""
+    ((name, value),) = person.arguments.items() or [("", person.tag or person.text)]
+    items = parse_list(value) if isinstance(value, str) and "," in value else []
+    if not (person.tag or all(map(_IDENTIFIER.fullmatch, items))):
+        return []
+    parts = []
+    for part in items:
+        with suppress(OperationError):
+            if name:
+                parts.append(
+                    Person(arguments=argument(part if part.find("=") > 0 else f"{name}={part}"))
+                )
+            else:
+                parts.append(Person(tag=part) if person.tag else Person(text=part))
+    return parts
 
 
 def _lines_of(done: Erasure) -> Iterator[str]:
@@ -87,9 +153,11 @@ def _lines_of(done: Erasure) -> Iterator[str]:
         yield f"schedules to change in the code that declares them: {', '.join(done.declared)}"
 
 
-def argument(text: str) -> tuple[str, str]:
-    """Parse ``--argument`` into a name and a value."""
-    name, equals, value = text.partition("=")
-    if not (name and equals):
-        raise ArgumentTypeError(f"must be NAME=VALUE, such as customer_id=42, not {text!r}")
-    return name, value
+def argument(value: str | tuple[str, Any] | Mapping[str, Any]) -> dict[str, Any]:
+    """Parse ``--argument``. From Python, it can also be a pair or a dict."""
+    if not isinstance(value, str):
+        return dict(value) if isinstance(value, Mapping) else dict([value])
+    name, equals, text = value.partition("=")
+    if not (name.strip() and equals):
+        raise ArgumentTypeError(f"must be NAME=VALUE, such as customer_id=42, not {value!r}")
+    return {name.strip(): text}

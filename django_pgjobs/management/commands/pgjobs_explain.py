@@ -13,6 +13,7 @@ from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
 from ...observability.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
+from ..names import check_queues
 from ..output import add_json_option, as_json
 from ..shard_command import ShardCommand
 
@@ -25,6 +26,12 @@ class Command(ShardCommand):
             "--queue", help="The queue to plan for. Defaults to PGJOBS['DEFAULT_QUEUE']."
         )
         add_json_option(parser)
+
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        if "," in (options["queue"] or ""):
+            raise CommandError(f"--queue takes one queue, not {options['queue']!r}.")
+        check_queues([options["queue"]] if options["queue"] else [], self.warn)
+        return options
 
     def handle(self, *args: Any, **options: Any) -> None:
         settings = get_settings()

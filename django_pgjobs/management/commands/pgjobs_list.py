@@ -7,13 +7,16 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
+from django.utils.text import Truncator
+
 from ...conf import get_settings
-from ...models import ActiveJob, CompletedJob
+from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import local_time
 from ...observability.schema import require_schema
 from ...states import FINAL, JobStatus
-from ..arguments import add_job_filter_options, positive
-from ..job_facts import LARGE, add_status_option, facts_of, shown_status, since, stored_status
+from ..arguments import add_job_filter_options, add_period_options, check_period, positive
+from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
+from ..names import check_queues, resolve_jobs
 from ..output import add_json_option, as_json, write_table
 from ..shard_command import ShardCommand
 
@@ -24,6 +27,9 @@ _FILTERS: Final = {
     "tenant": "tenant_id",
 }
 
+#: The most characters of an error in the table.
+_ERROR_WIDTH: Final = 80
+
 
 class Command(ShardCommand):
     help = "List finished and unfinished jobs, newest first."
@@ -31,50 +37,64 @@ class Command(ShardCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_status_option(parser, JobStatus)
         add_job_filter_options(parser)
+        add_period_options(parser, "enqueued (if finished: finished)")
         parser.add_argument(
             "--limit", type=positive, default=50, help="Maximum number of jobs. Defaults to 50."
         )
         add_json_option(parser)
 
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        check_period(options)
+        check_queues(options["queue"], self.warn)
+        return options | {"job": resolve_jobs(options["job"], self.warn)}
+
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
-        options["status"] = options["status"] and stored_status(options["status"])
         jobs = _newest(options)
+        errors = _read_errors(jobs)
         if options["json"]:
-            self.stdout.write(as_json([facts_of(job) for job in jobs]))
+            self.stdout.write(as_json([facts_of(job) | {"error": errors[job.pk]} for job in jobs]))
             return
-        write_table(
-            self.stdout,
-            ("ID", "STATUS", "SINCE", "QUEUE", "TENANT", "JOB"),
-            (
-                (
-                    job.pk,
-                    shown_status(job.status),
-                    f"{local_time(since(job)):%Y-%m-%d %H:%M:%S}",
-                    job.queue_name,
-                    job.tenant_id or None,
-                    job.job_name,
-                )
-                for job in jobs
-            ),
-        )
+        titles = ("ID", "STATUS", "TIME", "QUEUE", "TENANT", "JOB", "ERROR")
+        write_table(self.stdout, titles, (_row_of(job, errors[job.pk]) for job in jobs))
+
+
+def _row_of(job: ActiveJob | CompletedJob, error: str | None) -> tuple[object, ...]:
+    event, time = time_of(job)
+    return (
+        job.pk,
+        shown_status(job.status),
+        f"{event:8} {local_time(time):%Y-%m-%d %H:%M:%S}",
+        job.queue_name,
+        job.tenant_id or None,
+        job.job_name,
+        error and Truncator(" ".join(error.split())).chars(_ERROR_WIDTH),
+    )
 
 
 def _newest(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
-    wanted = {
-        column: options[name] for name, column in _FILTERS.items() if options[name] is not None
-    }
-    status = options["status"]
-    models = [
-        model
-        for model, is_final in ((ActiveJob, False), (CompletedJob, True))
-        if status is None or (status in FINAL) == is_final
-    ]
-    found = (
-        model.objects.filter(**wanted)
-        .defer(*(field.name for field in model._meta.fields if field.name in LARGE))
-        .order_by("-pk")[: options["limit"]]
-        for model in models
-    )
+    wanted = {f"{column}__in": options[name] for name, column in _FILTERS.items() if options[name]}
+    statuses = options["status"] or list(JobStatus)
+    found = []
+    for model, time in ((ActiveJob, "created_at"), (CompletedJob, "completed_at")):
+        if any((status in FINAL) == (model is CompletedJob) for status in statuses):
+            period = {f"{time}__gte": options["since"], f"{time}__lt": options["until"]}
+            jobs = model.objects.filter(**wanted, **{k: v for k, v in period.items() if v})
+            large = (field.name for field in model._meta.fields if field.name in LARGE)
+            found.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
     newest = merge(*found, key=lambda job: job.pk, reverse=True)
     return list(islice(newest, options["limit"]))
+
+
+def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
+    """Return each job's latest error since its last redrive, by id."""
+    tried = {job.pk: job.generation for job in jobs if isinstance(job, ActiveJob) and job.claims}
+    attempts = JobAttempt.objects.filter(job_id__in=tried, error_class__isnull=False)
+    last = attempts.defer("traceback", "log").order_by("job_id", "-claim").distinct("job_id")
+    rows: dict[int, Any] = {job.pk: job for job in jobs if isinstance(job, CompletedJob)}
+    rows |= {one.job_id: one for one in last if one.generation == tried[one.job_id]}
+    return {job.pk: _error_of(rows[job.pk]) if job.pk in rows else None for job in jobs}
+
+
+def _error_of(row: CompletedJob | JobAttempt) -> str | None:
+    return ": ".join(filter(None, (row.error_class, row.error_message))) or None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from collections.abc import Iterator
 from datetime import timedelta
-from typing import Any
+from typing import Any, Final
 
 from django.core.management.base import CommandError
 from django.db import Error
@@ -13,17 +13,22 @@ from django.db import Error
 from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
 from ...observability.schema import first_line, require_usable_schema
-from ..arguments import positive
+from ..arguments import in_seconds, tenant
+from ..interaction import showing_progress
 from ..output import add_json_option, write_result
-from ..shard_command import PrintingCommand
+from ..shard_command import PrintingCommand, chosen_shards
 from ..shell_user import shell_user
+
+_IF_INTERRUPTED: Final = (
+    "No jobs were lost, but the tenant may still be on hold. Run the same command again."
+)
 
 
 class Command(PrintingCommand):
     help = "Move a tenant's jobs and schedules to the shard that its new jobs are routed to."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("tenant", type=int, help="The tenant id.")
+        parser.add_argument("tenant", type=tenant, help="The tenant id.")
         parser.add_argument("--from", required=True, metavar="ALIAS", help="The old shard.")
         parser.add_argument("--to", required=True, metavar="ALIAS", help="The new shard.")
         only = parser.add_mutually_exclusive_group()
@@ -33,10 +38,10 @@ class Command(PrintingCommand):
         only.add_argument("--release", action="store_true", help="Don't move; only end the hold.")
         parser.add_argument(
             "--timeout",
-            type=positive,
+            type=in_seconds,
             default=PATIENCE.total_seconds(),
-            metavar="SECONDS",
-            help="How long to wait for running jobs and locked rows. Defaults to %(default)d.",
+            metavar="DURATION",
+            help="How long to wait for running jobs and locks. Defaults to %(default)d seconds.",
         )
         add_json_option(parser)
 
@@ -47,11 +52,11 @@ class Command(PrintingCommand):
             raise CommandError(str(error)) from None
         except Error as error:
             raise CommandError(
-                f"The move was interrupted: {first_line(error)}. No jobs were lost, but the "
-                "tenant may still be on hold. Run the same command again."
+                f"The move was interrupted: {first_line(error)}. {_IF_INTERRUPTED}"
             ) from None
 
     def _move(self, options: dict[str, Any]) -> None:
+        chosen_shards({"shard": [options["from"], options["to"]]})
         move = TenantMove(
             shell_user(),
             options["tenant"],
@@ -62,13 +67,15 @@ class Command(PrintingCommand):
         for alias in (move.source, move.target):
             require_usable_schema(alias)
         if options["hold"]:
-            move.hold()
+            with showing_progress(self.stderr, _IF_INTERRUPTED):
+                move.hold()
             write_result(self.stdout, {"is_held": True}, ["held; no jobs are running"], options)
         elif options["release"]:
             move.release()
             write_result(self.stdout, {"is_held": False}, ["released"], options)
         else:
-            moved = move.run()
+            with showing_progress(self.stderr, _IF_INTERRUPTED):
+                moved = move.run()
             write_result(self.stdout, moved, _lines_of(moved), options)
 
 

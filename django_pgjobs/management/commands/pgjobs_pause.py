@@ -1,24 +1,38 @@
-"""``manage.py pgjobs_pause``: pause queues."""
+"""``manage.py pgjobs_pause``: pause queues or job names."""
 
 from __future__ import annotations
 
 from argparse import ArgumentParser
 from typing import Any
 
-from ...administration.operations import pause
-from ..arguments import instant
+from ...administration.operations import pause, pause_job
+from ..arguments import future
+from ..interaction import add_no_input_option
 from ..queue_command import QueueCommand
 from ..shell_user import shell_user
 
 
 class Command(QueueCommand):
-    help = "Pause queues: no new jobs start, but running jobs continue."
+    help = "Pause queues or job names: no new jobs start, but running jobs continue."
     participle = "paused"
     unchanged = "already paused"
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         super().add_arguments(parser)
-        parser.add_argument("--until", type=instant, help="Resume automatically at this time.")
+        parser.add_argument(
+            "--until",
+            type=future,
+            help="Resume automatically at this time, or after a duration such as 2h.",
+        )
+        add_no_input_option(parser)
+
+    def note_unknown(self, options: dict[str, Any], message: str) -> None:
+        super().note_unknown(options, message)
+        if self.is_interactive(options):
+            self.ask("Pause it anyway?")
 
     def apply(self, queue: str, options: dict[str, Any]) -> bool:
         return pause(shell_user(), queue, reason=options["reason"], until=options["until"])
+
+    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
+        return pause_job(shell_user(), name, reason=options["reason"], until=options["until"])

@@ -8,12 +8,10 @@ from typing import Any
 
 from ...administration.filters import UnsuccessfulFilter
 from ...administration.operations import Redrive, iter_redrives, redrive
-from ..arguments import above_zero, instant
+from ..arguments import above_zero, add_period_options
 from ..job_selection import MatchingCommand
-from ..shell_user import shell_user
-
-#: The maximum number of ids to print per line.
-_SHOWN = 100
+from ..names import list_ids
+from ..options import Many
 
 
 class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
@@ -26,24 +24,27 @@ class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
         parser.add_argument(
             "--status",
             choices=["dead", "cancelled"],
-            default="dead",
+            action=Many,
             help="The status of the jobs that filters and --all select. Defaults to dead.",
         )
-        parser.add_argument("--fingerprint", help="Only jobs with this error fingerprint.")
-        parser.add_argument("--since", type=instant, help="Only jobs finished since this time.")
-        parser.add_argument("--until", type=instant, help="Only jobs finished before this time.")
+        parser.add_argument(
+            "--fingerprint", action=Many, help="Only jobs with these error fingerprints."
+        )
+        add_period_options(parser, "finished")
         parser.add_argument("--rate", type=above_zero, help="Maximum number of jobs per second.")
 
     def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> UnsuccessfulFilter:
-        return UnsuccessfulFilter(status=options["status"], **filters)
+        return UnsuccessfulFilter(**filters)
 
     def apply(self, ids: list[int], options: dict[str, Any]) -> Redrive:
-        return redrive(shell_user(), ids, reason=options["reason"])
+        return redrive(self.actor, ids, reason=options["reason"])
 
     def apply_in_batches(
         self, wanted: UnsuccessfulFilter, options: dict[str, Any]
     ) -> Iterator[Redrive]:
-        return iter_redrives(shell_user(), wanted, rate=options["rate"], reason=options["reason"])
+        # One second's worth per batch. The caller waits between them, where Ctrl-C can stop it.
+        size = options["rate"] and max(1, round(options["rate"]))
+        return iter_redrives(self.actor, wanted, reason=options["reason"], batch_size=size)
 
     def report(self, results: list[Redrive], options: dict[str, Any]) -> None:
         done = Redrive.sum(results)
@@ -53,6 +54,5 @@ class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
             ("skipped (neither dead nor cancelled)", done.skipped),
         ):
             if ids:
-                shown = ", ".join(map(str, ids[:_SHOWN])) + (", …" if len(ids) > _SHOWN else "")
-                lines.append(f"{label}: {len(ids)}: {shown}")
+                lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")
         self.write(done, lines, options)

@@ -1,18 +1,21 @@
-"""``manage.py pgjobs_resume``: resume paused queues."""
+"""``manage.py pgjobs_resume``: resume paused queues or job names."""
 
 from __future__ import annotations
 
 from typing import Any
 
-from ...administration.operations import resume
+from ...administration.operations import resume, resume_job
 from ..queue_command import QueueCommand
 from ..shell_user import shell_user
 
 
 class Command(QueueCommand):
-    help = "Resume paused queues, so that their jobs can start again."
+    help = "Resume paused queues or job names, so that their jobs can start again."
     participle = "resumed"
     unchanged = "was not paused"
 
     def apply(self, queue: str, options: dict[str, Any]) -> bool:
         return resume(shell_user(), queue, reason=options["reason"])
+
+    def apply_to_job(self, name: str, options: dict[str, Any]) -> bool:
+        return resume_job(shell_user(), name, reason=options["reason"])

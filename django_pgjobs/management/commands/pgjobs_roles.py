@@ -34,6 +34,9 @@ class Command(ShardCommand):
         names = {role: options[role] for role in ROLES if options[role]}
         if not names:
             raise CommandError(f"Specify at least one of {', '.join(f'--{r}' for r in ROLES)}.")
+        for role, name in names.items():
+            if "," in name:
+                raise CommandError(f"--{role} takes one role, not {name!r}. Run it for each.")
         settings = get_settings()
         require_schema(settings.database)
         connection = connections[settings.database]

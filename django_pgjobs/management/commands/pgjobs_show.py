@@ -7,53 +7,90 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
+from ...administration.inspections import inspect_job
 from ...conf import get_settings
+from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...models.jobs import JobHistory
 from ...observability.schema import require_schema
-from ..arguments import identifier
+from ..arguments import add_ids_argument
 from ..job_facts import facts_of, shown_status
-from ..output import add_json_option, as_json, printable, write_table
+from ..names import refuse_unknown_ids
+from ..output import add_json_option, as_json, one_line, printable, write_table
 from ..shard_command import ShardCommand
+from ..shell_user import shell_user
 
 
 class Command(ShardCommand):
-    help = "Show a job with its arguments, its attempts, and its result or error."
+    help = "Show a job with its arguments, its attempts, its log, and its result or error."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
-        parser.add_argument("id", type=identifier, help="The job id.")
+        add_ids_argument(parser, "One or more job ids.")
+        parser.add_argument(
+            "--stack",
+            action="store_true",
+            help="Ask the worker of a running job for the handler's stack and its log so far.",
+        )
         add_json_option(parser)
+
+    def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
+        return options | {"is_list": len(options["id"]) > 1}
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return self.divide_jobs(options)
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
-        history = ActiveJob.objects.history_of(options["id"])
-        if history is None:
-            raise CommandError(
-                f"Job {options['id']} doesn't exist. It may be past the retention period."
-            )
-        facts = {} if history.job is None else facts_of(history.job) | _details_of(history.job)
-        attempts = [_facts_of_attempt(attempt) for attempt in history.attempts]
-        if options["json"]:
-            self.stdout.write(as_json(facts | {"attempts": attempts}))
-            return
+        histories = {job_id: ActiveJob.objects.history_of(job_id) for job_id in options["id"]}
+        found = {job_id: _facts_of_history(one) for job_id, one in histories.items() if one}
+        errors = []
+        for job_id in found if options["stack"] else ():
+            try:
+                inspection = inspect_job(shell_user(), job_id)
+                found[job_id] |= {"stack": inspection.stack, "log": inspection.log}
+            except OperationError as error:
+                errors.append(str(error))
+        jobs = list(found.values())
+        if not options["json"]:
+            for index, facts in enumerate(jobs):
+                self.stdout.write("\n" * bool(index), ending="")
+                self._print(facts)
+        elif options["is_list"] or jobs:
+            self.stdout.write(as_json(jobs if options["is_list"] else jobs[0]))
+        refuse_unknown_ids([job_id for job_id in histories if job_id not in found])
+        if errors:
+            raise CommandError(" ".join(errors))
+
+    def _print(self, facts: dict[str, Any]) -> None:
+        attempts, log = facts.pop("attempts"), facts.pop("log", None)
+        stack = facts.pop("stack", None)
         for name, value in facts.items():
             if value is not None:
                 text = shown_status(value) if name == "status" else _text_of(value)
                 self.stdout.write(f"{name}: {printable(text)}")
+        logs = {f"log of claim {attempt['claim']}": attempt.pop("log") for attempt in attempts}
+        tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
         if attempts:
-            tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
             self.stdout.write("")
             titles = [name.upper() for name in attempts[0]]
             write_table(self.stdout, titles, (attempt.values() for attempt in attempts))
-            if tracebacks:
-                self.stdout.write(f"\n{printable(tracebacks[-1])}")
+        for title, text in (logs | ({} if log in logs.values() else {"log": log})).items():
+            if text:
+                self.stdout.write(f"\n{title}:\n{printable(text)}")
+        if tracebacks:
+            self.stdout.write(f"\n{printable(tracebacks[-1])}")
+        if stack:
+            self.stdout.write(f"\nstack:\n{printable(stack)}")
+
+
+def _facts_of_history(history: JobHistory) -> dict[str, Any]:
+    facts = {} if history.job is None else facts_of(history.job) | _details_of(history.job)
+    return facts | {"attempts": [_facts_of_attempt(attempt) for attempt in history.attempts]}
 
 
 def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
-    return {name: getattr(job, name, None) for name in names}
+    return {name: getattr(job, name, None) for name in (*names, "log")}
 
 
 def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
@@ -65,8 +102,9 @@ def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:
         "worker": attempt.worker_id,
         "error": attempt.error_message or attempt.error_class,
         "traceback": attempt.traceback,
+        "log": attempt.log,
     }
 
 
 def _text_of(value: Any) -> str:
-    return as_json(value) if isinstance(value, (dict, list)) else str(value)
+    return as_json(value) if isinstance(value, (dict, list)) else one_line(value)

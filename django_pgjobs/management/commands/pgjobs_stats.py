@@ -6,13 +6,16 @@ from argparse import ArgumentParser
 from typing import Any
 
 from django.db import connections
+from django.db.models import Count
 
 from ...conf import get_settings
+from ...models import ActiveJob
 from ...observability.durations import duration
 from ...observability.health import read_queue_states
 from ...observability.scaling import wanted_slots
 from ...observability.schema import require_schema
 from ...store.monitoring.minutes import read_history
+from ...store.monitoring.queues import QueueState
 from ...store.monitoring.statistics import read_statistics
 from ..output import add_json_option, as_json, write_table
 from ..shard_command import ShardCommand
@@ -30,6 +33,10 @@ class Command(ShardCommand):
         connection = connections[settings.database]
         histories = {history.queue_name: history for history in read_history(connection)}
         queues = read_queue_states(connection, unresponsive_after=settings.unresponsive_after)
+        held = ActiveJob.objects.filter(held_by__isnull=False)
+        blocked = dict(held.values_list("queue_name").annotate(Count("pk")))
+        others = blocked.keys() - {queue.queue_name for queue in queues}
+        queues += map(QueueState, sorted(others))
         wanted = wanted_slots(queues, histories.values(), read_statistics(connection))
         rows = []
         for queue in queues:
@@ -40,6 +47,7 @@ class Command(ShardCommand):
                     "queue": queue.queue_name,
                     "pending": queue.pending,
                     "running": queue.running,
+                    "blocked": blocked.get(queue.queue_name, 0),
                     "oldest": age and (age.total_seconds() if options["json"] else duration(age)),
                     "workers": queue.workers,
                     "slots": queue.slots,

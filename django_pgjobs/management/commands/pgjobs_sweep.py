@@ -6,6 +6,7 @@ from argparse import ArgumentParser
 from typing import Any
 
 from ...administration.sweeping import sweep
+from ..interaction import add_no_input_option, showing_progress
 from ..output import add_json_option, write_result
 from ..shard_command import DatabaseCommand
 
@@ -15,10 +16,17 @@ class Command(DatabaseCommand):
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument("--dry-run", action="store_true", help="Only count the files.")
+        add_no_input_option(parser)
         add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
-        done = sweep(dry_run=options["dry_run"])
+        if not options["dry_run"] and self.is_interactive(options):
+            with showing_progress(self.stderr, "Nothing was changed."):
+                unused = sweep(dry_run=True).unused
+            if unused:
+                self.ask(f"Permanently delete the files that no job uses ({unused:,})?")
+        with showing_progress(self.stderr, "Run the command again for the rest."):
+            done = sweep(dry_run=options["dry_run"])
         verb = "would delete" if options["dry_run"] else "deleted"
         lines = [f"files from before yesterday in use: {done.used}", f"{verb}: {done.unused}"]
         write_result(self.stdout, done, lines, options)

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser, ArgumentTypeError
+from collections.abc import Mapping
 from typing import Any
 
 from django.conf import settings as django_settings
-from django.core.management.base import BaseCommand, CommandError
+from django.core.management.base import CommandError
 
 from ...conf import get_settings
 from ...definitions.pools import PROCESSES, THREADS
@@ -15,11 +16,12 @@ from ...worker.options import WorkerOptions
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
-from ..shard_command import add_shard_option, chosen_shards
+from ..options import Many
+from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
 from ..worker_process import run_worker, supervise
 
 
-class Command(BaseCommand):
+class Command(ParsingCommand):
     help = (
         "Run a worker. On SIGTERM or SIGINT it shuts down gracefully; on a second signal it exits "
         "immediately."
@@ -28,7 +30,8 @@ class Command(BaseCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
             "--queues",
-            type=queues,
+            action=Many,
+            type=queue,
             help="Queues to process, with optional weights, as in critical=5,default=3,bulk. "
             "Defaults to all queues.",
         )
@@ -97,11 +100,11 @@ class Command(BaseCommand):
             raise CommandError("--until-empty can't be combined with --processes or --reload.")
         if options["alive_file"] and options["processes"] is not None:
             raise CommandError("--alive-file can't be combined with --processes.")
-        if options["strict"] and options["queues"] is None:
+        if options["strict"] and not options["queues"]:
             raise CommandError("--strict requires --queues. List the most urgent queue first.")
         settings = get_settings()
         worker_options = WorkerOptions(
-            queues=options["queues"],
+            queues=_join_weights(options["queues"]),
             is_strict=options["strict"],
             concurrency=options["concurrency"] or settings.concurrency,
             async_concurrency=options["async_concurrency"] or settings.async_concurrency,
@@ -131,9 +134,20 @@ def _check_reload(options: dict[str, Any]) -> None:
         raise CommandError("--reload can't be combined with --processes.")
 
 
-def queues(text: str) -> dict[str, int]:
-    """Parse ``--queues`` into weights by queue name."""
+def queue(value: str | Mapping[str, int]) -> str:
+    """Check an item of ``--queues``, or a dict of weights. Return it in the form ``a=2,b``."""
+    if isinstance(value, Mapping):
+        value = ",".join(f"{name}={weight}" for name, weight in value.items())
+    text = "=".join(part.strip() for part in str(value).split("="))
     try:
-        return parse_queues(text)
+        parse_queues(text)
     except ValueError as error:
         raise ArgumentTypeError(str(error)) from None
+    return text
+
+
+def _join_weights(items: list[str]) -> dict[str, int] | None:
+    try:
+        return parse_queues(",".join(items)) if items else None
+    except ValueError as error:
+        raise CommandError(f"--queues: {error}") from None

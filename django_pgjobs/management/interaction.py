@@ -1,0 +1,97 @@
+"""What commands do for a person at a terminal: confirmation, a progress bar and Ctrl-C."""
+
+from __future__ import annotations
+
+import signal
+import threading
+from argparse import ArgumentParser
+from collections.abc import Iterator
+from contextlib import contextmanager
+from shutil import get_terminal_size
+from typing import Final
+
+from django.core.management.base import CommandError, OutputWrapper
+
+from ..terminal import progress_listener
+
+_BAR_WIDTH: Final = 20
+
+
+def add_no_input_option(parser: ArgumentParser) -> None:
+    """Add ``--no-input``, in both of Django's spellings."""
+    parser.add_argument(
+        "--no-input", "--noinput", action="store_true", help="Don't ask for confirmation."
+    )
+
+
+def ask_to_confirm(question: str) -> None:
+    """Ask a question, and raise CommandError unless the answer is yes."""
+    try:
+        answer = input(f"{question} [yes/no] ")
+    except EOFError:
+        raise CommandError("Can't ask for confirmation. Use --no-input to skip it.") from None
+    except KeyboardInterrupt as interrupt:
+        interrupt.add_note("Nothing was changed.")
+        raise
+    if answer.strip().lower() not in {"yes", "y"}:
+        raise CommandError("Not confirmed. Nothing was changed.")
+
+
+class _ProgressBar:
+    """One line on a terminal that shows the latest step. Elsewhere it prints nothing."""
+
+    def __init__(self, out: OutputWrapper) -> None:
+        self._out = out
+        self.text = ""
+
+    def update(self, step: str, done: int | None, total: int | None) -> None:
+        count = "" if done is None else f": {done:,}" + (f" of {total:,}" if total else "")
+        self.text = step + count
+        bar = ""
+        if total and done is not None:
+            share = min(done / total, 1)
+            bar = f"[{'#' * int(share * _BAR_WIDTH):-<{_BAR_WIDTH}}] {share:4.0%} "
+        self.draw(bar + self.text)
+
+    def draw(self, line: str) -> None:
+        if self._out.isatty():
+            # A line that wraps can't be overwritten.
+            self._out.write(f"\r{line[: get_terminal_size().columns - 1]}\x1b[K", str, ending="")
+            self._out.flush()
+
+
+@contextmanager
+def showing_progress(out: OutputWrapper, if_interrupted: str) -> Iterator[None]:
+    """Show what ``note_progress`` reports. After Ctrl-C, say how far it got and what to do."""
+    bar = _ProgressBar(out)
+    token = progress_listener.set(bar.update)
+    try:
+        yield
+    except KeyboardInterrupt as interrupt:
+        interrupt.add_note(f"{bar.text}. {if_interrupted}" if bar.text else if_interrupted)
+        raise
+    finally:
+        progress_listener.reset(token)
+        bar.draw("")
+
+
+@contextmanager
+def uninterrupted() -> Iterator[None]:
+    """Delay Ctrl-C until the block has ended. A second Ctrl-C interrupts it immediately."""
+    if (
+        threading.current_thread() is not threading.main_thread()
+        or signal.getsignal(signal.SIGINT) is not signal.default_int_handler
+    ):
+        yield
+        return
+    signal.signal(signal.SIGINT, lambda *_: _restore_interrupt())
+    try:
+        yield
+    finally:
+        was_pressed = _restore_interrupt() is signal.default_int_handler
+    if was_pressed:
+        raise KeyboardInterrupt
+
+
+def _restore_interrupt() -> object:
+    return signal.signal(signal.SIGINT, signal.default_int_handler)

@@ -1,0 +1,189 @@
+"""How options are collected: lists count in full, and a second single value is refused.
+
+``call_command`` passes keyword arguments to a command without parsing them. ``read_keywords``
+makes up for that, so that a command gets the same values from Python as from a shell.
+"""
+
+from __future__ import annotations
+
+from argparse import Action, ArgumentError, ArgumentParser, ArgumentTypeError, Namespace
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import date, timedelta
+from numbers import Number
+from typing import Any, Final
+
+from django.core.management.base import BaseCommand, CommandError
+
+from ..models import ActiveJob, CompletedJob
+from ..parsing import parse_boolean, parse_ids, parse_list, short_repr
+from ..producer.enqueued import EnqueuedJob
+from ..producer.jobs import Job
+from ..suggestions import suggest
+
+#: The option under which the values that argparse has read are kept, by destination.
+_PARSED: Final = "_parsed"
+
+_INVALID: Final = (ArgumentTypeError, TypeError, ValueError)
+
+
+class Single(Action):
+    """Stores one value. argparse's own action would drop the first of two without a word."""
+
+    def __call__(
+        self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
+    ) -> None:
+        if vars(namespace).get(_PARSED, {}).get(self.dest, values) != values:
+            raise ArgumentError(self, "takes one value, but was given more than once")
+        _store(namespace, self.dest, values)
+
+    def read(self, value: Any) -> Any:
+        """Read a Python value."""
+        if self.nargs in {"*", "+"}:
+            return [self._read_one(item) for item in _items_of(value)]
+        if isinstance(value, list | tuple | set):
+            if len(value) != 1:
+                raise ArgumentTypeError(f"takes one value, not {short_repr(value)}")
+            (value,) = value
+        return self._read_one(value)
+
+    def _read_one(self, value: Any) -> Any:
+        value = _as_text(value)
+        if isinstance(value, str) and callable(self.type):
+            value = self.type(value)
+        if self.choices is not None and value not in self.choices:
+            raise ArgumentTypeError(f"must be one of {', '.join(map(str, self.choices))}")
+        return value
+
+
+class Many(Action):
+    """Collects a list from repeated flags and comma-separated values, without duplicates.
+
+    Args:
+        type: reads one item.
+        split: False if an item may contain a comma.
+        may_be_empty: accept an empty list from Python. As a filter, it would match all jobs.
+    """
+
+    def __init__(
+        self,
+        *args: Any,
+        type: Any = None,
+        split: bool = True,
+        may_be_empty: bool = False,
+        **kwargs: Any,
+    ) -> None:
+        super().__init__(*args, **{"default": [], **kwargs})
+        self._read_item, self._splits = type, split
+        self._may_be_empty = may_be_empty or self.nargs == "*"
+        # Otherwise Python 3.11 makes call_command fail on the keyword, as in id=[7, 8].
+        self.required = self.required and self.nargs != "*"
+        self.choices = self.choices and _ItemChoices(self.choices)
+
+    def __call__(
+        self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
+    ) -> None:
+        earlier = vars(namespace).get(_PARSED, {}).get(self.dest, [])
+        try:
+            items = self.read(values)
+        except _INVALID as error:
+            raise ArgumentError(self, str(error)) from None
+        _store(namespace, self.dest, earlier + [item for item in items if item not in earlier])
+
+    def read(self, value: Any) -> list[Any]:
+        """Read text, a Python value, or several of them."""
+        items: list[Any] = []
+        for given in map(_as_text, _items_of(value)):
+            if not isinstance(given, str):
+                items.append(self._read_item(given) if self._read_item else given)
+            elif not given.strip(", "):
+                # Such as an unset shell variable. Without the filter, all jobs would match.
+                raise ArgumentTypeError(f"needs a value, not {given!r}")
+            else:
+                items += map(self._read_text, parse_list(given) if self._splits else [given])
+        if not (items or self._may_be_empty):
+            raise ArgumentTypeError(f"needs a value, not {short_repr(value)}")
+        return [item for index, item in enumerate(items) if item not in items[:index]]
+
+    def _read_text(self, text: str) -> Any:
+        if self.choices and (text := text.lower()) not in list(self.choices):
+            raise ArgumentTypeError(f"{text!r} is unknown. {suggest(text, list(self.choices))}")
+        return self._read_item(text) if self._read_item else text
+
+
+class Ids(Many):
+    """Collects job ids in any of the forms that people paste."""
+
+    def read(self, value: Any) -> list[Any]:
+        # Joined, because a shell splits "job 1317" into two arguments.
+        ids = parse_ids(" ".join(str(_as_text(item)) for item in _items_of(value)))
+        if not (ids or self._may_be_empty):
+            raise ArgumentTypeError(f"needs a job id, not {short_repr(value)}")
+        return ids
+
+
+class _ItemChoices(tuple[str, ...]):
+    """The choices for each item. argparse would reject a list of them, so ``Many`` checks them."""
+
+    __slots__ = ()
+
+    def __contains__(self, _value: object) -> bool:
+        return True
+
+
+def own_actions(parser: ArgumentParser) -> list[Action]:
+    """Return a command's arguments, without those that Django adds to every command."""
+    common = {action.dest for action in BaseCommand().create_parser("", "")._actions}
+    return [action for action in parser._actions if action.dest not in common]
+
+
+def refuse_repeats(parser: ArgumentParser) -> None:
+    """Turn each of a command's plain arguments into a ``Single``, so that none is forgotten."""
+    plain = type(ArgumentParser().add_argument("plain"))
+    for action in own_actions(parser):
+        if type(action) is plain:
+            action.__class__ = Single
+
+
+def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, Any]:
+    """Return the options with the keyword arguments of ``call_command`` read.
+
+    Raises:
+        CommandError: a value is invalid.
+    """
+    parsed, read = options.get(_PARSED, {}), {}
+    for action in own_actions(parser):
+        value = options.get(action.dest)
+        try:
+            if value is None:
+                read[action.dest] = action.default
+            elif action.nargs == 0 and isinstance(value, str):
+                read[action.dest] = parse_boolean(value)
+            elif isinstance(action, Single | Many):
+                is_read = value is parsed.get(action.dest) or value is action.default
+                read[action.dest] = value if is_read else action.read(value)
+        except _INVALID as error:
+            raise CommandError(f"Error: {ArgumentError(action, str(error))}") from None
+    return options | read
+
+
+def _store(namespace: Namespace, dest: str, value: Any) -> None:
+    setattr(namespace, dest, value)
+    vars(namespace).setdefault(_PARSED, {})[dest] = value
+
+
+def _items_of(value: Any) -> Sequence[Any]:
+    is_list = isinstance(value, Iterable) and not isinstance(value, str | Mapping)
+    return list(value) if is_list else [value]
+
+
+def _as_text(value: Any) -> Any:
+    """Return a Python value as it would be typed, or unchanged if it has no such form."""
+    if isinstance(value, Job):
+        return value.name
+    if isinstance(value, EnqueuedJob | ActiveJob | CompletedJob):
+        return str(value.id)
+    if isinstance(value, timedelta):
+        return f"{value.total_seconds():f}s"
+    if isinstance(value, date):
+        return value.isoformat()
+    return str(value) if isinstance(value, Number | str) else value
