@@ -183,7 +183,9 @@ class TestAdmin:
         assert page.redirect_chain[-1][0].endswith("shard=eu")
         assert [f"/{job_id}/" in page.text for job_id in ids] == [False, True]
 
-    @pytest.mark.parametrize("path", ["activejob/{}/change/?shard=home", "activejob/?q={}"])
+    @pytest.mark.parametrize(
+        "path", ["activejob/{}/change/?shard=home", "activejob/?q={}", "activejob/?q=ID:{},"]
+    )
     def test_a_job_is_found_by_its_id(self, admin_client, ids, path):
         page = admin_client.get(ADMIN + path.format(ids[1]), follow=True)
 

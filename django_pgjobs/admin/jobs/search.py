@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -37,6 +38,7 @@ _PREFIXES: Final = (
     *("id", "job", "queue", "tenant", "batch", "key", "fingerprint", "tag"),
     *("error", "text", "status", "group", "gate"),
 )
+_TERMS: Final[dict[str, Callable[[str], Term]]] = {"tag": Tag, "error": Error, "text": Text}
 _ALIASES: Final = {column: word for word, column in WORDS.items()} | {
     "ids": "id",
     "job_id": "id",
@@ -263,7 +265,7 @@ class _Reading:
             if self.columns.setdefault(WORDS[word], wanted) != wanted:
                 raise SearchError(_("The filter has two different values for one field."))
         else:
-            self.prefixed.append({"tag": Tag, "error": Error, "text": Text}[word](value))
+            self.prefixed.append(_TERMS[word](value))
 
     def _add_argument(self, term: re.Match[str], value: str) -> None:
         name, word, column = term["name"], _word_of(term["name"]), None
@@ -308,7 +310,8 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
         return replace(search, by_id=Search(search.columns | {IDS: mentioned}))
     if not (ids := mentioned or _ids_of(numbers)):
         return search
-    rest = tuple(term for term in search.terms if term not in map(Text, numbers))
+    as_text: list[Term] = [Text(number) for number in numbers]
+    rest = tuple(term for term in search.terms if term not in as_text)
     return replace(search, by_id=Search(search.columns | {IDS: ids}, rest))
 
 

@@ -84,8 +84,8 @@ class Error:
         )
         # A finished job has its last error in its own row, so most jobs need no lookup.
         if model is CompletedJob:
-            return matches | (Q(claims__gt=1) & Exists(attempts))
-        return Q(claims__gt=0) & Exists(attempts)
+            return matches | (Q(claims__gt=1) & Q(Exists(attempts)))
+        return Q(claims__gt=0) & Q(Exists(attempts))
 
     def __str__(self) -> str:
         return _("“%(text)s” in an error") % {"text": self.text}

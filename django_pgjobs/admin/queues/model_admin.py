@@ -75,16 +75,16 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
     }
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return all queues that are declared, configured or in use."""
+        """Return all queues that are declared, configured or in use, paused ones first."""
         configured = self.get_queryset(request).in_bulk()
         sees_jobs = may(request.user, "django_pgjobs.view_activejob")
         rows = (with_timeout(lambda: read_rows(request)) if sees_jobs else None) or []
         used = {row.state.queue_name: row for row in rows}
+        names = known_queues([*configured, *used])
+        queues = [configured.get(name) or QueueConfig(queue_name=name) for name in names]
+        queues.sort(key=lambda queue: not queue.paused)
         return {
-            "queues": [
-                (configured.get(name) or QueueConfig(queue_name=name), used.get(name))
-                for name in known_queues([*configured, *used])
-            ],
+            "queues": [(queue, used.get(queue.pk)) for queue in queues],
             "has_counts": bool(used),
             "target": TARGET,
             "may_pause": may(request.user, operations.PAUSE_QUEUE),
