@@ -2,14 +2,18 @@
 
 from __future__ import annotations
 
+from typing import Any, TypeAlias
+
 from ..definitions.definition import MAX_NAME_BYTES, JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import OperationError
 from ..parsing import short_repr
 from ..producer.jobs import Job
 
+JobOrName: TypeAlias = Job[..., Any] | str
 
-def names_of_job(job: Job[..., object] | str) -> tuple[str, ...]:
+
+def names_of_job(job: JobOrName) -> tuple[str, ...]:
     """Return the names that a job may be stored under, the current one first.
 
     Raises:
@@ -24,7 +28,7 @@ def names_of_job(job: Job[..., object] | str) -> tuple[str, ...]:
     return definition.names if definition else (name,)
 
 
-def load_job(job: Job[..., object] | str) -> JobDefinition:
+def load_job(job: JobOrName) -> JobDefinition:
     """Return a job's definition, or raise OperationError if it is not registered."""
     name = names_of_job(job)[0]
     definition = registry.load(name)

@@ -25,7 +25,7 @@ from .actors import Actor, require
 from .all_shards import on_shards_of_jobs
 from .audit import record
 from .filters import UnfinishedFilter
-from .job_names import load_job
+from .job_names import JobOrName, load_job
 from .operations.reasons import check_reason
 from .operations.redrives import KeyLocked, keys_unlocked
 from .operations.selection import connection, find_batches, retry_locked, wanted_ids, within_reach
@@ -68,7 +68,7 @@ def move(
     ids: Iterable[int],
     *,
     queue: str | None = None,
-    job: str | None = None,
+    job: JobOrName | None = None,
     reason: str = "",
 ) -> JobMove:
     """Give jobs that are not running another ``queue``, another ``job`` name, or both.
@@ -100,7 +100,7 @@ def iter_moves(
     wanted: UnfinishedFilter,
     *,
     queue: str | None = None,
-    job: str | None = None,
+    job: JobOrName | None = None,
     reason: str = "",
 ) -> Iterator[JobMove]:
     """Move the jobs that match a filter now, one batch per iteration. Raises like ``move``."""
@@ -111,7 +111,7 @@ def iter_moves(
     return (move(actor, ids, queue=queue, job=job, reason=reason) for ids in batches)
 
 
-def check_destination(queue: str | None, job: str | None) -> JobDefinition | None:
+def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition | None:
     """Validate where jobs are to be moved, and return the definition of ``job``.
 
     Raises:

@@ -20,6 +20,7 @@ from ..models import (
     CronSchedule,
     JobAttempt,
     JobBatch,
+    JobPause,
     QueueConfig,
     Quota,
 )
@@ -38,6 +39,7 @@ _AGING: Final = (
     JobBatch,
     Breaker,
     QueueConfig,
+    JobPause,
     OutcomeCount,
     EnqueueCount,
     JobKey,

@@ -23,6 +23,7 @@ from ..conf import PgJobsSettings
 from ..definitions.pools import ASYNC, THREADS
 from ..definitions.registry import Registry
 from ..maintenance.breakers import BreakerKeeper
+from ..maintenance.pauses import PauseKeeper
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
 from ..models import ActiveJob
@@ -203,6 +204,9 @@ class InlineWorker(Worker):
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
         if self._feed.unblocker.unblock_all(connection):
+            return True
+        ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
+        if ended.touched or ended.notes:
             return True
         if not list_holders(connection):
             return False

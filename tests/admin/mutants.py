@@ -35,9 +35,52 @@ class Mutant(NamedTuple):
 
 BULK = "admin/test_bulk.py::test_"
 DIRECT = "admin/test_direct_actions.py::test_"
+NAMES = "admin/test_job_names.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
+    "figures of job names that cover other tenants": Mutant(
+        "admin/job_names/pages.py",
+        "tenants_of(request.user) is None and not any(",
+        "not any(",
+        NAMES + "a_limited_user_sees_only_the_figures_of_their_tenants",
+    ),
+    "figures of job names that cover hidden jobs": Mutant(
+        "admin/job_names/pages.py",
+        "is_narrowed(jobs, request) for",
+        "False for",
+        NAMES + "jobs_that_the_project_hides_are_not_counted",
+    ),
+    "figures of job names without the history": Mutant(
+        "admin/job_names/pages.py",
+        "if history is None\n",
+        "if False\n",
+        NAMES + "the_figures_need_the_permission_to_view_finished_jobs",
+    ),
+    "enqueueing for another tenant": Mutant(
+        "administration/enqueueing.py",
+        "if not is_own(actor, tenant):",
+        "if False:",
+        NAMES + "a_limited_user_enqueues_only_for_their_tenants",
+    ),
+    "enqueueing with another permission": Mutant(
+        "admin/job_names/actions.py",
+        "permission=ENQUEUE_JOB",
+        "permission=operations.PAUSE_QUEUE",
+        NAMES + "each_action_needs_its_own_permission",
+    ),
+    "moving jobs of another tenant": Mutant(
+        "administration/moves.py",
+        "within_reach(actor, wanted)",
+        "wanted",
+        "administration/test_moves.py::test_jobs_of_other_tenants_are_skipped",
+    ),
+    "moving an encrypted argument into plain text": Mutant(
+        "administration/renaming.py",
+        "raise _Refused(UNENCRYPTED)",
+        "pass",
+        "administration/test_moves.py::test_encrypted_arguments_stay_encrypted",
+    ),
     "error messages in a search without the permission": Mutant(
         "admin/jobs/search_terms.py",
         'whole if shows_payloads else F("error_class")',

@@ -34,7 +34,7 @@ def test_only_tabs_that_the_user_may_view_are_shown(client_of, viewer):
     everything, current = tabs_of(viewer.get(path))
     few, _ = tabs_of(client_of("view_jobworker", "change_limit").get(path))
 
-    assert everything[:4] == ["Overview", "Jobs", "Errors", "Tenants"]
+    assert everything[:4] == ["Overview", "Jobs", "Job names", "Errors"]
     assert current == ["Overview"]
     assert few == ["Overview", "Workers", "Limits"]
 

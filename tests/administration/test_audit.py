@@ -17,8 +17,10 @@ from django_pgjobs import administration
 from django_pgjobs.administration import (
     bulk,
     cloning,
+    enqueueing,
     erasure,
     limits,
+    moves,
     mutes,
     operations,
     priorities,
@@ -82,6 +84,15 @@ ACTS = {
     "reschedule": lambda who: rescheduling.reschedule(who, [factories.pending_job().pk]),
     "prioritize": lambda who: priorities.prioritize(who, [factories.pending_job().pk], 5),
     "clone": lambda who: cloning.clone(who, factories.dead_job(payload={}).pk),
+    "enqueue_job": lambda who: enqueueing.enqueue_job(who, "tests.noop", {}),
+    "move": lambda who: moves.move(who, [factories.pending_job().pk], queue="other"),
+    "iter_moves": lambda who: (
+        factories.pending_job() and list(moves.iter_moves(who, ANY, queue="other"))
+    ),
+    "pause_job": lambda who: operations.pause_job(who, "tests.noop"),
+    "resume_job": lambda who: (
+        operations.pause_job(None, "tests.noop") and operations.resume_job(who, "tests.noop")
+    ),
     "ask": lambda who: bulk.ask(who, "cancel", ANY, total=1),
     "stop": lambda who: bulk.stop(who, bulk.ask(None, "cancel", ANY, total=1).pk),
     "pause": lambda who: operations.pause(who, "email"),

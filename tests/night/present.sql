@@ -22,6 +22,16 @@ INSERT INTO queue_minutes (minute, queue_name, completed, failed, started, pendi
 SELECT date_trunc('minute', now()) - ago * interval '1 min', name, 200 + mod(ago * 37, 90), mod(ago, 7), 250, 0
 FROM unnest({queues}::text[]) AS name, generate_series(0, least(1500, 60 * {days})) AS ago;
 
+-- The release changed five hours ago, and has been slower since.
+INSERT INTO pgjobs_job_periods (job_name, period, release, first_seen, completed, failed, dead, microseconds)
+SELECT name, period, CASE WHEN ago < 10 THEN '2.1' ELSE '2.0' END, period, 6000 + mod(ago * 937, 2700),
+    mod(ago, 7) * CASE WHEN ago < 10 THEN 200 ELSE 3 END, (ago = 2)::int, CASE WHEN ago < 10 THEN 3e9 ELSE 1e9 END
+FROM unnest({names}::text[]) AS name, generate_series(0, 49) AS ago,
+    date_bin('30 min', now() - ago * interval '30 min', '2020-01-01T00:00Z') AS period;
+
+INSERT INTO pgjobs_job_pauses (job_name, job_names, paused_by, pause_reason, paused_until)
+VALUES ('exports.jobs.export_orders', '{{exports.jobs.export_orders}}', 'anna', 'The bucket is full.', now() + interval '2 h');
+
 INSERT INTO tenant_config (tenant_id, max_concurrent_jobs)
 SELECT generate_series(1, 211, 10), 16;
 

@@ -12,7 +12,7 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
 from django.db import connections
-from django.db.models import Min, QuerySet, Sum
+from django.db.models import Count, Min, QuerySet, Sum
 
 from ...conf import get_settings
 from ...models.job_names import JobPeriod
@@ -26,6 +26,9 @@ PERIODS: Final = 48
 
 _COUNTS: Final = ("completed", "failed", "dead", "microseconds")
 _RELEASES_AT_MOST: Final = 20
+
+#: The names of unfinished jobs aren't indexed, because every enqueue would pay for it.
+_UNFINISHED_AT_MOST: Final = 50_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -102,13 +105,19 @@ def read_releases(name: str, since: datetime) -> list[Release]:
     return [Release(*key, one) for key, one in _sum(releases, most=_RELEASES_AT_MOST)]
 
 
-def count_unfinished(jobs: QuerySet[Any]) -> tuple[dict[str, Counter[str]], bool]:
-    """Count jobs by name and status. Also return whether there are more than were counted."""
-    rows = list(jobs.order_by().values_list("job_name", "status")[:COUNT_AT_MOST])
+def count_unfinished(
+    name: str | None, jobs: QuerySet[Any]
+) -> tuple[dict[str, Counter[str]], bool]:
+    """Count the newest jobs by name and status. Also return whether there are older ones."""
+    ids = jobs.order_by("-pk").values_list("pk", flat=True)
+    too_old = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
+    newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for name, status in rows:
-        counts[name][status] += 1
-    return dict(counts), len(rows) >= COUNT_AT_MOST
+    for job_name, status, count in (
+        newest.order_by().values_list("job_name", "status").annotate(Count("pk"))
+    ):
+        counts[job_name][status] = count
+    return dict(counts), bool(too_old)
 
 
 def index_of(time: datetime, since: datetime) -> int:

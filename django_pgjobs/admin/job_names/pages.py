@@ -78,6 +78,8 @@ class Sources:
 
 def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """List the names of registered, unfinished and recently finished jobs, the busiest first."""
+    if not page.has_view_permission(request):
+        raise PermissionDenied
     found = _read(page, request, None)
     totals = found.day.figures if found.day else {}
     names = {
@@ -114,6 +116,8 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """Show the job name in ``?job=``, whether or not it is registered."""
     name = request.GET.get("job", "")
+    if not page.has_view_permission(request):
+        raise PermissionDenied
     if not is_text(name, MAX_NAME_BYTES):
         raise Http404
     found = _read(page, request, name)
@@ -146,22 +150,18 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 
 
 def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
-    if not page.has_view_permission(request):
-        raise PermissionDenied
     tables = visible_jobs(page.admin_site, request)
     active, history = tables[ActiveJob], tables.get(CompletedJob)
     sees_all = tenants_of(request.user) is None and not any(
         is_narrowed(jobs, request) for jobs in tables.values()
     )
-    if name is not None:
-        active = active.filter(job_name=name)
     key = ("job names", name, None if sees_all else request.user.pk)
     pauses = read_job_pauses(connections[get_settings().database])
     return Sources(
         day=None
         if history is None
         else cached(request, lambda: read_day(name, None if sees_all else history), "day", key),
-        unfinished=cached(request, lambda: count_unfinished(active), "unfinished", key),
+        unfinished=cached(request, lambda: count_unfinished(name, active), "unfinished", key),
         pauses={one: pause for pause in pauses for one in pause.job_names},
         sees_history=history is not None,
         sees_all=sees_all,
@@ -202,3 +202,13 @@ def _charts(name: str, day: Day, *, has_releases: bool) -> dict[str, Any]:
             f"M{_STEP * index_of(release.first_seen, day.since)} 0V96" for release in releases[:-1]
         ),
     }
+
+
+#: The entries for ``LinkedAdmin.pages``.
+NAME_PAGES: Final = (
+    ("names", None, None, show_names),
+    ("name", None, None, show_name),
+    PAUSE_JOB.page,
+    RESUME_JOB.page,
+    ENQUEUE.page,
+)

@@ -18,7 +18,7 @@ from ...store.pauses import read_job_pauses, release_resumed_jobs
 from ..actors import Actor, name_of, require
 from ..all_shards import on_all_shards
 from ..audit import record
-from ..job_names import names_of_job
+from ..job_names import JobOrName, names_of_job
 from .queues import PAUSE_QUEUE, check_until
 from .reasons import check_reason
 from .selection import connection
@@ -28,7 +28,9 @@ _UNBLOCKED_AT_ONCE: Final = 10_000
 
 
 @on_all_shards
-def pause_job(actor: Actor, name: str, *, reason: str = "", until: datetime | None = None) -> bool:
+def pause_job(
+    actor: Actor, name: JobOrName, *, reason: str = "", until: datetime | None = None
+) -> bool:
     """Pause the jobs with a name, and with its former names. Running jobs continue.
 
     Args:
@@ -62,7 +64,7 @@ def pause_job(actor: Actor, name: str, *, reason: str = "", until: datetime | No
 
 
 @on_all_shards
-def resume_job(actor: Actor, name: str, *, reason: str = "") -> bool:
+def resume_job(actor: Actor, name: JobOrName, *, reason: str = "") -> bool:
     """Resume the jobs with a name. Return False if they weren't paused.
 
     Raises:
