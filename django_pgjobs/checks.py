@@ -17,6 +17,7 @@ from django.utils.module_loading import import_string
 from .conf import find_function, get_settings, get_shards
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
+from .definitions.discovery import has_cron_in_tasks_modules
 from .definitions.registry import registry
 from .definitions.schedules.mistakes import find_mistakes
 from .shards import on_shard
@@ -131,29 +132,36 @@ def _warn_of_keys(cause: str, check_id: str) -> CheckMessage:
 
 @register()
 def check_schedules(
-    app_configs: Sequence[AppConfig] | None = None,
-    databases: Sequence[str] | None = None,
-    **kwargs: Any,
+    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
 ) -> list[CheckMessage]:
-    """Warn of likely mistakes in declared schedules, and with ``--database`` in stored ones."""
-    # The app registry is not ready when this module is imported.
-    from .administration.schedule_warnings import find_warnings  # noqa: PLC0415
-
-    # Every command runs the checks, and most have no need to import the tasks modules.
-    declared = registry.schedules if databases else registry.peek_schedules()
-    problems: list[CheckMessage] = [
-        Warning(text, obj=f"Schedule {one.name!r} ({one.options.cron})", id="pgjobs.W020")
+    """Warn of cron expressions in code that are valid, but look like mistakes."""
+    # Every command runs the checks, so they import the tasks modules only if there is a reason.
+    declared = registry.schedules if has_cron_in_tasks_modules() else registry.peek_schedules()
+    return [
+        Warning(text, obj=f"Schedule {one.name!r} ({one.options.cron})", id="pgjobs.W030")
         for one in declared
         if one.options.cron
         for text in find_mistakes(one.options.cron)
     ]
+
+
+@register(Tags.database)
+def check_stored_schedules(
+    app_configs: Sequence[AppConfig] | None = None,
+    databases: Sequence[str] | None = None,
+    **kwargs: Any,
+) -> list[CheckMessage]:
+    """Warn of likely mistakes and missing jobs in the schedules that were created at run time."""
+    # The app registry is not ready when this module is imported.
+    from .administration.schedule_warnings import find_warnings  # noqa: PLC0415
+
     try:
         aliases = [alias for alias in databases or () if alias in get_shards()]
     except ImproperlyConfigured:
         # check_settings reports this.
-        return problems
-    return problems + [
-        Warning(text, obj=subject, id="pgjobs.W021")
+        return []
+    return [
+        Warning(text, obj=subject, id="pgjobs.W031")
         for alias in aliases
         for subject, text in find_warnings(alias)
     ]
