@@ -12,6 +12,7 @@ from django.core.management import call_command
 
 from django_pgjobs import enqueue
 from django_pgjobs.administration.declared_schedules import synchronize
+from django_pgjobs.checks import check_schedules
 from django_pgjobs.conf import PgJobsSettings
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import UnknownJob
@@ -99,6 +100,15 @@ def test_every_lookup_knows_the_jobs_of_tasks_modules(deploy, knows):
     deploy(tasks=NIGHTLY)
 
     assert knows()
+
+
+def test_the_checks_import_tasks_modules_only_for_their_schedules(deploy):
+    deploy(tasks=PLAIN)
+    assert check_schedules() == []
+    assert "bakery.tasks" not in sys.modules
+
+    deploy(tasks=NIGHTLY.replace("@daily", "0 0 6 * * *"))
+    assert [problem.id for problem in check_schedules()] == ["pgjobs.W030"]
 
 
 def test_a_tasks_module_is_not_imported_while_django_starts(deploy):

@@ -26,6 +26,7 @@ from .registry import FailedImport, Registry
 logger: Final = logging.getLogger("django_pgjobs")
 
 _DECLARATION: Final = re.compile(rb"django_pgjobs|\bcron\s*=")
+_CRON: Final = re.compile(rb"\bcron\s*=")
 
 
 def import_job_modules(job_modules: Iterable[str]) -> None:
@@ -54,17 +55,13 @@ def import_other_modules(registry: Registry) -> list[FailedImport] | None:
     urlconf = getattr(settings, "ROOT_URLCONF", None)
     # The URLconf comes first, as in a web process: circular imports may work only in that order.
     names = [urlconf] if urlconf and isinstance(urlconf, str) else []
-    names += [
-        f"{app.name}.tasks"
-        for app in apps.get_app_configs()
-        if module_has_submodule(app.module, "tasks")
-    ]
+    names += _list_tasks_modules()
     failures = []
     for name in names:
         try:
             registry.import_module(name)
         except (Exception, SystemExit) as error:
-            failure = FailedImport(name, name == urlconf or _mentions_jobs(name))
+            failure = FailedImport(name, name == urlconf or _mentions(name, _DECLARATION))
             failures.append(failure)
             logger.warning(
                 "Could not import %s, so any jobs and schedules in it are unknown: %r",
@@ -76,14 +73,27 @@ def import_other_modules(registry: Registry) -> list[FailedImport] | None:
     return failures
 
 
-def _mentions_jobs(name: str) -> bool:
-    """Return whether a module's or package's source looks as if it declares jobs or schedules."""
+def has_cron_in_tasks_modules() -> bool:
+    """Return whether a ``tasks`` module seems to declare a cron schedule, without importing it."""
+    return any(_mentions(name, _CRON) for name in _list_tasks_modules())
+
+
+def _list_tasks_modules() -> list[str]:
+    return [
+        f"{app.name}.tasks"
+        for app in apps.get_app_configs()
+        if module_has_submodule(app.module, "tasks")
+    ]
+
+
+def _mentions(name: str, pattern: re.Pattern[bytes]) -> bool:
+    """Return whether a module's or package's source matches a pattern, or can't be read."""
     spec = find_spec(name)
     if spec is None or spec.origin is None:
         return True
     folders = spec.submodule_search_locations or ()
     files = [Path(spec.origin), *(file for one in folders for file in Path(one).rglob("*.py"))]
     try:
-        return any(_DECLARATION.search(file.read_bytes()) for file in files)
+        return any(pattern.search(file.read_bytes()) for file in files)
     except OSError:
         return True

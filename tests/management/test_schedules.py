@@ -10,7 +10,7 @@ from django.core.management import CommandError, call_command
 from django.db import connection, transaction
 
 from django_pgjobs.administration.declared_schedules import synchronize
-from django_pgjobs.checks import check_schedules
+from django_pgjobs.checks import check_schedules, check_stored_schedules
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.models import ActiveJob, CronSchedule
 from tests import factories
@@ -86,6 +86,8 @@ def test_names_are_read_as_people_type_them(tell):
         tell("report", "sync", "--pause")
     with pytest.raises(CommandError, match="'sync2'"):
         tell("snyc2")
+    with pytest.raises(CommandError, match="'report'"):
+        tell("reprot")
     with pytest.raises(CommandError, match="empty"):
         tell(",", "--pause")
     assert not CronSchedule.objects.filter(enabled=False).exists()
@@ -126,9 +128,9 @@ def test_the_system_check_warns_of_declared_and_stored_schedules(declare):
     factories.CronScheduleFactory(cron_expression="*/45 * * * *", enabled=False)
 
     (declared,) = check_schedules()
-    _, missing, uneven = check_schedules(databases=["default"])
+    missing, uneven = check_stored_schedules(databases=["default"])
 
-    assert (declared.id, missing.id) == ("pgjobs.W020", "pgjobs.W021")
+    assert (declared.id, missing.id) == ("pgjobs.W030", "pgjobs.W031")
     assert "'0 6 * * *'" in declared.msg
     assert "tests.noob" in missing.msg
     assert "'@every 90m'" in uneven.msg
@@ -137,7 +139,7 @@ def test_the_system_check_warns_of_declared_and_stored_schedules(declare):
 def test_the_system_check_works_before_the_table_exists():
     with transaction.atomic(), connection.cursor() as cursor:
         cursor.execute("ALTER TABLE cron_schedules RENAME TO not_yet")
-        assert check_schedules(databases=["default"]) == []
+        assert check_stored_schedules(databases=["default"]) == []
         transaction.set_rollback(True)
 
 

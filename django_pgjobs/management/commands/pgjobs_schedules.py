@@ -153,7 +153,7 @@ def _resolve(texts: list[str], known: set[str]) -> list[str]:
         elif close:
             problems.append(f"{name!r} matches several schedules: {', '.join(close)}.")
         else:
-            guess = nearest(name, known)
+            guess = nearest(name, known | {one.rpartition(".")[2] for one in known})
             problems.append(
                 f"No such schedule: {name!r}." + (f" Did you mean {guess!r}?" if guess else "")
             )
