@@ -252,7 +252,7 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     if job.cancel_requested:
         text = _(
             "Cancellation of job #%(job)d was requested, but its handler has not stopped yet. If "
-            "it never does, restart that worker."
+            "it never does, force stop it: manage.py pgjobs_cancel %(job)d --force"
         )
         yield text % values
 
