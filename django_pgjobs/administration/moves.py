@@ -162,7 +162,7 @@ def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]
     """Return the jobs whose new queue belongs on another shard than their old one and this one."""
     find = cache(shard_for)
     return [
-        job.pk
+        JobId(job.pk)
         for job in jobs
         if queue
         and find(tenant=job.tenant_id, queue=queue)

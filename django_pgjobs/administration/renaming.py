@@ -56,7 +56,7 @@ def plan_renames(
         try:
             rows.append(_renamed(job, target, shares_key=job.pk in sharing))
         except _Refused as refusal:
-            refused[job.pk] = str(refusal)
+            refused[JobId(job.pk)] = str(refusal)
     taken = _taken_keys(rows, target)
     for row in rows:
         if row.idempotency_key is not None:
@@ -87,9 +87,8 @@ def _renamed(job: ActiveJob, target: JobDefinition, *, shares_key: bool) -> Rena
     if row.group_key not in {None, job.group_key}:
         raise _Refused(OTHER_GROUP)
     meta = with_order(job.meta, order_in(row.meta))
-    return RenamedJob(
-        job.pk, job.tenant_id, row.payload, meta and encode(meta), row.idempotency_key
-    )
+    stored = None if meta is None else encode(meta)
+    return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, stored, row.idempotency_key)
 
 
 def _read(

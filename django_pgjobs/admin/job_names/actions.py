@@ -127,7 +127,9 @@ class _Enqueue(Confirmation[ArgumentsForm]):
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         if not request.GET.get("job"):
             names = sorted(definition.name for definition in registry)
-            return page.render(request, self.template, title=_("Enqueue a job"), names=names)
+            return page.render(
+                request, self.template, title=_("Enqueue a job"), parents=(), names=names
+            )
         definition = registry.find(request.GET["job"])
         if definition is None:
             raise Http404

@@ -102,7 +102,8 @@ def read_releases(name: str, since: datetime) -> list[Release]:
     """Return the latest releases that have run jobs with a name since then, the newest first."""
     periods = JobPeriod.objects.filter(job_name=name, period__gte=since).exclude(release="")
     releases = periods.values_list("release").annotate(first=Min("first_seen")).order_by("-first")
-    return [Release(*key, one) for key, one in _sum(releases, most=_RELEASES_AT_MOST)]
+    sums = _sum(releases, most=_RELEASES_AT_MOST)
+    return [Release(release, first, one) for (release, first), one in sums]
 
 
 def count_unfinished(

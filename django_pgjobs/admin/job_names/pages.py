@@ -105,7 +105,7 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         request,
         "pgjobs/job_names.html",
         title=_("Job names"),
-        parents=[(_("Jobs"), admin_url(request, "activejob"))],
+        parents=(),
         rows=rows[:_NAMES_AT_MOST],
         page_of_name=admin_url(request, "activejob", "name"),
         enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", ENQUEUE.name),
