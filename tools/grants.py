@@ -35,7 +35,7 @@ ROLES: Final[Mapping[str, tuple[str, tuple[str, ...]]]] = {
     "producer": ("enqueues jobs", ("producer",)),
     "worker": (
         "runs jobs, which may enqueue others",
-        ("worker", "celery", "producer", "definitions"),
+        ("worker", "celery", "producer", "definitions", "alerts"),
     ),
     "admin": (
         "the site with its admin, and the commands of operators",
@@ -152,12 +152,23 @@ def statements_of(role: str) -> set[str]:
     """Return the names of the statements that the processes of a role execute."""
     by_function = _statements_by_function()
     found: set[str] = set()
-    for package in ROLES[role][1]:
-        for path in (PACKAGE / package).rglob("*.py"):
-            if path.name not in LEFT_OUT.get(role, ()):
-                for name in _imports_of_store(path):
-                    found |= by_function.get(name, set())
+    paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
+    if "alerts" in ROLES[role][1]:
+        _add_with_siblings(PACKAGE / "observability" / "health.py", paths)
+    for path in paths:
+        if path.name not in LEFT_OUT.get(role, ()):
+            for name in _imports_of_store(path):
+                found |= by_function.get(name, set())
     return found
+
+
+def _add_with_siblings(path: Path, paths: set[Path]) -> None:
+    """Add a module, and those of its own folder that it imports, directly or indirectly."""
+    if path.exists() and path not in paths:
+        paths.add(path)
+        for node in ast.walk(ast.parse(path.read_text())):
+            if isinstance(node, ast.ImportFrom) and node.level == 1:
+                _add_with_siblings(path.with_name(f"{node.module}.py"), paths)
 
 
 def _statements_by_function() -> dict[str, set[str]]:
@@ -367,6 +378,9 @@ def _add_pages(rights: Rights) -> None:
         ("bulk_acts", "INSERT"),
         ("bulk_acts", "UPDATE"),
         ("job_workers", "UPDATE"),
+        ("pgjobs_job_pauses", "INSERT"),
+        ("pgjobs_job_pauses", "DELETE"),
+        ("pgjobs_job_periods", "SELECT"),
         ("queue_config", "INSERT"),
         ("queue_config", "UPDATE"),
     ):
