@@ -36,6 +36,7 @@ from .conf import get_settings
 from .definitions.registry import registry
 from .exceptions import OperationError
 from .observability.schema import explain_unusable
+from .sentry import empty_scope
 from .worker.forks import isolate_forks, terminate_children
 from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
@@ -44,6 +45,7 @@ from .worker.run.pool_sizes import warn_of_small_pools
 from .worker.worker import StopReason, Worker
 
 if TYPE_CHECKING:
+    from .alerts.watcher import Watcher
     from .maintenance.maintainer import Maintainer
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
@@ -102,7 +104,7 @@ class EmbeddedWorker:
     _stopping: threading.Event = field(default_factory=threading.Event)
     _starting: threading.Lock = field(default_factory=threading.Lock)
     _worker: Worker | None = None
-    _maintainers: list[Maintainer] = field(default_factory=list)
+    _loops: list[Maintainer | Watcher] = field(default_factory=list)
     _threads: list[threading.Thread] = field(default_factory=list)
     _holds_sigterm: bool = False
 
@@ -114,7 +116,8 @@ class EmbeddedWorker:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
-        # This imports the models, and wsgi.py imports this module before Django is set up.
+        # These import the models, and wsgi.py imports this module before Django is set up.
+        from .alerts.watcher import watchers_of  # noqa: PLC0415
         from .maintenance.maintainer import Maintainer  # noqa: PLC0415
 
         try:
@@ -130,11 +133,15 @@ class EmbeddedWorker:
         LogCapture.start(self.options.settings, registry)
         warn_of_small_pools(self.options, registry)
         served = self.options.served if self.maintains else []
-        self._maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
+        maintainers = [Maintainer.from_settings(settings, registry) for settings in served]
+        watchers = watchers_of(self.options.served)
+        self._loops = [*maintainers, *watchers]
         threads = [self._thread("pgjobs-embedded", self._work)]
-        threads += [self._thread("pgjobs-maintenance", one.run) for one in self._maintainers]
-        for thread in threads:
-            thread.start()
+        threads += [self._thread("pgjobs-maintenance", one.run) for one in maintainers]
+        threads += [self._thread("pgjobs-alerts", one.run) for one in watchers]
+        with empty_scope():
+            for thread in threads:
+                thread.start()
         self._threads = threads
 
     def handle_default_sigterm(self) -> None:
@@ -191,8 +198,8 @@ class EmbeddedWorker:
         self._stopping.set()
         if self._worker is not None:
             self._worker.stop()
-        for maintainer in self._maintainers:
-            maintainer.stop()
+        for loop in self._loops:
+            loop.stop()
 
     def _drain(self) -> None:
         # A forked child inherits the exit hooks, but not the worker.

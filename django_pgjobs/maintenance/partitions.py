@@ -24,6 +24,7 @@ from ..store.maintenance.partitions import (
     Partition,
     create_default,
     create_partition,
+    detach_partition,
     drop_partition,
     find_default,
     list_default_days,
@@ -53,11 +54,14 @@ class Partitioner:
         retention: how long to keep history; None keeps it forever.
         ddl: whether to create and drop partitions; None does so unless it would break logical
             replication. Otherwise new rows go to the DEFAULT partition and old rows are deleted.
+        detaches: whether to detach old partitions instead of dropping them. Old rows are then
+            never deleted.
     """
 
     days_ahead: int
     retention: timedelta | None
     ddl: bool | None = None
+    detaches: bool = False
     interval: timedelta = timedelta(minutes=10)
     name: str = "partitioner"
 
@@ -82,7 +86,7 @@ class Partitioner:
             for partition in past_retention(partitions, now, self.retention):
                 if table == "jobs_completed":
                     _keep_dependencies(connection, partition)
-                changed += _drop(connection, partition)
+                changed += _remove(connection, table, partition, detaches=self.detaches)
         # Last, because it may hit the statement timeout if there are many rows to move.
         for table in PARTITIONED:
             changed += _create_past(connection, table, today)
@@ -100,7 +104,7 @@ class Partitioner:
         return not publications
 
     def _delete_old_rows(self, connection: psycopg.Connection[Any], batch_size: int) -> Report:
-        if self.retention is None:
+        if self.retention is None or self.detaches:
             return Report()
         with connection.transaction():
             ids = lock_expired_history(connection, retention=self.retention, limit=batch_size)
@@ -222,10 +226,15 @@ def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition
     delete_cursors(connection, **bounds)
 
 
-def _drop(connection: psycopg.Connection[Any], partition: Partition) -> list[str]:
+def _remove(
+    connection: psycopg.Connection[Any], table: str, partition: Partition, *, detaches: bool
+) -> list[str]:
     try:
-        drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
+        if detaches:
+            detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
+        else:
+            drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
     except errors.LockNotAvailable:
-        logger.info("Lock timeout dropping the partition %s, will retry", partition.name)
+        logger.info("Lock timeout removing the partition %s, will retry", partition.name)
         return []
     return [partition.name]

@@ -1,4 +1,4 @@
-"""Checks of the server: transactions, locks, slots, connections, timeouts, transaction ids.
+"""Checks of the server: transactions, locks, replication, connections, transaction ids.
 
 These are pure functions of the state that the maintenance process or the doctor recorded.
 """
@@ -28,6 +28,7 @@ LONGEST_BLOCK: Final = timedelta(seconds=10)
 LONGEST_IDLE: Final = timedelta(minutes=10)
 MOST_WAL: Final = 2**30
 _MOST_CONNECTIONS: Final = 0.8
+_LONGEST_LAG: Final = timedelta(minutes=1)
 _IDS: Final = 2**31
 _FEWEST_IDS: Final = 1_000_000_000
 _MOST_NOTIFICATIONS: Final = 0.5
@@ -45,6 +46,7 @@ def check_server(state: ServerState, *, names_all_locks: bool = False) -> list[C
         _check_vacuum(state),
         check_locks(state, names_all=names_all_locks),
         _check_slots(state),
+        _check_replication(state),
         _check_connections(state),
         _check_ids(state),
         _check_notifications(state),
@@ -204,6 +206,33 @@ def _check_slots(state: ServerState) -> Check:
             for slot in state.unused_slots
             if slot.bytes > MOST_WAL
         ),
+    )
+
+
+def _check_replication(state: ServerState) -> Check:
+    """Judge by the flush lag, because a standby may delay its replay on purpose."""
+    flush = timedelta(seconds=state.flush_lag or 0)
+    lags = {"flush": duration(flush), "replay": duration(timedelta(seconds=state.replay_lag or 0))}
+    finding = Finding(
+        _("Replication is %(flush)s behind.") % lags,
+        _("A failover now would lose the jobs enqueued in that time, and repeat those that ran."),
+        (
+            Step(
+                _("Find the standby"),
+                "",
+                "SELECT application_name, client_addr, state, flush_lag, replay_lag\n"
+                "FROM pg_stat_replication ORDER BY flush_lag DESC NULLS LAST;",
+            ),
+        ),
+    )
+    return Check(
+        "replication",
+        _("Replication lag"),
+        _("no standby visible")
+        if state.flush_lag is None
+        else _("%(flush)s until stored, %(replay)s until replayed") % lags,
+        _("over 1 min until stored"),
+        (finding,) if flush > _LONGEST_LAG else (),
     )
 
 

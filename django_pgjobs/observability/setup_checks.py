@@ -17,6 +17,10 @@ from .findings import Check, Finding, Step, grouped
 #: Larger values are stored out of line, in the TOAST table.
 _MOST_PAYLOAD: Final = 2_000
 
+#: PostgreSQL's default maintenance_work_mem, and what vacuum needs at most to note a dead row.
+_LEAST_MEMORY: Final = 64 * 2**20
+_BYTES_PER_DEAD_ROW: Final = 6
+
 
 def check_setup(state: DatabaseState) -> list[Check]:
     """Check how the database is configured."""
@@ -24,6 +28,7 @@ def check_setup(state: DatabaseState) -> list[Check]:
         _check_sessions(state),
         _check_timeouts(state),
         _check_autovacuum(state),
+        _check_memory(state),
         _check_defaults(state),
         _check_indexes(state),
         _check_payloads(state),
@@ -105,6 +110,35 @@ def _check_autovacuum(state: DatabaseState) -> Check:
         _("on") if state.has_autovacuum else _("off"),
         _("off"),
         () if state.has_autovacuum else (finding,),
+    )
+
+
+def _check_memory(state: DatabaseState) -> Check:
+    # autovacuum_work_mem is -1 unless it overrides the other one.
+    sizes = {name: 1024 * size for name, size in sorted(state.memory.items()) if size > 0}
+    needed = max(_LEAST_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
+    advised = f"{max(256, 2 * needed // 2**20)}MB"
+    shown = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
+    return Check(
+        "memory",
+        _("Memory for vacuum"),
+        shown or _("not run"),
+        _("under 64 MB, or too little for the dead rows of jobs_active"),
+        tuple(
+            Finding(
+                _("%(name)s is only %(size)s.") % {"name": name, "size": filesizeformat(size)},
+                _("Whenever vacuum runs out of memory, it scans all indexes of the table again."),
+                (
+                    Step(
+                        _("Set it"),
+                        _("Each autovacuum worker may use this much."),
+                        f"ALTER SYSTEM SET {name} = '{advised}';\nSELECT pg_reload_conf();",
+                    ),
+                ),
+            )
+            for name, size in sizes.items()
+            if size < needed
+        ),
     )
 
 

@@ -5,14 +5,18 @@ This module doesn't import the SDK, so a project without Sentry pays only for a 
 
 from __future__ import annotations
 
+import logging
 import sys
 from contextlib import AbstractContextManager, nullcontext
+from functools import cache
 from typing import TYPE_CHECKING, Final
 
 from ..conf import get_settings
 
 if TYPE_CHECKING:
     from .reporter import Reporter
+
+logger = logging.getLogger("django_pgjobs")
 
 #: The key of the enqueue's trace headers in a job's meta.
 TRACE_KEY: Final = "sentry"
@@ -29,9 +33,17 @@ def find_reporter() -> Reporter | None:
     is_initialized = getattr(sys.modules["sentry_sdk"], "is_initialized", None)
     if not (is_initialized and is_initialized() and get_settings().sentry):
         return None
-    from .reporter import REPORTER  # noqa: PLC0415
+    return _load_reporter()
 
-    return REPORTER
+
+@cache
+def _load_reporter() -> Reporter | None:
+    try:
+        from .reporter import Reporter  # noqa: PLC0415
+    except ImportError as error:
+        logger.warning("Jobs are not reported to Sentry: this SDK is not supported: %s", error)
+        return None
+    return Reporter()
 
 
 def capture_loss(job_id: int, name: str, queue: str, cause: str) -> dict[str, bool]:

@@ -17,6 +17,7 @@ from ..definitions.registry import registry
 from ..definitions.schedules.declaration import ScheduleOptions
 
 _LONGEST_SLUG: Final = 50
+_MINUTE: Final = timedelta(minutes=1)
 
 #: How late a job may start, besides its schedule's jitter.
 _MARGIN: Final = timedelta(minutes=5)
@@ -58,14 +59,19 @@ def slug_of(name: str) -> str:
 
 def config_of(options: ScheduleOptions) -> Any:
     """Return the definition of a schedule's monitor, or None if Sentry can't express it."""
-    cron = " ".join(str(options.cron).split())
+    cron = " ".join((options.cron or "").split())
     cron = _SHORTCUTS.get(cron, cron)
-    if not _PLAIN_CRON.fullmatch(cron):
+    schedule: dict[str, object]
+    if _PLAIN_CRON.fullmatch(cron):
+        schedule = {"type": "crontab", "value": cron}
+    elif isinstance(options.every, timedelta) and not options.every % _MINUTE:
+        schedule = {"type": "interval", "value": options.every // _MINUTE, "unit": "minute"}
+    else:
         return None
     return {
-        "schedule": {"type": "crontab", "value": cron},
+        "schedule": schedule,
         "timezone": str(options.timezone or project.TIME_ZONE),
-        "checkin_margin": ceil((options.jitter + _MARGIN) / timedelta(minutes=1)),
+        "checkin_margin": ceil((options.jitter + _MARGIN) / _MINUTE),
     }
 
 

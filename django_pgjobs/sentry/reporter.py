@@ -183,5 +183,3 @@ def _drop_death_log(event: Any, hint: Any) -> Any:
 
 
 add_global_event_processor(_drop_death_log)
-
-REPORTER: Final = Reporter()

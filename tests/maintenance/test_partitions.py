@@ -203,3 +203,30 @@ def test_without_ddl_old_rows_are_deleted_and_no_table_is_created_or_dropped(con
 
     assert list_partitions(connection, table="jobs_completed") == before
     assert list(CompletedJob.objects.all()) == [recent]
+
+
+def test_old_partitions_can_be_detached_with_their_rows_even_twice(connection):
+    old = (factories.server_now() - 40 * DAY).astimezone(UTC)
+    names = [f"jobs_completed_{old:%Y%m%d}_archived{number}" for number in ("", 2)]
+    archiver = Partitioner(days_ahead=0, retention=30 * DAY, detaches=True)
+    try:
+        for name in names:
+            job = factories.completed_job(completed_at=old)
+            for _ in range(2):
+                archiver.run_once(connection, batch_size=10)
+
+            assert not CompletedJob.objects.exists()
+            assert connection.execute(f"SELECT id FROM {name}").fetchall() == [(job.id,)]
+    finally:
+        archives = "SELECT tablename FROM pg_tables WHERE tablename ~ '_archived'"
+        for (name,) in connection.execute(archives).fetchall():
+            connection.execute(f"DROP TABLE {name}")
+
+
+def test_without_ddl_history_that_is_to_be_archived_is_not_deleted(connection):
+    factories.completed_job(completed_at=factories.server_now() - 40 * DAY)
+
+    archiver = Partitioner(days_ahead=0, retention=DAY, ddl=False, detaches=True)
+    archiver.run_once(connection, batch_size=10)
+
+    assert CompletedJob.objects.exists()

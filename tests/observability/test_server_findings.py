@@ -158,3 +158,17 @@ def test_transaction_id_wraparound_is_near(server):
         execute(server, step.sql)
     with session(server) as connection:
         assert dict(connection.execute(finding.steps[0].sql).fetchall())["postgres"] < 100
+
+
+def test_the_lag_of_a_standby_that_has_stopped_replaying(server):
+    def lags():
+        execute(server, "COMMENT ON TABLE jobs_active IS 'changed'")
+        with session(server) as connection:
+            state = ServerState.from_facts(inspect_server(connection))
+        return state.flush_lag, state.replay_lag
+
+    assert lags() == (None, None)
+    with reporting_standby(server, "") as standby:
+        execute(standby, "SELECT pg_wal_replay_pause()")
+
+        wait_until(lambda: (found := lags())[1] and found[1] > found[0] + 0.2, "the replay lags")

@@ -1,4 +1,4 @@
--- inspect_server: read the risks to the database: sessions, replication slots, connections and id wraparound.
+-- inspect_server: read the risks to the database: sessions, replication, connections and id wraparound.
 --
 -- Without membership in pg_read_all_stats, a role cannot see the start time or the statement of other
 -- roles' transactions.
@@ -204,6 +204,28 @@ SELECT jsonb_build_object(
         WHERE coalesce(
             pg_stat_activity.backend_type = 'client backend',
             pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL
+        )
+    ),
+    -- In seconds, of the slowest standby or subscriber. Null without one, or without pg_read_all_stats.
+    'flush_lag',
+    (
+        SELECT extract(epoch FROM max(coalesce(pg_stat_replication.flush_lag, interval '0')))
+        FROM pg_stat_replication
+        WHERE pg_stat_replication.replay_lsn IS NOT NULL
+    ),
+    'replay_lag',
+    (
+        SELECT extract(epoch FROM max(coalesce(pg_stat_replication.replay_lag, interval '0')))
+        FROM pg_stat_replication
+        WHERE pg_stat_replication.replay_lsn IS NOT NULL
+    ),
+    'memory',
+    (
+        SELECT jsonb_object_agg(pg_settings.name, pg_settings.reset_val::bigint)
+        FROM pg_settings
+        WHERE pg_settings.name IN (
+            'maintenance_work_mem',
+            'autovacuum_work_mem'
         )
     ),
     'oldest_id',

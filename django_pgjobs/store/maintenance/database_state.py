@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from inspect import signature
 from typing import Any, Self, TypeVar
@@ -101,6 +101,10 @@ class ServerState:
         role: the role that the project connects as, as a quoted identifier.
         restricted_role: the inspecting role, if other roles' sessions were hidden from it.
         timeouts: the timeout settings of the project's connections, in milliseconds; 0 for none.
+        flush_lag: the seconds until the slowest standby has stored a commit; None if there is no
+            standby, or if the inspecting role cannot see it.
+        replay_lag: the same, until queries on the standby see the commit.
+        memory: the memory settings for vacuum, in kB; -1 for one that is not set.
     """
 
     age: timedelta
@@ -113,6 +117,9 @@ class ServerState:
     role: str
     restricted_role: str | None = None
     timeouts: dict[str, int]
+    flush_lag: float | None = None
+    replay_lag: float | None = None
+    memory: dict[str, int] = field(default_factory=dict)
 
     @classmethod
     def from_facts(cls, facts: dict[str, Any], age: timedelta = timedelta(0)) -> Self:

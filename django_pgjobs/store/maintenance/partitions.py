@@ -1,4 +1,4 @@
-"""Partitions: create, list and drop the daily partitions of the history tables.
+"""Partitions: create, list, drop and detach the daily partitions of the history tables.
 
 This SQL is composed in Python because a partition's name and bounds cannot be parameters. Names
 are derived from a date and quoted by psycopg.
@@ -193,6 +193,32 @@ def drop_partition(
         _limit_lock_wait(cursor, lock_timeout)
         # Quoted by the server, see list_partitions.
         cursor.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(partition.name)))
+
+
+def detach_partition(
+    connection: psycopg.Connection[Any],
+    partition: Partition,
+    *,
+    table: str,
+    lock_timeout: timedelta,
+) -> None:
+    """Turn a partition of ``table`` into an ordinary table.
+
+    It is renamed, so that a late row of the same day can still get a partition. See
+    sql/partitions/name_archive.sql.
+
+    Raises:
+        psycopg.errors.LockNotAvailable: as for ``drop_partition``.
+    """
+    quoted = sql.SQL(partition.name)
+    with connection.transaction(), connection.cursor() as cursor:
+        _limit_lock_wait(cursor, lock_timeout)
+        # CONCURRENTLY is not possible while there is a DEFAULT partition.
+        detach = sql.SQL("ALTER TABLE {} DETACH PARTITION {}")
+        cursor.execute(detach.format(sql.Identifier(table), quoted))
+        params = {"partition_name": partition.name}
+        (name,) = fetch_values(connection, "partitions/name_archive", params)
+        cursor.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(quoted, sql.Identifier(name)))
 
 
 # LIKE copies the CHECK constraints; the primary key and the indexes come with ATTACH. The

@@ -58,6 +58,12 @@ def read_backend(connection: Executor) -> int:
     return int(pid)
 
 
+def read_statement_timeout(connection: Executor) -> int:
+    """Return the session's timeout in ms. See sql/observe/read_statement_timeout.sql."""
+    (milliseconds,) = fetch_values(connection, "observe/read_statement_timeout", {})
+    return int(milliseconds)
+
+
 def list_hidden_tables(connection: Executor, tables: Sequence[str]) -> list[str]:
     """Return tables whose rows may be hidden. See sql/observe/list_hidden_tables.sql."""
     return fetch_values(connection, "observe/list_hidden_tables", {"tables": list(tables)})

@@ -1,0 +1,94 @@
+"""The ways to deliver an alert: signal, email and webhook. None of them uses the queue."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from html import escape
+from textwrap import shorten
+from typing import Any, Final
+from urllib.error import HTTPError
+from urllib.request import HTTPRedirectHandler, Request, build_opener
+
+from django.conf import settings as project
+from django.core.mail import EmailMessage
+from django.utils.translation import gettext as _
+
+from .. import signals
+from ..conf import PgJobsSettings, get_settings
+from ..observability.durations import duration
+from .alert import Alert
+
+#: Delivers an alert, or raises any exception.
+Channel = Callable[[Alert], None]
+
+#: The timeout of each step of an HTTP request, in seconds.
+_HTTP_TIMEOUT: Final = 10
+
+_LONGEST_SUBJECT: Final = 200
+
+
+def channels_of(settings: PgJobsSettings) -> dict[str, Channel]:
+    """Return the channels that the project uses, by name."""
+    has_receivers = signals.problem_started.receivers or signals.problem_ended.receivers
+    every = (
+        ("signal", _send_signal, has_receivers),
+        ("email", _send_email, settings.alert_emails),
+        ("webhook", _post_webhook, settings.alert_webhook_url),
+    )
+    return {name: channel for name, channel, is_used in every if is_used}
+
+
+def _send_signal(alert: Alert) -> None:
+    signal = signals.problem_ended if alert.ended_at else signals.problem_started
+    signal.send_robust(Alert, alert=alert)
+
+
+def _send_email(alert: Alert) -> None:
+    title, body = _wording(alert)
+    EmailMessage(
+        # shorten() also removes line breaks, which a header must not have.
+        project.EMAIL_SUBJECT_PREFIX + shorten(title, _LONGEST_SUBJECT, placeholder=" …"),
+        f"{title}\n\n{body}\n",
+        project.SERVER_EMAIL,
+        get_settings().alert_emails,
+    ).send()
+
+
+def _post_webhook(alert: Alert) -> None:
+    # Slack reads <…> as a link or a mention.
+    text = escape("\n".join(_wording(alert)), quote=False)
+    request(str(get_settings().alert_webhook_url), json.dumps({"text": text}).encode())
+
+
+def _wording(alert: Alert) -> tuple[str, str]:
+    """Return the title and the body of a message."""
+    text = f"{alert.database}: {alert.text}" if get_settings().shards else alert.text
+    if alert.ended_at:
+        lasted = {"time": duration(alert.ended_at - alert.started_at)}
+        return _("Resolved: %(problem)s") % {"problem": text}, _("It lasted %(time)s.") % lasted
+    title = _("Error: %(problem)s") if alert.is_error else _("Warning: %(problem)s")
+    return title % {"problem": text}, alert.detail
+
+
+class _NoRedirects(HTTPRedirectHandler):
+    """A redirected POST would become a GET, and succeed without its message."""
+
+    def redirect_request(self, *args: Any, **kwargs: Any) -> None:
+        return None
+
+
+def request(url: str, body: bytes | None = None) -> None:
+    """POST a JSON body to a URL, or GET it.
+
+    Raises:
+        OSError: the request failed. The message doesn't have the URL, which is a secret.
+    """
+    headers = {"User-Agent": "django-pgjobs", "Content-Type": "application/json"}
+    # The settings only allow http and https.
+    prepared = Request(url, body, headers)  # noqa: S310
+    try:
+        build_opener(_NoRedirects).open(prepared, timeout=_HTTP_TIMEOUT).close()
+    except HTTPError as error:
+        error.close()
+        raise

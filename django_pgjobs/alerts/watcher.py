@@ -1,0 +1,226 @@
+"""The loop that checks a database for problems and sends the alerts.
+
+Every worker and maintenance process runs it, so that a missing maintenance process is reported
+too. One of them holds a lease on the row of ``pgjobs_alerts`` and does the checks. The others try
+again when the lease expires, and keep no connection in between.
+
+An alert is stored before it is sent, in a write that is fenced by the lease, and is removed once
+it has been delivered. So it is sent once, or twice if its process dies between those two steps.
+
+An outage of the database can't be stored. The process that held the lease when it began reports
+it, and its end, from memory.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Iterable, Iterator, Sequence
+from concurrent.futures import Future, wait
+from contextlib import contextmanager, suppress
+from datetime import UTC, datetime, timedelta
+from functools import partial
+from time import monotonic
+from typing import Final
+
+import psycopg
+from django.utils.translation import gettext as _
+
+from ..conf import PgJobsSettings, get_shards
+from ..observability.health import Symptoms, read_symptoms
+from ..observability.problems import Kind, Problem
+from ..observability.schema import first_line
+from ..shards import on_shard
+from ..store.alerts import save_alerts, take_alerts
+from ..store.connections.sessions import Session, SessionOptions, new_process_id
+from .alert import Alert
+from .channels import channels_of, request
+from .couriers import Courier, start_call
+from .ledger import Ledger
+
+logger = logging.getLogger("django_pgjobs.alerts")
+
+#: In intervals: the term of the lease, the pause after losing it, the time between heartbeats, and
+#: how long workers get to reconnect after an outage.
+_TERM: Final = 2
+_YIELD_FOR: Final = 12
+_HEARTBEAT_EVERY: Final = 6
+_RECONNECT_WITHIN: Final = 3
+
+#: How many seconds a delivery in flight gets when the process stops.
+_LAST_DELIVERY: Final = 2.0
+
+
+class Watcher:
+    """Sends the alerts of one database while this process holds their lease."""
+
+    def __init__(self, settings: PgJobsSettings) -> None:
+        self._settings = settings
+        self._interval = settings.alert_interval
+        self._seconds = self._interval.total_seconds()
+        self._id = new_process_id()
+        self._session = Session(
+            settings.database, "pgjobs alerts", SessionOptions.from_settings(settings)
+        )
+        self._woken = threading.Event()
+        self._is_stopping = False
+        self._couriers = {
+            name: Courier(name, channel, interval=self._interval, on_end=self._woken.set)
+            for name, channel in channels_of(settings).items()
+        }
+        #: None while another process holds the lease.
+        self._ledger: Ledger | None = None
+        self._outages = Ledger()
+        self._failures = 0
+        self._check_at = self._heartbeat_at = self._reconnected_at = 0.0
+
+    def run(self) -> None:
+        """Check for problems until ``stop`` is called."""
+        while not self._is_stopping:
+            try:
+                self.step(checks=monotonic() >= self._check_at)
+            except Exception:
+                logger.exception("The check for alerts failed")
+                self._check_at = monotonic() + self._seconds
+            self._woken.wait(self._check_at - monotonic())
+            self._woken.clear()
+        self.resign()
+
+    def stop(self) -> None:
+        """Make ``run`` return after the current step."""
+        self._is_stopping = True
+        self._woken.set()
+
+    def step(self, *, checks: bool = True) -> None:
+        """Record finished deliveries, check for problems if ``checks``, and deliver what's due."""
+        stored = None
+        with on_shard(self._settings.database):
+            try:
+                if checks:
+                    self._check()
+                stored = self._ledger if self._save(_TERM * self._interval) else None
+            except psycopg.Error as error:
+                self._session.note_error(error)
+                if checks:
+                    self._note_failure(error)
+        for courier in self._couriers.values():
+            courier.tick_off(self._outages.deliveries)
+            courier.deliver([*self._outages.deliveries, *(stored.deliveries if stored else ())])
+
+    def resign(self) -> None:
+        """Record the last deliveries, and let another process take over at once."""
+        wait([one.call for one in self._couriers.values() if one.call], _LAST_DELIVERY)
+        with suppress(psycopg.Error):
+            self._save(timedelta(0))
+        self._session.close()
+
+    def _check(self) -> None:
+        connection = self._session.connection
+        lease = take_alerts(connection, watcher_id=self._id, term=_TERM * self._interval)
+        pause = self._interval
+        if lease is None or lease.state is None:
+            self._ledger = None
+            self._session.close()
+            if lease is not None:
+                pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
+        else:
+            self._ledger = Ledger.from_json(lease.state)
+            symptoms = read_symptoms(connection, self._settings)
+            self._note(self._ledger, self._trusted(symptoms), symptoms.ongoing, lease.now)
+            if symptoms.vitals.leader_id is not None:
+                self._send_heartbeat()
+        self._check_at = monotonic() + pause.total_seconds()
+        self._failures = 0
+        self._note(self._outages, [], (), datetime.now(UTC))
+
+    def _trusted(self, symptoms: Symptoms) -> list[Problem]:
+        """Return the problems, except for workers that an outage has kept from their heartbeat."""
+        if monotonic() >= self._reconnected_at:
+            return symptoms.problems
+        return [one for one in symptoms.problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
+
+    def _save(self, term: timedelta) -> bool:
+        if self._ledger is None:
+            return False
+        for courier in self._couriers.values():
+            courier.tick_off(self._ledger.deliveries)
+        state = self._ledger.to_json()
+        if not save_alerts(self._session.connection, state, watcher_id=self._id, term=term):
+            self._ledger = None
+            # If every check outlasts the lease, let the new holder finish its own.
+            self._check_at = monotonic() + _YIELD_FOR * self._seconds
+        return self._ledger is not None
+
+    def _note_failure(self, error: psycopg.Error) -> None:
+        self._failures += 1
+        self._check_at = monotonic() + self._seconds / 2
+        self._reconnected_at = monotonic() + _RECONNECT_WITHIN * self._seconds
+        if self._failures == 1:
+            logger.warning(
+                "Cannot check for alerts, will retry: %s database=%s",
+                first_line(error),
+                self._settings.database,
+            )
+        elif self._ledger is not None:
+            problem = Problem(
+                _("The job tables cannot be read."),
+                _("The error is: %(error)s. Run manage.py pgjobs_doctor.")
+                % {"error": first_line(error)},
+                kind=Kind.UNAVAILABLE,
+                is_error=True,
+            )
+            self._note(self._outages, [problem], (), datetime.now(UTC))
+
+    def _note(
+        self, ledger: Ledger, problems: Sequence[Problem], ongoing: Iterable[str], now: datetime
+    ) -> None:
+        alerts = ledger.note(
+            problems,
+            list(ongoing),
+            now=now,
+            interval=self._interval,
+            database=self._settings.database,
+            is_urgent=ledger is self._outages,
+        )
+        ledger.add(alerts, self._couriers, now=now)
+        for alert in alerts:
+            _log(alert)
+
+    def _send_heartbeat(self) -> None:
+        url, database = self._settings.alert_heartbeat_url, self._settings.database
+        # Only for the first database, or one shard's heartbeats would hide another's silence.
+        if url and not get_shards()[database].number and monotonic() >= self._heartbeat_at:
+            self._heartbeat_at = monotonic() + (_HEARTBEAT_EVERY - 0.5) * self._seconds
+            start_call(partial(request, url), database).add_done_callback(_log_heartbeat)
+
+
+def _log(alert: Alert) -> None:
+    logger.info("problem %s: %s", "ended" if alert.ended_at else "started", alert.text)
+
+
+def _log_heartbeat(call: Future[None]) -> None:
+    if error := call.exception():
+        logger.warning("The request to PGJOBS['ALERT_HEARTBEAT_URL'] failed: %s", error)
+
+
+def watchers_of(shards: Iterable[PgJobsSettings]) -> list[Watcher]:
+    """Return a watcher for each database, or none if the project doesn't use alerts."""
+    return [Watcher(one) for one in shards if channels_of(one) or one.alert_heartbeat_url]
+
+
+@contextmanager
+def alert_threads(shards: Iterable[PgJobsSettings]) -> Iterator[None]:
+    """Run the watchers of these databases during a block."""
+    watchers = watchers_of(shards)
+    threads = [
+        threading.Thread(target=one.run, name="pgjobs-alerts", daemon=True) for one in watchers
+    ]
+    for thread in threads:
+        thread.start()
+    try:
+        yield
+    finally:
+        for watcher in watchers:
+            watcher.stop()
+        for thread in threads:
+            thread.join(2 * _LAST_DELIVERY)

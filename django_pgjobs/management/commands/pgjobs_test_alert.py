@@ -1,0 +1,50 @@
+"""``manage.py pgjobs_test_alert``: send a test alert through each configured channel."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime
+from functools import partial
+from typing import Any
+from uuid import uuid4
+
+from django.core.management.base import CommandError
+
+from ...alerts import Alert
+from ...alerts.channels import channels_of, request
+from ...alerts.couriers import DEADLINE, start_call
+from ...conf import get_settings
+from ..shard_command import PrintingCommand
+
+
+class Command(PrintingCommand):
+    help = "Send a test alert by signal, email and webhook, and request the heartbeat URL."
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        settings = get_settings()
+        alert = Alert(
+            id=uuid4().hex,
+            kind="test",
+            text="This is a test alert from django-pgjobs.",
+            detail="Nothing is wrong. It was sent by manage.py pgjobs_test_alert.",
+            is_error=False,
+            database=settings.database,
+            started_at=datetime.now(UTC),
+        )
+        sends = {name: partial(channel, alert) for name, channel in channels_of(settings).items()}
+        if settings.alert_heartbeat_url:
+            sends["heartbeat"] = partial(request, settings.alert_heartbeat_url)
+        if not sends:
+            raise CommandError(
+                "No alerts are configured. Set PGJOBS['ALERT_EMAILS'] or "
+                "PGJOBS['ALERT_WEBHOOK_URL'], or connect a receiver to problem_started."
+            )
+        failures = []
+        for name, send in sends.items():
+            try:
+                start_call(send, settings.database).result(DEADLINE)
+            except Exception as error:
+                failures.append(f"{name}: {type(error).__name__}: {str(error) or 'no response'}")
+            else:
+                self.stdout.write(f"{name}: sent")
+        if failures:
+            raise CommandError("The test alert was not delivered. " + "; ".join(failures))

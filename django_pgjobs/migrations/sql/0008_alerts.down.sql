@@ -1,0 +1,3 @@
+-- 0008_alerts, backwards.
+
+DROP TABLE pgjobs_alerts;

@@ -1,0 +1,35 @@
+-- take_alerts: acquire or renew the lease on the alerts, and read their state; see alerts/watcher.py.
+--
+-- watcher_id  text      unique for each process start
+-- term        interval  how long the lease lasts without renewal
+--
+-- Returns one row: `now`, the `expires_at` of the lease, and the `state` as JSON, which is null if another
+-- process holds the lease. Returns no row if another process has just created it.
+-- Locks   the row of pgjobs_alerts, until commit.
+WITH taken AS (
+    INSERT INTO pgjobs_alerts AS alerts (
+        watcher_id,
+        expires_at
+    )
+    VALUES (
+        %(watcher_id)s::text,
+        clock_timestamp() + %(term)s::interval
+    )
+    ON CONFLICT (id) DO UPDATE
+    SET watcher_id = %(watcher_id)s::text,
+        expires_at = clock_timestamp() + %(term)s::interval
+    WHERE alerts.watcher_id = %(watcher_id)s::text
+        OR alerts.expires_at < clock_timestamp()
+    RETURNING alerts.expires_at,
+        alerts.state
+)
+SELECT statement_timestamp() AS now,
+    taken.expires_at,
+    taken.state::text AS state
+FROM taken
+UNION ALL
+SELECT statement_timestamp(),
+    pgjobs_alerts.expires_at,
+    NULL
+FROM pgjobs_alerts
+WHERE NOT EXISTS (SELECT FROM taken)

@@ -1,0 +1,29 @@
+"""The state of the alerts, which one process at a time holds a lease on."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from .execute import Executor, fetch_rows, fetch_values
+
+
+@dataclass(frozen=True, slots=True)
+class AlertLease:
+    """The lease on the alerts. ``state`` is None if another process holds it."""
+
+    now: datetime
+    expires_at: datetime
+    state: str | None
+
+
+def take_alerts(connection: Executor, *, watcher_id: str, term: timedelta) -> AlertLease | None:
+    """Acquire or renew the lease. See sql/alerts/take_alerts.sql."""
+    params = {"watcher_id": watcher_id, "term": term}
+    return next(iter(fetch_rows(connection, "alerts/take_alerts", params, AlertLease)), None)
+
+
+def save_alerts(connection: Executor, state: str, *, watcher_id: str, term: timedelta) -> bool:
+    """Store the state; return False if the lease is lost. See sql/alerts/save_alerts.sql."""
+    params = {"watcher_id": watcher_id, "term": term, "state": state}
+    return bool(fetch_values(connection, "alerts/save_alerts", params))

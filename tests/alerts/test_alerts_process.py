@@ -1,0 +1,35 @@
+"""Real processes send one alert and one recovery to a real mail server."""
+
+from __future__ import annotations
+
+import json
+
+import pytest
+
+from django_pgjobs.maintenance.partitions import Partitioner
+from tests.fix_workers import wait_until
+
+pytestmark = pytest.mark.process
+
+
+def test_two_workers_report_a_missing_maintenance_process_once(processes, connection, smtp):
+    Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
+    processes.environment |= {
+        "DJANGO_SETTINGS_MODULE": "tests.alerts.settings",
+        "PGJOBS_TEST_SMTP_PORT": str(smtp.port),
+        "PGJOBS_TEST_SETTINGS": json.dumps({"ALERT_EMAILS": ["ops@example.com"]}),
+    }
+    durations = {"ALERT_INTERVAL": 0.4}
+    for _ in range(2):
+        processes.start("pgjobs_worker", durations=durations)
+
+    def about_maintenance():
+        # On a busy machine a worker may also be late, and other tests' sessions are visible.
+        return [one for one in smtp.messages if "maintenance process" in one["Subject"]]
+
+    wait_until(about_maintenance, "the alert arrives")
+    processes.maintenance(durations)
+    wait_until(lambda: "Resolved" in about_maintenance()[-1]["Subject"], "the recovery arrives")
+
+    alert, _recovery = about_maintenance()
+    assert "pgjobs_maintain" in alert.get_content()

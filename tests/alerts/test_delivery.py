@@ -1,0 +1,182 @@
+"""Alerts reach each channel once, whichever process sends them and whatever fails."""
+
+from __future__ import annotations
+
+import threading
+from datetime import UTC, datetime, timedelta
+from io import StringIO
+
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import CommandError, call_command
+
+from django_pgjobs import signals
+from django_pgjobs.alerts import Alert
+from django_pgjobs.alerts.channels import channels_of
+from django_pgjobs.alerts.couriers import Courier
+from django_pgjobs.alerts.ledger import Delivery
+from django_pgjobs.alerts.watcher import Watcher, watchers_of
+from django_pgjobs.conf import PgJobsSettings, get_settings
+from django_pgjobs.store.alerts import save_alerts, take_alerts
+from django_pgjobs.store.maintenance.upkeep import take_leadership
+from tests import factories
+from tests.fix_workers import wait_until
+
+HOUR = timedelta(hours=1)
+
+ALERT = Alert(
+    id="1",
+    kind="test",
+    text="Schedule '<!channel>\n&' is overdue.",
+    detail="Fix it.",
+    is_error=True,
+    database="default",
+    started_at=datetime(2027, 1, 4, tzinfo=UTC),
+)
+
+
+@pytest.fixture
+def watch(connection, settings, web):
+    """Return a function that makes a watcher, on a site whose maintenance is running."""
+    settings.PGJOBS = {
+        "ALERT_EMAILS": ["ops@example.com"],
+        "ALERT_WEBHOOK_URL": web.url,
+        "ALERT_HEARTBEAT_URL": f"{web.url}/ping",
+        "ALERT_INTERVAL": timedelta(seconds=0.1),
+    }
+    take_leadership(connection, name="maintenance", leader_id="x", term=HOUR)
+    watchers = []
+    yield lambda: watchers.append(Watcher(get_settings())) or watchers[-1]
+    for watcher in watchers:
+        watcher.resign()
+
+
+@pytest.fixture
+def received():
+    alerts = []
+
+    def receive(alert, **kwargs):
+        alerts.append(alert)
+
+    for signal in (signals.problem_started, signals.problem_ended):
+        signal.connect(receive)
+    yield alerts
+    for signal in (signals.problem_started, signals.problem_ended):
+        signal.disconnect(receive)
+
+
+def run_until(watcher, condition):
+    wait_until(lambda: watcher.step() or condition(), "the alerts are delivered")
+
+
+def test_a_failed_delivery_is_retried_without_repeating_the_others(
+    watch, web, received, mailoutbox, connection
+):
+    web.statuses += [500, 302]
+    for _ in range(3):
+        factories.dead_job(fingerprint="f", error_message="of Ann", payload={"name": "Ann"})
+    first = watch()
+    run_until(first, lambda: web.texts and mailoutbox and received)
+    first.resign()
+
+    connection.execute("DELETE FROM jobs_completed")
+    run_until(watch(), lambda: len(web.texts) == len(mailoutbox) == len(received) == 2)
+
+    began, ended = received
+    assert (began.kind, began.id, began.ended_at) == ("dead_jobs", ended.id, None)
+    assert ended.ended_at is not None
+    texts = [*web.texts, *(mail.subject + mail.body for mail in mailoutbox)]
+    assert [began.text in text and "Ann" not in text for text in texts] == [True] * 4
+    assert set(web.pings) == {"/ping"}
+
+
+def test_only_the_holder_of_the_lease_reads_and_stores_the_state(connection):
+    assert take_alerts(connection, watcher_id="a", term=HOUR).state == "{}"
+    assert take_alerts(connection, watcher_id="b", term=HOUR).state is None
+    assert save_alerts(connection, '{"a": 1}', watcher_id="a", term=timedelta(0))
+
+    assert take_alerts(connection, watcher_id="b", term=HOUR).state == '{"a": 1}'
+    assert not save_alerts(connection, "{}", watcher_id="a", term=HOUR)
+
+
+def test_only_the_last_holder_reports_an_outage(watch, received, connect):
+    holder, standby, locker = watch(), watch(), connect()
+    holder.step()
+    locker.execute("UPDATE pgjobs_alerts SET expires_at = now() + interval '1 hour'")
+    standby.step()
+
+    with locker.transaction():
+        locker.execute("LOCK TABLE pgjobs_alerts")
+        for _ in range(2):
+            standby.step()
+        run_until(holder, lambda: received)
+    standby.step()
+    run_until(holder, lambda: len(received) == 2)
+
+    assert [(one.kind, one.id) for one in received] == [("unavailable", received[0].id)] * 2
+
+
+def test_a_delivery_that_hangs_is_abandoned_and_retried():
+    calls, release = [], threading.Event()
+
+    def channel(alert):
+        calls.append(alert)
+        if len(calls) == 1:
+            release.wait()
+
+    courier = Courier("email", channel, interval=timedelta(0), on_end=lambda: None, deadline=0)
+    deliveries = [Delivery(alert=ALERT, channels=["email", "webhook"])]
+
+    def is_delivered():
+        courier.deliver(deliveries)
+        courier.tick_off(deliveries)
+        return deliveries[0].channels == ["webhook"]
+
+    wait_until(is_delivered, "the retry succeeds")
+    release.set()
+
+
+def test_names_cannot_break_a_header_or_mention_a_channel(watch, web, mailoutbox):
+    for channel in channels_of(get_settings()).values():
+        channel(ALERT)
+
+    assert "&lt;!channel&gt;\n&amp;" in web.texts[0]
+    assert "<!channel> &" in mailoutbox[0].subject
+
+
+def test_nothing_runs_without_a_setting_or_a_receiver():
+    assert watchers_of([PgJobsSettings()]) == []
+
+
+def test_the_test_alert_uses_every_channel_and_names_the_one_that_fails(watch, web, mailoutbox):
+    web.statuses.append(404)
+
+    with pytest.raises(CommandError, match=r"webhook.*404") as raised:
+        call_command("pgjobs_test_alert", stdout=StringIO())
+
+    assert (len(mailoutbox), web.pings) == (1, ["/ping"])
+    assert web.url not in str(raised.value)
+
+
+def test_the_test_alert_needs_a_channel():
+    with pytest.raises(CommandError, match="ALERT_EMAILS"):
+        call_command("pgjobs_test_alert")
+
+
+@pytest.mark.parametrize(
+    ("key", "value"),
+    [
+        ("ALERT_EMAILS", ["ops"]),
+        ("ALERT_EMAILS", [("Ann", "ann@example.com")]),
+        ("ALERT_WEBHOOK_URL", "hooks.example.com/hunter2"),
+        ("ALERT_WEBHOOK_URL", "https://me:hunter2@example.com/"),
+        ("ALERT_HEARTBEAT_URL", "https://example.com/hunter2 x"),
+        ("ALERT_HEARTBEAT_URL", "https://example.com:hunter2/"),
+        ("ALERT_INTERVAL", timedelta(days=1)),
+    ],
+)
+def test_a_setting_that_cannot_work_is_rejected_without_quoting_a_secret(key, value):
+    with pytest.raises(ImproperlyConfigured, match=key) as raised:
+        PgJobsSettings.from_mapping({key: value})
+
+    assert "hunter2" not in str(raised.value)

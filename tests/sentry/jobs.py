@@ -1,0 +1,94 @@
+"""Jobs for the tests of the Sentry integration."""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from datetime import timedelta
+
+import sentry_sdk
+from django.dispatch import receiver
+
+from django_pgjobs import job, schedule
+from django_pgjobs.signals import job_failed
+
+logger = logging.getLogger("shop")
+
+
+def _serve(customer):
+    sentry_sdk.set_user({"id": customer})
+    sentry_sdk.set_tag("customer", customer)
+    logger.warning("invoice of %s", customer)
+
+
+def _pay(iban):
+    local = iban[::-1]
+    logger.error("paying %s", iban, extra={"account": {"iban": iban}})
+    sentry_sdk.capture_message(f"paying {iban.lower()}")
+    raise ValueError(f"{iban!r} has {len(local)} characters")
+
+
+def _declare(pool):
+    """Declare the same jobs for a pool, in the names ``serve.threads`` and so on."""
+
+    def declare(name, function, **options):
+        async def handler(value):
+            function(value)
+
+        chosen = handler if pool == "async" else lambda value: function(value)  # noqa: PLW0108
+        return job(name=f"{name}.{pool}", pool=pool, **options)(chosen)
+
+    return (
+        declare("serve", _serve, priority=1),
+        declare("fail", lambda value: 1 / value, max_attempts=2),
+        declare("pay", _pay, max_attempts=1, encrypt=True),
+    )
+
+
+POOLS = {pool: _declare(pool) for pool in ("threads", "processes", "async")}
+
+
+@job(name="crash", pool="processes", max_attempts=1)
+def crash():
+    os._exit(3)
+
+
+@job(name="hang", max_attempts=1, timeout=timedelta(seconds=0.1))
+def hang():
+    threading.Event().wait()
+
+
+@job(name="chunked", chunk=5, max_attempts=1, encrypt=True)
+def chunked(jobs):
+    for one in jobs:
+        one.end(ValueError(one.arguments["value"]))
+
+
+@job(name="report", max_attempts=2)
+def report(context):
+    if context.attempt == 1:
+        raise ValueError("once")
+
+
+schedule(report, name="Daily report", cron="0 6 * * *", timezone="Europe/Berlin")
+
+
+@receiver(job_failed)
+def note_failure(context, **kwargs):
+    if context.name.startswith("pay"):
+        sentry_sdk.capture_message(f"failed with {context.arguments}")
+
+
+def enqueue_in_trace(iban):
+    """Enqueue the jobs of all pools while a request is being traced."""
+    is_streamed = not hasattr(sentry_sdk, "start_transaction")
+    with (sentry_sdk.start_span if is_streamed else sentry_sdk.start_transaction)(name="request"):
+        for serve, fail, pay in POOLS.values():
+            serve.enqueue(value="customer-a")
+            fail.enqueue(value=0)
+            pay.enqueue(value=iban)
+    crash.enqueue()
+    hang.enqueue()
+    for _ in range(2):
+        chunked.enqueue(value=iban)

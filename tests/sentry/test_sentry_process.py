@@ -1,0 +1,102 @@
+"""The real Sentry SDK in a real worker. It patches its process, so it never runs in the tests'."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+
+import pytest
+
+from tests import factories
+from tests.fix_workers import wait_until
+
+pytest.importorskip("sentry_sdk")
+pytestmark = pytest.mark.process
+
+POOLS = ("threads", "processes", "async")
+IBAN = "DE02120300000000202051"
+ONE_AT_A_TIME = ("--concurrency", "2", "--process-concurrency", "1")
+
+
+@pytest.fixture
+def sent(processes, tmp_path):
+    """Return a function that lists what the SDK has sent of one type."""
+    file = tmp_path / "sentry"
+    file.touch()
+    processes.environment |= {
+        "DJANGO_SETTINGS_MODULE": "tests.sentry.settings",
+        "PGJOBS_TEST_SENTRY": str(file),
+    }
+
+    def read(kind):
+        lines = file.read_text().split("\n")[:-1]
+        return [item for found, item in map(json.loads, lines) if found == kind]
+
+    return read
+
+
+def transactions(sent):
+    """Return the name, trace and status of each root span, in the format of either version."""
+    whole = [(one["transaction"], one["contexts"]["trace"]) for one in sent("transaction")]
+    spans = [span for batch in sent("span") for span in batch["items"] if span["is_segment"]]
+    return [
+        (name, span["trace_id"], span.get("status") == "ok")
+        for name, span in (*whole, *((span["name"], span) for span in spans))
+    ]
+
+
+def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
+    code = f"from tests.sentry.jobs import enqueue_in_trace; enqueue_in_trace({IBAN!r})"
+    assert processes.start("shell", "-c", code).wait() == 0
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"SENTRY_CHECK_INS": True})
+    meta = {"schedule": "Daily report", "slot": "2027-01-04T05:00:00+00:00"}
+    factories.pending_job(job_name="report", payload={}, meta=meta, max_attempts=2)
+
+    worker = processes.worker(*ONE_AT_A_TIME, durations={"TIMEOUT_GRACE": 0.5})
+    processes.wait_until_empty()
+    # An abandoned thread makes the worker exit without flushing, so wait for the SDK's timer.
+    wait_until(lambda: len(transactions(sent)) >= 16, "the transactions are sent")
+    worker.popen.terminate()
+    worker.wait()
+
+    events = sent("event")
+    of_job = lambda name: [one for one in events if one.get("tags", {}).get("job.name") == name]  # noqa: E731
+    traced = transactions(sent)
+    (trace,) = [trace for name, trace, _ in traced if name == "request"]
+    for pool in POOLS:
+        (death,) = of_job(f"fail.{pool}")
+        (exception,) = death["exception"]["values"]
+        assert exception["type"] == "ZeroDivisionError"
+        assert exception["stacktrace"]["frames"][-1]["vars"]
+        assert (death["contexts"]["job"]["attempt"], death["transaction"]) == (2, f"fail.{pool}")
+        assert death["contexts"]["trace"]["trace_id"] == trace
+        assert traced.count((f"fail.{pool}", trace, False)) == 2
+        assert (f"serve.{pool}", trace, True) in traced
+        # The log line, the message, the death and the receiver's message.
+        assert len(of_job(f"pay.{pool}")) == 4
+        assert '"vars"' not in json.dumps(of_job(f"pay.{pool}"))
+    assert [len(of_job(name)) for name in ("crash", "hang", "chunked", "report")] == [1, 1, 2, 0]
+    everything = json.dumps(events).upper()
+    assert [word for word in (IBAN, IBAN[::-1], "CUSTOMER-A") if word in everything] == []
+    begun, ended = sent("check_in")
+    assert (begun["status"], ended["status"]) == ("in_progress", "ok")
+    assert begun["check_in_id"] == ended["check_in_id"]
+    assert begun["monitor_slug"] == "daily-report"
+    assert begun["monitor_config"]["schedule"] == {"type": "crontab", "value": "0 6 * * *"}
+    assert begun["monitor_config"]["timezone"] == "Europe/Berlin"
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("is_on", [True, False])
+def test_a_death_by_a_lost_lease_is_one_event(processes, sent, is_on):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"SENTRY": is_on})
+    job = factories.running_job(max_attempts=1, lease_expired_by=timedelta(seconds=1))
+
+    maintenance = processes.maintenance()
+    processes.wait_for_status(job.id, "dead")
+    maintenance.popen.terminate()
+    maintenance.wait()
+
+    (event,) = sent("event")
+    # Without the integration, the logging integration still gets the error.
+    assert ("logentry" in event) is not is_on
