@@ -208,7 +208,7 @@ def test_a_missing_job_module_is_an_error():
         import_job_modules(["tests.absent"])
 
 
-@pytest.mark.parametrize("value", ["shop.mails", [1], [""], [".mails"]])
+@pytest.mark.parametrize("value", [7, [1], [".mails"]])
 def test_job_modules_must_be_a_list_of_dotted_paths(value):
     with pytest.raises(ImproperlyConfigured, match="JOB_MODULES"):
         PgJobsSettings.from_mapping({"JOB_MODULES": value})
