@@ -265,7 +265,7 @@ _HIDDEN: Final = frozenset({*_ALIASES, "log", "outcome"})
 _running: ContextVar[JobContext | None] = ContextVar("pgjobs_running_job", default=None)
 
 
-def set_running_job(context: JobContext) -> None:
+def set_running_job(context: JobContext | None) -> None:
     """Attribute the queries and log records of this thread or task to a job.
 
     Code that runs with a copy of the context variables, as in ``asyncio.to_thread``, inherits it.
