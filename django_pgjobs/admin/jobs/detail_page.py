@@ -163,7 +163,9 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         others=_count_others(page, request, job),
         failure=_read_failure(job, attempts, request.GET.get("claim"), shows_payloads=shows),
         query=find_query(connection, job.pk) if shows and is_running else None,
-        handler=read_handler_state(job) if shows and is_running else None,
+        handler=read_handler_state(job)
+        if shows and isinstance(job, ActiveJob) and is_running
+        else None,
         events=_link_workers(request, list(_events_of(job, attempts, shows_payloads=shows))),
         shows_workers=tenants is None,
         has_older=len(newest) > ATTEMPTS_SHOWN,

@@ -10,6 +10,7 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
@@ -55,7 +56,10 @@ def headline_of(
         case JobStatus.FAILED:
             return _retrying(job, attempts, now)
         case JobStatus.SCHEDULED | JobStatus.RETRYABLE:
-            text = _("Starts in %(time)s.") % {"time": duration(job.scheduled_at - now)}
+            text = _("Starts in %(time)s.")
+            if attempts and attempts[-1].fingerprint == NEEDS_NEWER_CODE:
+                text = _("Its worker couldn't run it. It will be offered again in %(time)s.")
+            text %= {"time": duration(job.scheduled_at - now)}
             return Headline(text, [_at(job.scheduled_at)])
     state, time = job.get_status_display().capitalize(), duration(now - job.scheduled_at)
     return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])

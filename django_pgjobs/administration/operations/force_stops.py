@@ -56,7 +56,7 @@ def force_stop(actor: Actor, job_id: int, *, reason: str = "") -> bool:
             return False
         end_its_sessions = partial(_end_sessions, connection(), job)
         for tries in range(1, _TRIES + 1):
-            if _stop(actor, job.pk, text, reason):
+            if _stop(actor, JobId(job_id), text, reason):
                 transaction.on_commit(end_its_sessions, using=connection().alias)
                 return True
             if not ActiveJob.objects.filter(pk=job_id).exists():
