@@ -105,8 +105,8 @@ def test_each_command_and_option_is_described(command):
 
     described = {name for name in rows(text) if name.startswith("--")}
 
-    # That one is described once, for all.
-    assert described == own_options(command) - {"--shard"}
+    # Those are described once, for all.
+    assert described == own_options(command) - {"--shard", "--noinput"}
 
 
 def test_each_check_is_described():
