@@ -22,6 +22,9 @@ from .schedules.declaration import Schedule
 
 _RENAME: Final = "Rename one of them with @job(name=…)."
 
+#: An error lists the registered names only if there are no more than this.
+_LISTED_AT_MOST: Final = 10
+
 
 class FailedImport(NamedTuple):
     """A module that discovery could not import, and whether it seems to declare jobs."""
@@ -251,15 +254,23 @@ class Registry:
 
     def explain_missing(self, name: str) -> str:
         """Return the error message for an unregistered job name."""
-        close = nearest(str(name), self._definitions)
+        close = self._nearest(str(name))
         guess = f" Did you mean {close!r}?" if close else ""
-        known = ", ".join(sorted(self._definitions)) or "none"
+        names = ", ".join(sorted(self._definitions)) or "none"
+        known = f" Known: {names}." if len(self._definitions) <= _LISTED_AT_MOST else ""
         failed = "".join(f" {one.module} could not be imported." for one in self.failed_imports)
         return (
             f"No job named {name!r} is registered.{guess}{failed} Check that its app is in "
             "INSTALLED_APPS for this process, and that it is declared in jobs.py, tasks.py or one "
-            f"of PGJOBS['JOB_MODULES']. If it was renamed, add former_names. Known: {known}."
+            f"of PGJOBS['JOB_MODULES']. If it was renamed, add former_names.{known}"
         )
+
+    def _nearest(self, name: str) -> str | None:
+        """Compare without modules, which would make all the jobs of one module look alike."""
+        function = name.rpartition(".")[2]
+        close = nearest(function, {known.rpartition(".")[2] for known in self._definitions})
+        alike = [known for known in self._definitions if known.rpartition(".")[2] == close]
+        return nearest(name, alike) or next(iter(alike), None)
 
     def _declared(self) -> list[JobDefinition]:
         # Iterate over a copy, because another thread may import a module that declares jobs.

@@ -25,7 +25,7 @@ from ..store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, lis
 from ..store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ..store.monitoring.mutes import list_muted_errors
 from ..store.monitoring.queues import QueueState, read_queues, read_waits
-from ..store.monitoring.stuck import BlockedJobs
+from ..store.monitoring.stuck import BlockedJobs, Failures
 from ..store.monitoring.transactions import read_only
 from ..store.monitoring.workers import (
     UnresponsiveWorker,
@@ -128,7 +128,8 @@ class Symptoms:
 
         A job that has failed stays in it until it succeeds, even between two streaks of failures.
         """
-        errors = [*self.dead, *(one for one in self.backlog.failures if one.jobs and one.streak)]
+        failing = [one for one in self.backlog.failures if one.jobs and one.streak]
+        errors: list[DeadJobs | Failures] = [*self.dead, *failing]
         return frozenset(problem.key for problem in self._every_problem) | {
             key_of("error", one.job_name, one.fingerprint or "") for one in errors
         }

@@ -119,7 +119,7 @@ class Problem:
     def __str__(self) -> str:
         texts = " ".join(one.text for one in self.consequences[:_CONSEQUENCES_AT_MOST])
         result = texts and _("As a result:")
-        return " ".join(filter(None, (self.text, self.detail, result, texts)))
+        return " ".join(filter(None, (self.text, result, texts, self.detail)))
 
 
 def key_of(*parts: object) -> str:

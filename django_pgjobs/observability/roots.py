@@ -156,13 +156,19 @@ class Tracer:
         for gate, batch in self._quiet.items():
             if member := self._stuck_blocker(gate):
                 problem = report.stalled_batch_problem(batch, member)
-                yield replace(problem, cause=self._cause_of(member))
+                yield replace(
+                    problem, key=self._key("batch", member), cause=self._cause_of(member)
+                )
 
     def _of_schedules(self) -> Iterator[Problem]:
         for schedule in self._backlog.skipped:
             for job in self._backlog.blockers.get(f"{JOB}{schedule.job_id}", ()):
                 problem = report.skipped_schedule_problem(schedule, job)
-                yield replace(problem, cause=self._cause_of(job))
+                yield replace(problem, key=self._key("skipped", job), cause=self._cause_of(job))
+
+    def _key(self, prefix: str, job: Blocker) -> str:
+        """Return one key for all that waits for similar jobs, so that it sends one alert."""
+        return key_of(prefix, self._cause_of(job) or job.job_name)
 
     def _trace(self, gate: str) -> _Trace:
         if gate not in self._traces:
@@ -200,7 +206,7 @@ class Tracer:
         job = None if is_batch and gate not in self._quiet else self._stuck_blocker(gate)
         if job is None:
             return _Trace()
-        cause = key_of("batch", _parent_id(gate)) if is_batch else self._cause_of(job)
+        cause = self._key("batch", job) if is_batch else self._cause_of(job)
         if job.held_by and cause.startswith(_DEPENDENTS):
             # A whole chain is one problem, which names the job at its head.
             return self._trace(job.held_by)

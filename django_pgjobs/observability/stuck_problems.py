@@ -37,7 +37,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         _("Job #%(id)d (%(name)s) has been running for %(time)s.") % values,
         _("It usually takes %(time)s.") % {"time": duration(usual.median)}
         if usual
-        else _("No job with this name has completed recently. If it needs long, set its timeout."),
+        else _("It has no recent runs to compare with. If it needs this long, set a timeout."),
         more % {"jobs": grouped(len(runs) - 1)} if runs[1:] else "",
         in_release(first.release),
         _(
@@ -68,11 +68,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         text % {"jobs": grouped(failures.jobs), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
         in_release(failures.release),
-        _(
-            "Fix the cause. The jobs are retried automatically, or at once with manage.py "
-            "pgjobs_reschedule --job %(name)s"
-        )
-        % values,
+        _("Fix the cause. The jobs are retried automatically, or at once from the overview."),
         kind=Kind.FAILING,
         key=key_of("error", name, failures.fingerprint),
         subject=Subject.FAILING_JOBS,
@@ -211,7 +207,6 @@ def stalled_batch_problem(batch: stuck.QuietBatch, member: stuck.Blocker) -> Pro
         text % {"id": batch.id, "time": duration(batch.age)},
         _advice_on(member),
         kind=Kind.STALLED_BATCH,
-        key=key_of("batch", batch.id),
         subject=Subject.BLOCKING_JOB,
         name=str(batch.id),
         job_id=member.id,
@@ -229,7 +224,6 @@ def skipped_schedule_problem(schedule: stuck.SkippedSchedule, job: stuck.Blocker
         text % {"name": schedule.name, "skips": schedule.skips, "id": job.id},
         _advice_on(job),
         kind=Kind.SKIPPED_SCHEDULE,
-        key=key_of("schedule", schedule.tenant_id, schedule.name),
         subject=Subject.SCHEDULE,
         name=schedule.name,
         job_id=job.id,

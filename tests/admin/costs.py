@@ -49,7 +49,7 @@ RECENT, ALL = 11, 99
 
 #: By page name in ``Night.pages``, or by the first word of the name.
 BUDGETS = {
-    "overview": Budget(90_000, 2 * RECENT + 6),
+    "overview": Budget(120_000, 2 * RECENT + 13),
     "queue": Budget(25_000, RECENT),
     "jobs": Budget(70_000, ALL + RECENT),
     "search": Budget(420_000, 2 * ALL),

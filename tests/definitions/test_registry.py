@@ -132,3 +132,11 @@ def test_an_empty_registry_says_so(empty):
 
 def test_the_jobs_of_installed_apps_are_registered():
     assert "tests.noop" in registry
+
+
+def test_a_renamed_job_is_guessed_without_listing_every_name(empty):
+    for name in ("mail_digest", "send_sms", *(f"other_{number}" for number in range(10))):
+        empty.add(define(send, name=f"shop.jobs.{name}"))
+
+    assert "shop.jobs.mail_digest" in empty.explain_missing("shop.jobs.send_digest")
+    assert "other_" not in empty.explain_missing("shop.jobs.unrelated")

@@ -62,7 +62,8 @@ def health(connection):
 
 def reported(health, subject):
     """Return the names in the health check's problems about a subject."""
-    return [problem.name for problem in health.problems if problem.subject is subject]
+    every = [one for cause in health.problems for one in (cause, *cause.consequences)]
+    return [problem.name for problem in every if problem.subject is subject]
 
 
 def late_job(**fields):
@@ -118,6 +119,14 @@ def test_late_jobs(follow, health, processes):
     assert "WANTED SLOTS" in printed
     assert QueueConfig.objects.get(pk="newsletters").paused
     assert f"#{job.id}" in printed.splitlines()[-1]
+
+
+def test_blocked_jobs(follow, health):
+    factories.LimitFactory(at_a_time_override=0)
+    job = late_job(status="blocked", held_by="limit bank")
+    assert reported(health(), Subject.LIMIT) == ["bank"]
+
+    assert "'bank'" in follow("Jobs are blocked by a limit, a group or another job", _4711=job.id)
 
 
 def test_dead_jobs(follow, health):

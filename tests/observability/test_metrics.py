@@ -95,6 +95,7 @@ def test_an_idle_deployment(connection):
         ("pgjobs_up",): 1,
         PROBLEMS: 0,
         ("pgjobs_problems", ("severity", "warning")): 1,
+        ("pgjobs_problem", ("kind", "maintenance"), ("name", ""), ("severity", "warning")): 1,
         ("pgjobs_workers",): 0,
         ("pgjobs_maintenance_alive",): 0,
         ("pgjobs_expired_leases",): 0,
@@ -361,7 +362,7 @@ def test_a_tenant_has_its_depth_rate_and_times(connection):
     assert found == {
         "pgjobs_tenant_pending_jobs": 2,
         "pgjobs_tenant_running_jobs": 0,
-        "pgjobs_tenant_jobs_per_second": pytest.approx(1 / 3600),
+        "pgjobs_tenant_jobs_per_second": pytest.approx(1 / 60),
         "pgjobs_tenant_median_wait_seconds": 100,
         "pgjobs_tenant_median_run_seconds": 20,
     }

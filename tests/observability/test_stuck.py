@@ -334,6 +334,13 @@ class TestASchedule:
 
         assert tree_of(site) == [("skipped_schedule", [])] * is_problem
 
+    def test_of_each_tenant_is_part_of_one_problem(self, site):
+        took(HOUR)
+        for _ in range(2):
+            skipped_schedule(site, running_for())
+
+        assert tree_of(site) == [("skipped_schedule", ["skipped_schedule"])]
+
     def test_whose_job_was_renamed(self, site):
         name = f"{noop.name}_old"
         factories.CronScheduleFactory(name="digest", job_name=name)

@@ -13,7 +13,13 @@ from django.utils.translation import gettext_lazy
 
 from ...administration.actors import may
 from ...administration.moves import MOVE_JOB
-from ...administration.operations import CANCEL_JOB, MANAGE_BREAKER, PAUSE_QUEUE, REDRIVE_JOB
+from ...administration.operations import (
+    CANCEL_JOB,
+    MANAGE_BREAKER,
+    PAUSE_QUEUE,
+    REDRIVE_JOB,
+)
+from ...administration.rescheduling import RESCHEDULE_JOB
 from ...administration.workers import MANAGE_WORKER
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.health import DEAD_WITHIN
@@ -134,6 +140,9 @@ def _action_on_jobs(subject: Subject, name: str, request: HttpRequest) -> Fix | 
     match subject:
         case Subject.RUNNING_JOB if may(user, CANCEL_JOB):
             return Fix(_("Force stop…"), admin_url(request, "activejob", "act-force-stop", name))
+        case Subject.FAILING_JOBS if may(user, RESCHEDULE_JOB):
+            url = admin_url(request, "activejob", "reschedule", status="failed", job=name)
+            return Fix(_("Retry now…"), url)
         case Subject.PAUSED_JOB if may(user, PAUSE_QUEUE):
             return Fix(_("Resume…"), admin_url(request, "activejob", "resume-job", job=name))
         case Subject.UNSERVED_QUEUE if may(user, MOVE_JOB):
