@@ -1,4 +1,4 @@
-"""Base class for the commands that select jobs by id or by filter: cancel, redrive and purge."""
+"""Base class for the commands that select jobs by id or by filter, such as pgjobs_cancel."""
 
 from __future__ import annotations
 
@@ -120,9 +120,9 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
 
     def _apply_to_matches(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
         total, rate = sum(totals.values()), options.get("rate")
+        subject = "; ".join(describe(wanted) for wanted in totals)
         if total > min(rate or BATCH, BATCH):
             # The audit log lists one entry, of which the batches are parts.
-            subject = "; ".join(describe(wanted) for wanted in totals)
             entry = record(
                 self.actor, f"{self.verb} jobs", subject, count=total, reason=options["reason"]
             )

@@ -5,8 +5,9 @@ from __future__ import annotations
 from datetime import timedelta
 
 import pytest
+from django.db import transaction
 
-from django_pgjobs import enqueue_many
+from django_pgjobs import enqueue_batch, enqueue_many
 from django_pgjobs.administration import operations
 from tests.acceptance.jobs import enqueue_late, quick
 from tests.app.jobs import fail, noop
@@ -55,3 +56,26 @@ def test_it_waits_for_a_job_that_another_process_is_unblocking(processes, connec
 
     assert worker.wait() == 0, worker.output()
     assert processes.status_of(child.id) == "completed"
+
+
+@pytest.mark.thorough
+def test_chains_and_callbacks_run_to_the_end_when_unblocking_is_slow(processes, connect):
+    with transaction.atomic():
+        batch = enqueue_batch([noop.prepare(), noop.prepare()])
+        last = noop.using(after=batch).enqueue()
+    for _ in range(5):
+        last = noop.using(after=last).enqueue()
+    other = connect()
+    other.execute(
+        "CREATE FUNCTION linger() RETURNS trigger LANGUAGE plpgsql "
+        "AS 'BEGIN PERFORM pg_sleep(0.03); RETURN NEW; END'; "
+        "CREATE TRIGGER linger BEFORE UPDATE ON jobs_active FOR EACH ROW "
+        "WHEN (OLD.status = 'blocked') EXECUTE FUNCTION linger()"
+    )
+    try:
+        worker = processes.start("pgjobs_worker", "--until-empty")
+        assert worker.wait() == 0, worker.output()
+    finally:
+        other.execute("DROP FUNCTION linger CASCADE")
+
+    assert processes.status_of(last.id) == "completed"

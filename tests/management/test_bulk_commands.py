@@ -10,7 +10,8 @@ from datetime import timedelta
 import pytest
 from django.core.management import CommandError, call_command
 
-from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.administration.bulk.work import work_on
+from django_pgjobs.models import ActiveJob, BulkAct, CompletedJob
 from tests import factories
 
 pytestmark = pytest.mark.usefixtures("tables")
@@ -190,3 +191,12 @@ def test_force_cancels_running_jobs_at_once(by_id):
     assert not ActiveJob.objects.exists()
     with pytest.raises(CommandError, match=r"--force.*--background"):
         run("pgjobs_cancel", "--all", "--force", "--background")
+
+
+def test_a_reschedule_in_the_background_keeps_its_time():
+    factories.scheduled_job()
+
+    run("pgjobs_reschedule", "--all", "--at", "2100-06-01", "--background")
+    work_on(BulkAct.objects.get().pk)
+
+    assert ActiveJob.objects.get().scheduled_at.year == 2100

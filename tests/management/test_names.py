@@ -19,7 +19,13 @@ def listed(*options):
 
 
 @pytest.mark.parametrize(
-    ("command", "key"), [("cancel", "cancelled"), ("purge", "purged"), ("redrive", "redriven")]
+    ("command", "key"),
+    [
+        ("cancel", "cancelled"),
+        ("reschedule", "rescheduled"),
+        ("purge", "purged"),
+        ("redrive", "redriven"),
+    ],
 )
 def test_every_combination_of_listed_values_is_selected(command, key):
     make = factories.dead_job if command == "redrive" else factories.pending_job
@@ -114,7 +120,7 @@ def test_an_unknown_id_is_an_error_after_the_others_are_handled(command):
         (["pgjobs_doctor", "--skip=locks,vacum"], "'vacuum'"),
         (["pgjobs_stats", "--shard=default,defualt"], "'default'"),
         (["pgjobs_explain", "--queue=DEFAULT"], "'default'"),
-        (["pgjobs_move_tenant", "7", "--from=default", "--to=defualt"], "mean 'default'"),
+        (["pgjobs_move_tenant", "7", "--from=default", "--to=defualt"], "shards are: default"),
         (["pgjobs_list", "--status=canceled"], "'cancelled'"),
     ],
     ids=str,

@@ -39,8 +39,14 @@ def parse(name, /, *arguments, **keywords):
     return read_keywords(parser, vars(parser.parse_args(arguments)) | keywords)
 
 
+def lead_in(name, action):
+    """Return what comes before a value: its flag, or the earlier positional arguments."""
+    earlier = [one.dest for one in parser_of(name)._actions if not one.option_strings]
+    return action.option_strings[:1] or earlier[: earlier.index(action.dest)]
+
+
 def find_samples(name, action):
-    flag = action.option_strings[:1]
+    flag = lead_in(name, action)
     for pair in [list(action.choices)[:2]] if action.choices else SAMPLES:
         try:
             return pair, [parse(name, *flag, text)[action.dest] for text in pair]
@@ -56,14 +62,14 @@ def test_every_option_counts_in_full_or_refuses_a_second_value(name):
             continue
         assert isinstance(action, Single | Many), action
         (first, second), (one, other) = find_samples(name, action)
-        flag, dest = action.option_strings[:1], action.dest
-        repeated = [*flag, first, *flag, second]
+        flag, dest = lead_in(name, action), action.dest
+        repeated = [*flag, first, *action.option_strings[:1], second]
         if isinstance(action, Many) or action.nargs in {"*", "+"}:
             assert parse(name, *repeated)[dest] == one + other
             assert parse(name, **{dest: (first, second)})[dest] == one + other
             if isinstance(action, Many) and action._splits:
                 assert parse(name, *flag, f"{first}, {second},")[dest] == one + other
-        elif flag:
+        elif action.option_strings:
             with pytest.raises(CommandError):
                 parse(name, *repeated)
             with pytest.raises(CommandError, match=flag[0]):

@@ -17,6 +17,7 @@ from django.core.management import CommandError, call_command
 from django_pgjobs.management.interaction import uninterrupted
 from django_pgjobs.models import ActiveJob, AuditEntry, QueueConfig
 from tests import factories
+from tests.acceptance.jobs import gated
 from tests.management.calls import run
 
 thorough = pytest.mark.thorough
@@ -184,3 +185,15 @@ def test_only_a_running_job_has_a_stack(tables):
 
     with pytest.raises(CommandError, match=f"#{job.id} is not running"):
         run("pgjobs_show", job.id, "--stack")
+
+
+@thorough
+def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
+    job = gated.enqueue(gate=str(tmp_path / "gate"))
+    processes.worker()
+    processes.wait_for_start(job.id)
+
+    text = run("pgjobs_show", job.id, "--stack")
+    (tmp_path / "gate").touch()
+
+    assert "wait_for_gate" in text.partition("stack:")[2]

@@ -16,7 +16,7 @@ from ...observability.schema import first_line, require_usable_schema
 from ..arguments import in_seconds, tenant
 from ..interaction import showing_progress
 from ..output import add_json_option, write_result
-from ..shard_command import PrintingCommand, chosen_shards
+from ..shard_command import PrintingCommand
 from ..shell_user import shell_user
 
 _IF_INTERRUPTED: Final = (
@@ -56,7 +56,6 @@ class Command(PrintingCommand):
             ) from None
 
     def _move(self, options: dict[str, Any]) -> None:
-        chosen_shards({"shard": [options["from"], options["to"]]})
         move = TenantMove(
             shell_user(),
             options["tenant"],
