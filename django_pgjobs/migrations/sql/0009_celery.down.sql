@@ -1,0 +1,3 @@
+-- 0009_celery, backwards.
+
+DROP TABLE pgjobs_celery_revocations, pgjobs_celery_chord_parts, pgjobs_celery_chords, pgjobs_celery_results;

@@ -1,0 +1,50 @@
+"""Models of the tables for Celery tasks. They are not public API; see ``internal``."""
+
+from __future__ import annotations
+
+from django.db import models
+
+from .internal import InternalModel
+
+
+class CeleryResult(InternalModel):
+    key = models.TextField(primary_key=True)
+    is_success = models.BooleanField()
+    result = models.BinaryField()
+    expires_at = models.DateTimeField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_celery_results"
+
+
+class CeleryChord(InternalModel):
+    group_id = models.TextField(primary_key=True)
+    size = models.IntegerField(null=True)
+    returned = models.IntegerField()
+    expires_at = models.DateTimeField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_celery_chords"
+
+
+class CeleryChordPart(InternalModel):
+    pk = models.CompositePrimaryKey("group_id", "is_addition", "task_id")
+    group_id = models.TextField()
+    task_id = models.TextField()
+    is_addition = models.BooleanField()
+    position = models.IntegerField(null=True)
+    is_success = models.BooleanField()
+    result = models.BinaryField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_celery_chord_parts"
+
+
+class CeleryRevocation(InternalModel):
+    pk = models.CompositePrimaryKey("header", "value")
+    header = models.TextField()
+    value = models.TextField()
+    expires_at = models.DateTimeField(null=True)
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_celery_revocations"
