@@ -61,6 +61,10 @@ _TABLES = (
     "job_workers",
     "maintenance_leader",
     "pgjobs_alerts",
+    "pgjobs_celery_results",
+    "pgjobs_celery_chords",
+    "pgjobs_celery_chord_parts",
+    "pgjobs_celery_revocations",
 )
 
 #: Resets the sequences, which no transaction rolls back.

@@ -7,7 +7,7 @@ the PostgreSQL catalog.
 
 from __future__ import annotations
 
-from . import internal  # noqa: F401 - registers its models
+from . import celery, internal  # noqa: F401 - registers their models
 from .audit import AuditEntry
 from .batches import JobBatch
 from .breakers import Breaker
