@@ -57,6 +57,7 @@ from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
 from .breakers import BreakerKeeper
 from .bulk_actions import BulkActor
+from .celery_results import ResultPruner
 from .epochs import EpochKeeper
 from .gate_changes import GateWatcher
 from .gates import GateKeeper, GatePruner
@@ -167,6 +168,7 @@ class Maintainer:
             Expirer(),
             GatePruner(),
             MinutePruner(),
+            ResultPruner(),
             StatisticsKeeper(),
             PendingSampler(unresponsive_after=settings.unresponsive_after),
             Inspector(),

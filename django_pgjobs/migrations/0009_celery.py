@@ -54,20 +54,8 @@ STATE_OPERATIONS = [
     migrations.CreateModel(
         name="CeleryRevocation",
         fields=[
-            (
-                "pk",
-                models.CompositePrimaryKey(
-                    "header",
-                    "value",
-                    blank=True,
-                    editable=False,
-                    primary_key=True,
-                    serialize=False,
-                ),
-            ),
-            ("header", models.TextField()),
-            ("value", models.TextField()),
-            ("expires_at", models.DateTimeField(null=True)),
+            ("key", models.TextField(primary_key=True, serialize=False)),
+            ("revoked_at", models.DateTimeField()),
         ],
         options={"db_table": "pgjobs_celery_revocations", "default_permissions": ()},
     ),

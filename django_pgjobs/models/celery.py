@@ -41,10 +41,8 @@ class CeleryChordPart(InternalModel):
 
 
 class CeleryRevocation(InternalModel):
-    pk = models.CompositePrimaryKey("header", "value")
-    header = models.TextField()
-    value = models.TextField()
-    expires_at = models.DateTimeField(null=True)
+    key = models.TextField(primary_key=True)
+    revoked_at = models.DateTimeField()
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_celery_revocations"

@@ -2,6 +2,8 @@
 --
 -- The tables stay empty in a project without Celery. The maintenance process deletes the rows whose
 -- `expires_at` has passed; null means never.
+--
+-- Locks: SHARE on jobs_active, which blocks writes while the table is read once.
 
 -- Not tied to jobs: groups, and the steps of a chain that were never sent, have results too.
 CREATE TABLE pgjobs_celery_results (
@@ -45,11 +47,15 @@ CREATE TABLE pgjobs_celery_chord_parts (
 
 -- Revoked task ids and stamps. They may come before the job, as for the later steps of a chain.
 CREATE TABLE pgjobs_celery_revocations (
-    header      text        NOT NULL,
-    value       text        NOT NULL,
-    expires_at  timestamptz,
+    -- A task id, or 'stamp:' and the hash of a stamp.
+    key         text        NOT NULL,
+    revoked_at  timestamptz NOT NULL,
 
-    CONSTRAINT pgjobs_celery_revocations_pkey PRIMARY KEY (header, value)
+    CONSTRAINT pgjobs_celery_revocations_pkey PRIMARY KEY (key)
 );
 
-CREATE INDEX pgjobs_celery_revocations_expiry ON pgjobs_celery_revocations (expires_at);
+CREATE INDEX pgjobs_celery_revocations_age ON pgjobs_celery_revocations (revoked_at);
+
+-- Finds the job of a task id. Other jobs have no entry.
+CREATE INDEX jobs_active_celery_task ON jobs_active ((meta ->> 'celery'))
+WHERE meta ->> 'celery' IS NOT NULL;

@@ -1,0 +1,29 @@
+"""Delete the expired results of Celery tasks."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+import psycopg
+
+from ..store.celery_results import prune_chords, prune_results
+from .service import Report
+
+#: Maximum number of chords in one step. Each may have thousands of members.
+_MAX_CHORDS: Final = 20
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ResultPruner:
+    """Deletes expired results, and the chords that expired before their last member returned."""
+
+    interval: timedelta = timedelta(minutes=1)
+    name: str = "celery_results"
+
+    def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
+        """Remove one batch of each, and report the chords, whose bodies will never run."""
+        results = prune_results(connection, limit=batch_size)
+        chords = prune_chords(connection, limit=_MAX_CHORDS)
+        return Report(touched=chords, is_full=results >= batch_size or len(chords) >= _MAX_CHORDS)

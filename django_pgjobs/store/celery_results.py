@@ -1,0 +1,76 @@
+"""The results of Celery tasks, and the chords that are waiting for their members."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from datetime import timedelta
+
+from .execute import Executor, execute, fetch_values, run
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ChordPart:
+    """What one member of a chord has returned."""
+
+    group_id: str
+    task_id: str
+    position: int | None
+    is_success: bool
+    result: bytes
+
+
+def read_results(connection: Executor, keys: Sequence[str]) -> dict[str, bytes]:
+    """Return the results that exist, by key. See sql/celery_results/read_results.sql."""
+    return dict(run(connection, "celery_results/read_results", {"keys": list(keys)}))
+
+
+def save_result(
+    connection: Executor, key: str, result: bytes, *, is_success: bool, kept: timedelta | None
+) -> None:
+    """Store a result, unless it replaces a success. See sql/celery_results/save_result.sql."""
+    params = {"key": key, "result": result, "is_success": is_success, "kept": kept}
+    execute(connection, "celery_results/save_result", params)
+
+
+def delete_result(connection: Executor, key: str) -> None:
+    """Forget a result. See sql/celery_results/delete_result.sql."""
+    execute(connection, "celery_results/delete_result", {"key": key})
+
+
+def prune_results(connection: Executor, *, limit: int) -> int:
+    """Delete expired results; return how many. See sql/celery_results/prune_results.sql."""
+    return len(fetch_values(connection, "celery_results/prune_results", {"limit": limit}))
+
+
+def lock_chord(
+    connection: Executor, group_id: str, *, kept: timedelta | None, size: int | None = None
+) -> None:
+    """Create or lock a chord. See sql/celery_results/lock_chord.sql."""
+    params = {"group_id": group_id, "size": size, "kept": kept}
+    execute(connection, "celery_results/lock_chord", params)
+
+
+def count_chord_part(connection: Executor, part: ChordPart) -> bool:
+    """Return whether all members have returned. See sql/celery_results/count_chord_part.sql."""
+    return any(fetch_values(connection, "celery_results/count_chord_part", asdict(part)))
+
+
+def enlarge_chord(connection: Executor, group_id: str, task_id: str) -> None:
+    """Add a member to a chord. See sql/celery_results/enlarge_chord.sql."""
+    execute(connection, "celery_results/enlarge_chord", {"group_id": group_id, "task_id": task_id})
+
+
+def read_chord_parts(connection: Executor, group_id: str) -> dict[str, bytes]:
+    """Return the results by task id, in order. See sql/celery_results/read_chord_parts.sql."""
+    return dict(run(connection, "celery_results/read_chord_parts", {"group_id": group_id}))
+
+
+def delete_chord(connection: Executor, group_id: str) -> None:
+    """Delete a chord that has ended. See sql/celery_results/delete_chord.sql."""
+    execute(connection, "celery_results/delete_chord", {"group_id": group_id})
+
+
+def prune_chords(connection: Executor, *, limit: int) -> list[str]:
+    """Delete expired chords; return their ids. See sql/celery_results/prune_chords.sql."""
+    return fetch_values(connection, "celery_results/prune_chords", {"limit": limit})
