@@ -14,15 +14,15 @@ from django.test import override_settings
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.models import ActiveJob
 from tests.fix_workers import wait_until
-from tools.django_tests import DjangoTestsError, find_django_tests
+from tools.upstream_tests import FetchError, find_tests
 
 if django.VERSION < (6, 0):
     pytest.skip("Django has tasks since 6.0.", allow_module_level=True)
 
 try:
     # Alone on the path: one of the tests asks for the path of a module.
-    sys.path.insert(0, str(find_django_tests()))
-except DjangoTestsError as error:
+    sys.path.insert(0, str(find_tests("Django", "tests/tasks")))
+except FetchError as error:
     if "CI" in os.environ:
         raise
     pytest.skip(str(error), allow_module_level=True)
