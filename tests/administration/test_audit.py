@@ -68,6 +68,7 @@ ACTS = {
     "iter_cancellations": lambda who: (
         factories.pending_job() and list(operations.iter_cancellations(who, ANY))
     ),
+    "force_stop": lambda who: operations.force_stop(who, factories.running_job().pk),
     "redrive": lambda who: operations.redrive(who, [factories.dead_job().pk]),
     "redrive_matching": lambda who: (
         factories.dead_job() and operations.redrive_matching(who, DEAD)
@@ -134,12 +135,15 @@ ACTS = {
 READS = {
     "count_matching",
     "find_batches",
+    "find_running",
+    "inspect_job",
     "is_in_tenant_scope",
     "is_own",
     "is_visible",
     "may",
     "preview",
     "require",
+    "start_inspection",
     "tenants_of",
     "within_reach",
     # These are helpers of the operations.
