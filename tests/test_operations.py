@@ -73,6 +73,7 @@ def matching(make, filter_):
 #: Each operation that changes something, with a function that sets up and returns its arguments.
 CHANGES = {
     "cancel": lambda: ((pending(),), {}),
+    "force_stop": lambda: ((factories.running_job().id,), {}),
     "redrive": lambda: ((dead(),), {}),
     "reschedule": lambda: ((pending(),), {"delay": HOUR}),
     "prioritize": lambda: ((pending(), 5), {}),
@@ -129,7 +130,7 @@ def test_every_function_is_exported_and_covered():
         if inspect.isfunction(value) and value.__module__ == operations.__name__ and name[0] != "_"
     }
 
-    assert functions == {*CHANGES, "count_matching", "preview_bulk_action"}
+    assert functions == {*CHANGES, "count_matching", "inspect_job", "preview_bulk_action"}
     assert functions <= set(operations.__all__)
 
 
