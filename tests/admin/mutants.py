@@ -209,14 +209,14 @@ MUTANTS = {
     ),
     "dead jobs of other tenants": Mutant(
         "observability/health.py",
-        "_read_dead_jobs(connection, settings, tenants)",
-        "_read_dead_jobs(connection, settings)",
+        "_read_dead_jobs(connection, tenants)",
+        "_read_dead_jobs(connection)",
         TENANTS + "the_overview_has_the_late_and_dead_jobs_of_the_own_tenants",
     ),
     "problems without the permission to view their subject": Mutant(
         "admin/overview/page.py",
-        " if is_visible(one[0], request)",
-        "",
+        "if not is_visible(problem, request):",
+        "if False:",
         TENANTS + "late_jobs_are_a_problem_only_for_who_may_see_jobs",
     ),
 }
