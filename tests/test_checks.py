@@ -132,7 +132,7 @@ def test_checks_do_not_connect(settings, add_alias):
 @pytest.mark.parametrize(
     ("value", "problem"),
     [
-        ("shop.middleware.timing", "'shop.middleware.timing'"),
+        (7, "not 7"),
         ([1], "[1]"),
         (["nowhere.at_all"], "'nowhere.at_all'"),
     ],

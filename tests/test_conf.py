@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import dataclasses
+import re
 from datetime import timedelta
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 
-from django_pgjobs.conf import PgJobsSettings, get_settings
+from django_pgjobs.conf import PgJobsSettings, get_settings, get_shards
 
 CENTURY = timedelta(days=36_525)
 FIELDS = {field.name.upper(): field for field in dataclasses.fields(PgJobsSettings)}
@@ -99,23 +100,78 @@ def test_a_setting_that_is_not_a_dict_is_rejected(value):
 
 
 @pytest.mark.parametrize("key", sorted(FIELDS))
-@pytest.mark.parametrize("value", [b"x", True, 1.5, [1]], ids=repr)
+@pytest.mark.parametrize("value", [b"x", True, 1.5j, [1]], ids=repr)
 def test_a_value_of_the_wrong_type_is_rejected(key, value):
     kind = FIELDS[key].type.removesuffix(" | None").partition("[")[0]
     if kind == "bool" and value is True:
-        value = 1
+        value = 2
 
     message = problem({key: value})
 
     assert f"PGJOBS[{key!r}]" in message
-    assert {"bool": "True or False", "tuple": "list", "Mapping": "dict"}.get(kind, kind) in message
+    words = {"bool": "true", "int": "number|size", "timedelta": "duration", "tuple": "list"}
+    assert re.search((words | {"Mapping": "dict"}).get(kind, kind), message)
     # These may contain keys or passwords, which must not be shown.
     assert (repr(value) in message) is (key not in {"ENCRYPTION_KEYS", "OUTBOX", "SHARDS"})
 
 
 @pytest.mark.parametrize("key", DURATIONS)
-def test_a_duration_cannot_be_a_number(key):
-    assert_rejected(key, 60, "timedelta")
+@pytest.mark.parametrize("value", [60, "60", " 1 min\n"], ids=repr)
+def test_a_duration_may_be_seconds_or_text(key, value):
+    assert getattr(PgJobsSettings.from_mapping({key: value}), key.lower()) == timedelta(minutes=1)
+
+
+@pytest.mark.parametrize(
+    ("key", "given", "meant"),
+    [
+        ("CONCURRENCY", " 4\n", 4),
+        ("LISTEN", "False", False),
+        ("QUOTAS", "on", True),
+        ("QUOTAS", 1, True),
+        ("MAINTENANCE_DDL", "0", False),
+        ("HISTORY_RETENTION", "None", None),
+        ("PROCESS_MAX_MEMORY_BYTES", 4 * 2**30, 4 * 2**30),
+        ("PROCESS_MAX_MEMORY_BYTES", "2 GiB", 2**31),
+        ("RELEASE", "abc123\n", "abc123"),
+        ("TRACING", "Link", "link"),
+        ("KEEP_LOGS", "none", "none"),
+        ("DEFAULT_QUEUE", "shop:default", "shop:default"),
+        ("JOB_MODULES", "a.jobs, b.jobs,", ("a.jobs", "b.jobs")),
+        ("JOB_MODULES", ["a.jobs", " b.jobs", "", None], ("a.jobs", "b.jobs")),
+        ("ENCRYPTION_KEYS", "new=,old=\n", ("new=", "old=")),
+        # The id of a key, which is stored with the arguments, is a hash of its exact text.
+        ("ENCRYPTION_KEYS", ["key=\n"], ("key=\n",)),
+        ("QUEUE_RETENTION", {"email": "2 days"}, {"email": timedelta(days=2)}),
+        ("JOB_RETENTION", '{"ping": 3600}', {"ping": timedelta(hours=1)}),
+    ],
+)
+def test_a_value_from_the_environment_is_read(key, given, meant):
+    assert getattr(PgJobsSettings.from_mapping({key: given}), key.lower()) == meant
+
+
+@pytest.mark.parametrize("value", [None, "", " \n"])
+def test_none_and_blank_text_mean_unset(value):
+    mapping = dict.fromkeys(FIELDS, value) | {"HISTORY_RETENTION": ""}
+
+    values = PgJobsSettings.from_mapping(mapping)
+
+    optional = {key.lower(): None for key in FIELDS if FIELDS[key].type.endswith("| None")}
+    del optional["history_retention"]
+    assert values == PgJobsSettings(**(optional if value is None else {}))
+
+
+def test_a_shard_may_come_from_the_environment(settings):
+    shard = {"NUMBER": "1", "TENANTS": "7, 8", "QUEUES": ["a", " b"], "LISTEN_DATABASE": ""}
+    settings.PGJOBS = {"SHARDS": {"jobs": shard}}
+
+    found = get_shards()["jobs"]
+
+    assert (found.number, found.tenants, found.queues) == (1, {7, 8}, {"a", "b"})
+    assert found.settings.listen_database is None
+
+
+def test_invalid_json_with_a_password_is_not_quoted():
+    assert "hunter2" not in problem({"OUTBOX": '{"url": hunter2}'})
 
 
 @pytest.mark.parametrize("key", DURATIONS)
@@ -138,7 +194,7 @@ def test_a_duration_above_a_century_is_rejected(key):
     assert_rejected(key, CENTURY + timedelta.resolution, "36525 days")
 
 
-@pytest.mark.parametrize("key", COUNTS)
+@pytest.mark.parametrize("key", sorted({*COUNTS} - {"PROCESS_MAX_MEMORY_BYTES"}))
 def test_a_number_too_large_for_its_column_is_rejected(key):
     most = {"DEFAULT_MAX_ATTEMPTS": 10_000, "DEFAULT_QUOTA_WEIGHT": 1000}.get(key, 2**31 - 1)
 
@@ -148,10 +204,9 @@ def test_a_number_too_large_for_its_column_is_rejected(key):
 
 def test_history_may_be_kept_forever():
     assert PgJobsSettings.from_mapping({"HISTORY_RETENTION": None}).history_retention is None
-    assert_rejected("LEASE_DURATION", None, "timedelta")
 
 
-@pytest.mark.parametrize("queue", ["", "two words", "q" * 64, "-q"])
+@pytest.mark.parametrize("queue", ["two words", "q" * 64, "-q", ":q"])
 def test_a_default_queue_that_could_not_be_stored_is_rejected(queue):
     assert_rejected("DEFAULT_QUEUE", queue, "63")
 

@@ -27,8 +27,8 @@ def test_an_outcome_keeps_what_it_was_given():
 )
 def test_a_delay_is_a_timedelta_of_zero_or_more(make):
     assert make(timedelta(0)).delay == timedelta(0)
-    with pytest.raises(TypeError, match=r"delay .*timedelta.*60"):
-        make(60)
+    with pytest.raises(TypeError, match=r"delay .*timedelta.*True"):
+        make(True)
     with pytest.raises(ValueError, match=r"delay .*negative"):
         make(-MINUTE)
 

@@ -44,7 +44,7 @@ def option_problems(definition: JobDefinition) -> list[str]:
     problems += limit_problems(definition.limits)
     if not isinstance(definition.group_by, tuple):
         problems.append(
-            f"group_by must be an argument name or a list of them, not {short_repr(definition.group_by)}."
+            f"group_by must be an argument name or a list of them, not {definition.group_by!r}."
         )
     problems += unique_problems(definition)
     problems += _hook_problems(definition)
@@ -152,9 +152,7 @@ def _pool_problems(definition: JobDefinition) -> list[str]:
     if definition.pool is None:
         return []
     if definition.pool not in POOLS:
-        return [
-            f"pool must be one of {', '.join(map(repr, POOLS))}, not {short_repr(definition.pool)}."
-        ]
+        return [f"pool must be one of {', '.join(map(repr, POOLS))}, not {definition.pool!r}."]
     if definition.pool == ASYNC and not inspect.iscoroutinefunction(definition.function):
         return [
             "pool='async' requires an async def handler. A synchronous one would block the event "
@@ -190,9 +188,7 @@ def priority_problems(priority: object) -> list[str]:
 def _max_attempts_problems(max_attempts: object) -> list[str]:
     if type(max_attempts) is int and 1 <= max_attempts <= MAX_ATTEMPTS:
         return []
-    return [
-        f"max_attempts must be an integer from 1 to {MAX_ATTEMPTS}, not {short_repr(max_attempts)}."
-    ]
+    return [f"max_attempts must be an integer from 1 to {MAX_ATTEMPTS}, not {max_attempts!r}."]
 
 
 def expiry_problems(expires: object) -> list[str]:

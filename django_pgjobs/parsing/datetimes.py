@@ -27,7 +27,7 @@ _DATES: Final = tuple(
     re.compile(rf"(?:(?P<weekday>{'|'.join(_WEEKDAYS)})[a-z]*\.?,? )?{pattern}(?!\d)", re.I)
     for pattern in (
         r"(?P<year>\d{4})[-/.](?P<month>\d\d?)[-/.](?P<day>\d\d?)",
-        r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)",
+        r"(?P<year>\d{4})(?P<month>\d\d)(?P<day>\d\d)(?! ?[a-su-z])",
         r"(?P<day>\d\d?)\. ?(?P<month>\d\d?)\. ?(?P<year>\d{4})",
         r"(?P<day>\d\d?)(?:st|nd|rd|th|\.)?[ -](?P<month>[a-z]{3,9})\.?,?[ -](?P<year>\d{4})",
         r"(?P<month>[a-z]{3,9})\.? (?P<day>\d\d?)(?:st|nd|rd|th)?,? (?P<year>\d{4})",
@@ -144,7 +144,7 @@ def _split_date(text: str, today: date, value: object) -> tuple[date | None, str
             "Write the year first, as in 2027-02-28."
         )
         raise ParseError(template, value)
-    try:
+    with suppress(ValueError):
         if week := re.match(r"\d{4}-?W\d\d(?:-?\d)?", text):
             return date.fromisoformat(week[0]), text[week.end() :]
         found = next(filter(None, (pattern.match(text) for pattern in _DATES)), None)
@@ -153,14 +153,9 @@ def _split_date(text: str, today: date, value: object) -> tuple[date | None, str
         name = found["month"].lower()
         month = next((n for n, one in enumerate(_MONTHS, 1) if one.startswith(name)), name)
         day = date(int(found["year"]), int(month), int(found["day"]))
-    except ValueError:
-        day = found = None
-    if not (day and found) or (found["weekday"] or "").lower() not in {
-        "",
-        _WEEKDAYS[day.weekday()],
-    }:
-        raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
-    return day, text[found.end() :]
+        if (found["weekday"] or "").lower() in {"", _WEEKDAYS[day.weekday()]}:
+            return day, text[found.end() :]
+    raise ParseError(gettext_noop("%(value)s names a date that does not exist."), value)
 
 
 def _split_time(text: str, value: object) -> tuple[time, str]:

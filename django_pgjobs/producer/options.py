@@ -250,9 +250,7 @@ def _replace_problems(options: EnqueueOptions) -> list[str]:
     if options.if_started is None:
         return []
     if options.if_started not in get_args(IfStarted):
-        return [
-            f"if_started must be 'enqueue', 'skip' or 'raise', not {short_repr(options.if_started)}."
-        ]
+        return [f"if_started must be 'enqueue', 'skip' or 'raise', not {options.if_started!r}."]
     return [] if options.replace else ["if_started has no effect without replace=True."]
 
 

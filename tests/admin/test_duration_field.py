@@ -23,7 +23,13 @@ def test_a_duration_is_read_as_people_write_it(text, seconds):
     assert FIELD.clean(FIELD.prepare_value(duration)) == duration
 
 
-@pytest.mark.parametrize("text", ["5 months", "soon", "min"])
+@pytest.mark.parametrize("text", ["5 moons", "soon", "min"])
 def test_anything_else_is_rejected_with_an_example(text):
     with pytest.raises(forms.ValidationError, match="30 s"):
+        FIELD.clean(text)
+
+
+@pytest.mark.parametrize("text", ["1:30", "0:30", "1,000 ms"])
+def test_an_ambiguous_duration_is_rejected_with_the_cause(text):
+    with pytest.raises(forms.ValidationError, match="ambiguous"):
         FIELD.clean(text)

@@ -108,7 +108,7 @@ def test_what_cannot_be_done_is_explained_and_the_form_shown_again(operator):
         ("reschedule", expiring, {"at": "2100-01-01T08:00"}, "expires before"),
         ("reschedule", expiring, {"at": "soon"}, "Enter a valid date/time."),
         ("priority", expiring, {"priority": "99999"}, "less than or equal to 32767"),
-        ("clone", expiring, {"arg-number": "x"}, "valid int"),
+        ("clone", expiring, {"arg-number": "x"}, "not a number"),
     )
     before = state()
 

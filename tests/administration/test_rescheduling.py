@@ -104,7 +104,7 @@ def test_a_limit_that_opened_in_the_meantime_is_checked_again(tables):
     [
         ({"at": datetime(2030, 1, 1), "delay": HOUR}, r"delay.* at\b|\bat .*delay"),
         ({"delay": -HOUR}, "delay .*36525"),
-        ({"at": "tomorrow"}, "at .*'tomorrow'"),
+        ({"at": "soon"}, "at: .*'soon'"),
     ],
     ids=["both", "past", "text"],
 )

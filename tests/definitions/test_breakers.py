@@ -42,7 +42,7 @@ def test_a_name_stands_for_a_breaker_and_a_number_for_a_budget():
         *(("minimum", value) for value in (0, 2**31)),
         ("probes", 1.5),
         *(("period", value) for value in (timedelta(0), timedelta(hours=2))),
-        *(("cooldown", value) for value in (timedelta(0), 30)),
+        *(("cooldown", value) for value in (timedelta(0), timedelta(days=2))),
     ],
     ids=repr,
 )
@@ -53,7 +53,7 @@ def test_an_invalid_breaker_is_rejected(option, value):
     assert repr(value) in str(raised.value)
 
 
-@pytest.mark.parametrize("values", [{"ratio": 0}, {"ratio": "1"}, {"minimum": 0}, {"period": 60}])
+@pytest.mark.parametrize("values", [{"ratio": 0}, {"ratio": "1"}, {"minimum": 0}, {"period": 0}])
 def test_an_invalid_budget_is_rejected(values):
     with pytest.raises(InvalidHandler, match=f"RetryBudget: {next(iter(values))} must be"):
         RetryBudget(**values)

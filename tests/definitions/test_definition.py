@@ -58,7 +58,7 @@ def test_a_name_that_cannot_be_stored_is_rejected(rejected, name):
         *(("queue", value, "63") for value in ("two words", "", "q" * 64, "-q", "q\n", b"q")),
         *(("priority", value, "-32767") for value in (32_768, -32_768, 1.0, True)),
         *(("max_attempts", value, "10000") for value in (0, 10_001, "3")),
-        *(("timeout", value, "timedelta") for value in (30, timedelta(0))),
+        *(("timeout", value, "duration") for value in (True, timedelta(0))),
         *(("payload_version", value, "32767") for value in (0, 32_768, True, 1.0)),
         *(("schema", value, "dataclass") for value in (dict, "Order")),
         ("upcast", "upgrade", "function"),

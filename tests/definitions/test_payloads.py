@@ -450,8 +450,9 @@ def test_a_huge_value_is_rejected_before_encoding():
         doubled = [doubled, doubled]
     many = [["x" * 1_000_000] * 1_000] * 1_000
 
-    for value in (doubled, many, {"a": doubled}):
-        with pytest.raises(PayloadTooLarge, match="1048576"):
+    # object() cannot be encoded, so reaching it would raise another error.
+    for value in (doubled, many, {"a": doubled}, [object()] * 200_000, "\0" * 400_000):
+        with pytest.raises(PayloadTooLarge, match=r"at least .*'value'.*65536"):
             encode_payload({"value": value}, max_bytes=KIB_64)
 
 

@@ -96,10 +96,10 @@ def test_a_progress_timeout_requires_a_handler_that_takes_the_context():
         JobDefinition(name="tests.job", function=handler, progress_timeout=HOUR)
 
 
-@pytest.mark.parametrize("timeout", [timedelta(0), 10, "1 hour"])
+@pytest.mark.parametrize("timeout", [timedelta(0), -10, "soon"])
 def test_a_progress_timeout_is_a_duration(timeout):
     def handler(context):
         pass
 
-    with pytest.raises(InvalidHandler, match=r"progress_timeout .*timedelta"):
+    with pytest.raises(InvalidHandler, match=r"progress_timeout.*duration"):
         JobDefinition(name="tests.job", function=handler, progress_timeout=timeout)

@@ -171,12 +171,12 @@ def test_what_a_function_returns_is_bounded(returned, delay):
     assert chosen_delay(lambda attempt, error: returned, 1, ValueError()) == delay
 
 
-@pytest.mark.parametrize("returned", [None, 5, "soon"])
-def test_a_function_that_returns_no_timedelta_uses_the_default(returned, caplog):
+@pytest.mark.parametrize("returned", [None, True, "soon"])
+def test_a_function_that_returns_no_duration_uses_the_default(returned, caplog):
     with caplog.at_level(logging.ERROR):
         assert chosen_delay(lambda attempt, error: returned, 1, ValueError()) is None
 
-    assert f"timedelta, not {returned!r}" in caplog.text
+    assert f"{returned!r} is not a duration" in caplog.text
 
 
 def test_a_function_that_raises_uses_the_default(caplog):
@@ -215,7 +215,7 @@ def test_one_class_or_several_may_be_named():
         ({"retry_on": OSError("no")}, r"retry_on .*OSError\('no'\)"),
         ({"retry_on": [KeyboardInterrupt]}, "retry_on .*KeyboardInterrupt"),
         ({"retry_on": OSError, "discard_on": OSError}, "OSError .*retry_on .*discard_on"),
-        ({"backoff": 5}, "backoff .*not 5"),
+        ({"backoff": [5]}, r"backoff .*not \[5\]"),
         ({"backoff": -SECOND}, "backoff .*days=-1"),
         ({"backoff": timedelta.max}, "backoff .*36525"),
     ],
@@ -229,7 +229,7 @@ def test_an_invalid_option_is_rejected(options, problem):
 @pytest.mark.parametrize(
     ("base", "cap", "problem"),
     [
-        (5, SECOND, "not 5"),
+        (None, SECOND, "not None"),
         (SECOND, timedelta.max, "days=999999999"),
         (-SECOND, SECOND, "days=-1"),
         (2 * SECOND, SECOND, "0:00:02.*cap.*0:00:01"),

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import enum
+import random
 import re
 import uuid
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from typing import Any, Literal, NewType
 from zoneinfo import ZoneInfo
 
 import pytest
 
+from django_pgjobs.admin.jobs.clone_form import ArgumentsForm
 from django_pgjobs.definitions.arguments.code import code_of
-from django_pgjobs.definitions.arguments.typed_text import kinds_of, text_of, value_of
+from django_pgjobs.definitions.arguments.typed_text import read_argument, read_arguments, text_of
+from django_pgjobs.parsing import ParseError
 from tests.app import jobs
 
 VALUES = [
@@ -31,35 +36,132 @@ VALUES = [
 ]
 
 
+class Size(enum.StrEnum):
+    SMALL = "s"
+
+
+def taking(annotation):
+    def handler(value) -> None: ...
+
+    handler.__annotations__["value"] = annotation
+    return handler
+
+
 @pytest.mark.parametrize("value", VALUES, ids=repr)
 def test_a_value_comes_back_from_its_text(value):
-    assert value_of(text_of(value), type(value)) == value
+    assert read_argument(taking(type(value)), "value", text_of(value)) == value
+
+
+def test_random_values_come_back_from_their_text():
+    rng = random.Random(31)
+    for _ in range(100):
+        number = rng.randint(-(10**9), 10**9)
+        instant = datetime.fromtimestamp(number / 7, UTC)
+        scalars = [
+            number,
+            number / 8,
+            str(number),
+            Decimal(number) / 1000,
+            instant,
+            instant.date(),
+        ]
+        scalars += [instant.time(), timedelta(seconds=number / 7), uuid.UUID(int=abs(number))]
+        for value in (*scalars, scalars, {"a": scalars}):
+            read = read_argument(taking(type(value)), "value", text_of(value))
+            assert (read, type(read)) == (value, type(value))
+
+
+@pytest.mark.parametrize(
+    ("annotation", "text", "meant"),
+    [
+        (bool, "True", True),
+        (int, "007", 7),
+        (float, ".5", 0.5),
+        (Decimal, "1,249.90", Decimal("1249.90")),
+        (timedelta, "5 mins", timedelta(minutes=5)),
+        (uuid.UUID, " " + "AB" * 16, uuid.UUID("ab" * 16)),
+        (str | None, "7", "7"),
+        (int | None, "7", 7),
+        (int | None, "None", None),
+        (int | str, "7", 7),
+        (int | str, "007", "007"),
+        (NewType("OrderId", int), "7", 7),
+        (Size, "Small", "s"),
+        (Literal[1, "a"], "1", 1),
+        (list[int], "1, 2", [1, 2]),
+        (list[date], "['2027-02-28',]", [date(2027, 2, 28)]),
+        (dict[str, int], '{"a": "7"}', {"a": 7}),
+        (Any, "True", True),
+        (Any, "007", "007"),
+        (Any, "[urgent] Call", "[urgent] Call"),
+    ],
+    ids=repr,
+)
+def test_text_is_read_by_the_annotation(annotation, text, meant):
+    read = read_argument(taking(annotation), "value", text)
+
+    assert (read, type(read)) == (meant, type(meant))
 
 
 @pytest.mark.parametrize(
     ("text", "kind"),
     [
-        ("x", int),
-        ("1.5", int),
-        ("true", int),
-        ("x", Decimal),
-        ("x", date),
+        *((text, int) for text in ("x", "1.5", "true", "1.000")),
+        *(("x", kind) for kind in (Decimal, date, Size, uuid.UUID)),
+        ("1,249", Decimal),
+        ("1,000", list[int]),
         ("[", list),
         ("1", dict),
+        ('{"a": 1', Any),
     ],
 )
 def test_a_text_of_another_type_is_rejected(text, kind):
-    with pytest.raises(ValueError, match=re.escape(text)):
-        value_of(text, kind)
+    with pytest.raises(ParseError, match=re.escape(text)):
+        read_argument(taking(kind), "value", text)
 
 
-def test_the_declared_type_decides_and_else_that_of_the_value():
-    def handler(order_id: int, note: str | None, other, **rest) -> None: ...
+def test_without_an_annotation_the_value_or_the_default_decides():
+    def handler(unknown: Missing, order_id: int, code="", **rest) -> None: ...  # noqa: F821
 
-    kinds = kinds_of(handler, {"order_id": "7", "note": None, "other": 2.5, "extra": "x"})
+    assert read_argument(handler, "order_id", "8", current="7") == 8
+    assert read_argument(handler, "code", "8") == "8"
+    assert read_argument(handler, "extra", "8", current="x") == "8"
+    assert read_argument(handler, "unknown", "8") == 8
 
-    assert (kinds["order_id"], kinds["note"], kinds["other"]) == (int, None, float)
-    assert kinds["extra"] is str
+
+def test_values_from_json_are_converted_and_an_error_names_the_argument(settings):
+    def handler(when: datetime, days: int, code: str, other) -> None: ...
+
+    settings.TIME_ZONE = "Europe/Berlin"
+    given = {"when": "2027-01-01T06:00", "days": "7", "code": 8, "other": "9"}
+    when = datetime(2027, 1, 1, 5, tzinfo=UTC)
+
+    assert read_arguments(handler, given) == {"when": when, "days": 7, "code": "8", "other": "9"}
+    with pytest.raises(ParseError, match=r"'days'.*7\.5"):
+        read_arguments(handler, {"days": 7.5})
+
+
+def test_a_datetime_stays_naive_without_time_zone_support(settings):
+    settings.USE_TZ = False
+
+    assert read_argument(taking(datetime), "value", "2027-02-28 03:00") == datetime(2027, 2, 28, 3)
+
+
+def test_a_form_keeps_unchanged_values_and_reads_the_others(declare, settings):
+    settings.TIME_ZONE = "Europe/Berlin"
+
+    @declare
+    def remind(start: datetime, end: datetime, days: int, note: str) -> None: ...
+
+    start = datetime(2027, 1, 1, tzinfo=ZoneInfo("Asia/Tokyo"))
+    original = {"start": start, "end": start, "days": "7", "note": "a\r\nb"}
+    data = {f"arg-{name}": text_of(value) for name, value in original.items()}
+    form = ArgumentsForm(remind.definition, original, data | {"arg-end": "2027-02-28 03:00"})
+
+    assert form.is_valid()
+    read = form.cleaned_data["arguments"]
+    assert read == original | {"end": datetime(2027, 2, 28, 2, tzinfo=UTC), "days": 7}
+    assert (read["start"].tzinfo.key, read["end"].tzinfo.key) == ("Asia/Tokyo", "Europe/Berlin")
 
 
 def test_a_job_as_code_enqueues_one_like_it():

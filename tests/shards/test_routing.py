@@ -246,7 +246,7 @@ def test_a_shard_with_another_number_is_not_used(settings):
         ({"eu": {"NUMBER": 100}}, "from 1 to 99"),
         ({"home": {"NUMBER": 1}}, "must be 0 for"),
         ({"eu": {"NUMBER": 1, "QUEUE": []}}, "'QUEUES'"),
-        ({"eu": {"NUMBER": 1, "QUEUES": "mail"}}, "must be a list of str"),
+        ({"eu": {"NUMBER": 1, "QUEUES": [7]}}, "must be a list of str"),
         ({"eu": {"NUMBER": 1}, "default": {"NUMBER": 1}}, "both have 1 in NUMBER"),
         ({"eu": {"NUMBER": 1, "TENANTS": [5]}, "home": {"TENANTS": [5]}}, "both have 5"),
         ({"mars": {"NUMBER": 1}}, "not in DATABASES"),

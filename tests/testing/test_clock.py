@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from datetime import timedelta
 
 import pytest
@@ -10,7 +11,6 @@ from django.utils import timezone
 from django_pgjobs.administration.operations import pause
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.testing import advance, run_jobs
-from django_pgjobs.testing.clock import parse_duration
 from tests import factories
 from tests.app.jobs import noop
 
@@ -40,26 +40,21 @@ def test_history_gets_older_too():
     assert attempts[-1].finished_at == finished.completed_at
 
 
-@pytest.mark.parametrize(
-    ("text", "duration"),
-    [
-        ("90s", timedelta(seconds=90)),
-        ("5 minutes", timedelta(minutes=5)),
-        ("2h 30m", timedelta(hours=2, minutes=30)),
-        ("1d12h", timedelta(hours=36)),
-        ("1 week", timedelta(days=7)),
-    ],
-)
-def test_a_duration_may_be_text(text, duration):
-    assert parse_duration(text) == duration
+@pytest.mark.parametrize("duration", [5400, "90 mins", "1h30m"])
+def test_a_duration_may_be_seconds_or_text(duration):
+    job = factories.pending_job()
+
+    advance(duration)
+
+    assert job.created_at - ActiveJob.objects.get().created_at == timedelta(minutes=90)
 
 
 @pytest.mark.parametrize(
-    "value", ["", "2", "h", "2 months", "2mh", "-2h", "0s", 2, None, timedelta(0)], ids=repr
+    "value", ["", "2 months", "-2h", "0s", True, None, timedelta(0)], ids=repr
 )
 def test_an_invalid_duration_is_rejected(value):
-    with pytest.raises(ValueError, match="such as '90s'"):
-        parse_duration(value)
+    with pytest.raises(ValueError, match=re.escape(repr(value))):
+        advance(value)
 
 
 def test_a_pause_expires(db):

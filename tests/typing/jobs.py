@@ -54,6 +54,7 @@ def index_orders(jobs: list[ChunkedJob]) -> int:
 def what_fits() -> None:
     assert_type(bare.enqueue(1, note="x"), EnqueuedJob)
     send_receipt.enqueue(order_id=1)
+    send_receipt.using(delay=60, expires="2 hours").enqueue(order_id=1)
     send_receipt.using(queue="fast", delay=timedelta(hours=1)).enqueue(order_id=1)
     send_receipt.using(after=bare.enqueue(1), tags=["vip"]).prepare(order_id=1)
     bare_with_context.enqueue(1)
@@ -81,7 +82,7 @@ async def what_does_not_fit() -> None:
     send_receipt.prepare(order_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     await send_receipt.aenqueue(order_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     send_receipt.using(priority=1).enqueue(order_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
-    send_receipt.using(delay=3)  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
+    send_receipt.using(delay=[3])  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     send_receipt.using(priorty=3)  # type: ignore[call-arg]  # pyright: ignore[reportCallIssue]
     bare_with_context.enqueue("x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]
     import_orders.enqueue(merchant_id="x")  # type: ignore[arg-type]  # pyright: ignore[reportArgumentType]

@@ -72,9 +72,13 @@ class ArgumentsForm(forms.Form):
         """Return the field's argument, or nothing if the handler's default applies."""
         text = self.cleaned_data[name].replace("\r\n", "\n")
         current = self.original.get(name)
-        # Text has no room for a time zone's name, and the annotation may not fit the value.
-        if name in self.original and text == self.fields[name].initial.replace("\r\n", "\n"):
-            return {name: current}
+        initial = self.fields[name].initial.replace("\r\n", "\n")
+        if name in self.original and text == initial:
+            if not (isinstance(current, str) and current):
+                # Its text loses details, such as the name of a time zone.
+                return {name: current}
+            # A string that was enqueued for an int is corrected.
+            text = current
         if not text:
             return {name: ""} if isinstance(current, str) else {}
         function = definition.schema or definition.function

@@ -176,7 +176,7 @@ def _problems(breaker: Breaker) -> list[str]:
         )
     if not _is_number(breaker.failure_ratio) or not 0 < breaker.failure_ratio <= 1:
         problems.append(
-            f"failure_ratio must be above 0 and at most 1, not {short_repr(breaker.failure_ratio)}."
+            f"failure_ratio must be above 0 and at most 1, not {breaker.failure_ratio!r}."
         )
     cooldown = breaker.cooldown
     if not isinstance(cooldown, timedelta) or not timedelta(0) < cooldown <= timedelta(days=1):

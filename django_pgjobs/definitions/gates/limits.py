@@ -135,14 +135,14 @@ def _problems(limit: Limit) -> Iterator[str]:
     if not isinstance(limit.by, tuple) or not all(isinstance(part, str) for part in limit.by):
         yield f"by must be an argument name or a list of them, not {short_repr(limit.by)}."
     if not isinstance(limit.cost, str) and not _is_count(limit.cost):
-        yield f"cost must be a non-negative integer or an argument name, not {short_repr(limit.cost)}."
+        yield f"cost must be a non-negative integer or an argument name, not {limit.cost!r}."
 
 
 def _capacity_problems(limit: Limit) -> Iterator[str]:
     for option in ("concurrency", "at_a_time", *_PERIODS):
         number = getattr(limit, option)
         if number is not None and not _is_count(number):
-            yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {short_repr(number)}."
+            yield f"{option} must be an integer from 0 to {_MAX_INTEGER}, not {number!r}."
     changed = {limit.concurrency, limit.at_a_time} - {limit._original}
     if len(changed) > 1:
         yield (

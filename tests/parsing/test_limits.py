@@ -1,0 +1,124 @@
+"""Oversized input is rejected early and briefly, and the reference lists the real limits."""
+
+from __future__ import annotations
+
+import itertools
+from pathlib import Path
+from threading import Event
+
+import pytest
+
+from django_pgjobs import enqueue, enqueue_batch
+from django_pgjobs.conf import MAX_SHARDS, PgJobsSettings, validation
+from django_pgjobs.definitions import chunk_options
+from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
+from django_pgjobs.definitions.attempts import cursors, errors, logs, progress
+from django_pgjobs.definitions.gates import breakers, limits
+from django_pgjobs.definitions.schedules import declaration
+from django_pgjobs.definitions.validation import MAX_NAME_BYTES, PRIORITIES
+from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
+from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
+from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
+from django_pgjobs.testing.runs import MOST_RUNS
+from django_pgjobs.worker.attempts import context_of
+from django_pgjobs.worker.claim.queue_order import MAX_WEIGHT
+from tests import factories
+from tests.app.jobs import echo, noop
+from tests.worker.turns import Turns, registry_of
+
+PAGE = Path(__file__).parents[2] / "docs" / "reference" / "limits.md"
+HUGE = "x" * 100_000
+
+
+def test_tags_and_parents_are_not_read_beyond_their_limits():
+    numbers = itertools.count(1)
+
+    noop.using(tags=map(str, range(MAX_TAGS)), after=range(1, MAX_PARENTS + 1))
+    with pytest.raises(InvalidOption, match="1,000 tags"):
+        noop.using(tags=map(str, itertools.islice(numbers, 100_000)))
+    with pytest.raises(InvalidOption, match="1,000 others"):
+        noop.using(after=itertools.islice(numbers, 100_000))
+
+    assert next(numbers) < MAX_TAGS + MAX_PARENTS + 10
+
+
+def test_the_name_of_a_batch_is_bounded(db):
+    with pytest.raises(InvalidOption, match="10,000"):
+        enqueue_batch([], name="x" * (MAX_BATCH_NAME_BYTES + 1))
+
+    assert enqueue_batch([], name="x" * MAX_BATCH_NAME_BYTES).id
+
+
+def test_a_cursor_is_bounded_and_the_setting_raises_the_bound(connection, settings):
+    factories.pending_job()
+    worker = Turns(connection, registry_of())
+    context = context_of(worker.begin()[0], worker.name, Event())
+    large = "x" * cursors.MAX_CURSOR_BYTES
+    context.save_cursor(large[2:])
+
+    with pytest.raises(PayloadTooLarge, match="cursor"):
+        context.save_cursor(large)
+
+    assert context.cursor == large[2:]
+    settings.PGJOBS = {"MAX_PAYLOAD_BYTES": "2 MB"}
+    context.save_cursor(large)
+
+
+@pytest.mark.parametrize(
+    "call",
+    [
+        lambda: noop.using(tags=[HUGE]),
+        lambda: noop.using(queue=HUGE),
+        lambda: noop.using(priority=10**5000),
+        lambda: noop.using(**{HUGE: 1}),
+        lambda: noop.prepare(**{HUGE: 1}),
+        lambda: echo.prepare({HUGE: object()}),
+        lambda: enqueue(HUGE),
+    ],
+    ids=["tag", "queue", "priority", "option", "argument", "key", "job"],
+)
+def test_an_error_does_not_repeat_a_huge_value(call):
+    with pytest.raises(EnqueueError) as caught:
+        call()
+
+    assert len(str(caught.value)) < 500
+
+
+def test_the_page_has_the_figures_of_the_code():
+    defaults = PgJobsSettings()
+    queue = max(size for size in range(1, 300) if validation.QUEUE_NAME.fullmatch("q" * size))
+    figures = {
+        "Arguments": f"{defaults.max_payload_bytes // 2**10} kB",
+        "Arguments in a storage": f"{defaults.max_stored_payload_bytes // 2**20} MB",
+        "Meta": f"{defaults.max_payload_bytes // 2**10} kB",
+        "Nesting of lists and dicts": f"{MAX_DEPTH} levels",
+        "Tags of a job": f"{MAX_TAGS:,}",
+        "Tag, idempotency key, group": f"{MAX_KEY_BYTES} bytes",
+        "Jobs that a job waits for": f"{MAX_PARENTS:,}",
+        "Priority": f"{PRIORITIES[0]:,} to {PRIORITIES[-1]:,}",
+        "Attempts": f"{validation.MAX_ATTEMPTS:,}",
+        "Delay, backoff, expiry": f"{validation.LONGEST_DURATION.days:,} days",
+        "Job name": f"{MAX_NAME_BYTES} bytes",
+        "Queue name": f"{queue} characters",
+        "Batch name": f"{MAX_BATCH_NAME_BYTES:,} bytes",
+        "Schedule name": f"{declaration.MAX_NAME_BYTES} bytes",
+        "Limit name": f"{limits._MAX_NAME_LENGTH} characters",
+        "Circuit breaker name": f"{breakers._LONGEST_NAME} characters",
+        "Release": f"{validation.MAX_RELEASE_LENGTH} characters",
+        "Result": f"{defaults.max_payload_bytes // 2**10} kB",
+        "Cursor": f"{cursors.MAX_CURSOR_BYTES // 2**20} MB",
+        "Error message": f"{errors.MAX_MESSAGE:,} characters",
+        "Traceback": f"{errors.MAX_TRACEBACK:,} characters",
+        "Log of an attempt": f"{logs.MAX_ENTRIES} entries, {logs.MAX_CHARACTERS:,} characters",
+        "Progress message": f"{progress.MAX_MESSAGE} characters",
+        "Jobs in a chunk": f"{chunk_options.SIZES[0]} to {chunk_options.SIZES[-1]}",
+        "Period of a breaker or retry budget": f"{breakers.LONGEST_PERIOD.seconds // 60} minutes",
+        "Missed runs to catch up on": f"{declaration.MOST_CAUGHT_UP:,}",
+        "Jitter": f"{declaration.LONGEST_JITTER.total_seconds() / 3600:.0f} hours",
+        "Weight of a queue": f"{MAX_WEIGHT:,}",
+        "Shards": f"{MAX_SHARDS}",
+        "Jobs in one `run_jobs()`": f"{MOST_RUNS:,}",
+    }
+    rows = [line.split(" | ") for line in PAGE.read_text().splitlines() if line.startswith("| ")]
+
+    assert {row[0][2:]: row[1] for row in rows if row[1] != "Limit"} == figures
