@@ -109,7 +109,7 @@ def parse_time_zone(value: object) -> ZoneInfo:
         return value
     # The name of datetime.UTC and of a pytz zone is its str().
     text = clean_text(str(value) if isinstance(value, tzinfo) else value).replace(" ", "_")
-    with suppress(KeyError, ValueError, OSError):
+    with suppress(KeyError, ValueError, TypeError, OSError):
         return ZoneInfo(text)
     names = _list_zones()
     if name := names.get("utc" if text.lower() == "z" else text.lower()):

@@ -190,7 +190,7 @@ class TestPolicies:
         ("entry", "message"),
         [
             ({"OPTIONS": {"max_attemps": 3}}, "'max_attemps'.* max_attempts, "),
-            ({"OPTIONS": {"timeout": 3}}, r"timeout .*timedelta.* 3\b"),
+            ({"OPTIONS": {"timeout": "soon"}}, "timeout: .soon."),
             ({"QUEUES": ["default", "a b"]}, "queue .*'a b'"),
         ],
     )
