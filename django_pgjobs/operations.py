@@ -11,10 +11,10 @@ if one is open. ``jobs`` is one id, handle or job model instance, or an iterable
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Iterable, Mapping
 from datetime import datetime
 from types import EllipsisType
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
 from .administration import (
     bulk,
@@ -36,6 +36,14 @@ from .administration.actors import Actor
 from .administration.bulk import Pace, Preview
 from .administration.erasure import Erasure, Person
 from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
+from .administration.inputs import (
+    Filter,
+    check_filter,
+    read_duration,
+    read_id,
+    read_ids,
+    read_time,
+)
 from .administration.moves import JobMove
 from .administration.operations import Cancellation, Purge, Redrive
 from .administration.operations.reasons import check_reason
@@ -46,7 +54,7 @@ from .definitions.attempts.inspections import Inspection
 from .definitions.gates.limits import Limit
 from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
-from .parsing import Duration, ParseError, parse_datetime, parse_duration, parse_id, parse_ids
+from .parsing import Duration
 from .producer.enqueued import EnqueuedJob
 
 if TYPE_CHECKING:
@@ -109,9 +117,6 @@ __all__ = [
 
 OneJob: TypeAlias = int | str | EnqueuedJob | ActiveJob | CompletedJob
 Jobs: TypeAlias = OneJob | Iterable[OneJob]
-Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
-F = TypeVar("F", bound=Filter)
-T = TypeVar("T")
 
 #: The kind of filter that each bulk action takes; None for either.
 _FILTERS: dict[str, type[Filter] | None] = {
@@ -124,7 +129,7 @@ _FILTERS: dict[str, type[Filter] | None] = {
 
 def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
     """Cancel unfinished jobs. Those that are running are asked to stop."""
-    return operations.cancel(user, _ids(jobs), reason=reason)
+    return operations.cancel(user, read_ids(jobs), reason=reason)
 
 
 def force_stop(job: OneJob, *, reason: str = "", user: Actor = None) -> bool:
@@ -132,17 +137,17 @@ def force_stop(job: OneJob, *, reason: str = "", user: Actor = None) -> bool:
 
     A handler's process is killed and its coroutine cancelled. An abandoned thread may still run.
     """
-    return operations.force_stop(user, _id(job), reason=reason)
+    return operations.force_stop(user, read_id(job), reason=reason)
 
 
 def inspect_job(job: OneJob, *, timeout: Duration = 10, user: Actor = None) -> Inspection:
     """Wait for a running job's worker to send its stack and log. Not inside a transaction."""
-    return inspections.inspect_job(user, _id(job), timeout=_read(parse_duration, timeout))
+    return inspections.inspect_job(user, read_id(job), timeout=read_duration(timeout))
 
 
 def redrive(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Redrive:
     """Retry dead or cancelled jobs manually. They keep their ids and get new attempts."""
-    return operations.redrive(user, _ids(jobs), reason=reason)
+    return operations.redrive(user, read_ids(jobs), reason=reason)
 
 
 def reschedule(
@@ -154,12 +159,12 @@ def reschedule(
     user: Actor = None,
 ) -> Rescheduling:
     """Run waiting jobs ``at`` another time or after a ``delay``. With neither, run them now."""
-    return rescheduling.reschedule(user, _ids(jobs), at=at, delay=delay, reason=reason)
+    return rescheduling.reschedule(user, read_ids(jobs), at=at, delay=delay, reason=reason)
 
 
 def prioritize(jobs: Jobs, priority: int, *, user: Actor = None) -> Prioritization:
     """Change the priority of unfinished jobs."""
-    return priorities.prioritize(user, _ids(jobs), priority)
+    return priorities.prioritize(user, read_ids(jobs), priority)
 
 
 def move(
@@ -171,7 +176,7 @@ def move(
     user: Actor = None,
 ) -> JobMove:
     """Move waiting jobs to another ``queue``, another ``job`` name, or both."""
-    return moves.move(user, _ids(jobs), queue=queue, job=job, reason=reason)
+    return moves.move(user, read_ids(jobs), queue=queue, job=job, reason=reason)
 
 
 def move_matching(
@@ -183,7 +188,7 @@ def move_matching(
     user: Actor = None,
 ) -> JobMove:
     """Move the jobs that match now. Outside a transaction, each batch commits separately."""
-    wanted = _filter(matching, UnfinishedFilter)
+    wanted = check_filter(matching, UnfinishedFilter)
     return JobMove.sum(moves.iter_moves(user, wanted, queue=queue, job=job, reason=reason))
 
 
@@ -191,12 +196,12 @@ def clone(
     job: OneJob, arguments: Mapping[str, Any] | None = None, *, user: Actor = None
 ) -> EnqueuedJob:
     """Enqueue a copy of a job, optionally with different ``arguments``."""
-    return cloning.clone(user, _id(job), arguments)
+    return cloning.clone(user, read_id(job), arguments)
 
 
 def purge(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Purge:
     """Permanently delete jobs and their attempts. Running jobs are skipped."""
-    return operations.purge(user, _ids(jobs), reason=reason)
+    return operations.purge(user, read_ids(jobs), reason=reason)
 
 
 def erase(person: Person, *, reason: str = "", user: Actor = None) -> Erasure:
@@ -206,14 +211,16 @@ def erase(person: Person, *, reason: str = "", user: Actor = None) -> Erasure:
 
 def count_matching(matching: Filter, *, user: Actor = None) -> int:
     """Count the jobs that match a filter."""
-    return operations.count_matching(user, _filter(matching))
+    return operations.count_matching(user, check_filter(matching))
 
 
 def cancel_matching(
     matching: UnfinishedFilter, *, reason: str = "", user: Actor = None
 ) -> Cancellation:
     """Cancel the jobs that match now. Outside a transaction, each batch commits separately."""
-    return operations.cancel_matching(user, _filter(matching, UnfinishedFilter), reason=reason)
+    return operations.cancel_matching(
+        user, check_filter(matching, UnfinishedFilter), reason=reason
+    )
 
 
 def redrive_matching(
@@ -225,13 +232,13 @@ def redrive_matching(
 ) -> Redrive:
     """Redrive the jobs that match now, at most ``rate`` per second. Blocks until it is done."""
     return operations.redrive_matching(
-        user, _filter(matching, UnsuccessfulFilter), rate=rate, reason=reason
+        user, check_filter(matching, UnsuccessfulFilter), rate=rate, reason=reason
     )
 
 
 def preview_bulk_action(matching: Filter, *, user: Actor = None) -> Preview:
     """Summarize the jobs that a bulk action would affect."""
-    return bulk.preview(user, _filter(matching))
+    return bulk.preview(user, check_filter(matching))
 
 
 def start_bulk_action(
@@ -249,7 +256,7 @@ def start_bulk_action(
     """
     if action not in _FILTERS:
         raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
-    at = _instant(at)
+    at = read_time(at)
     if at is not None and not (
         action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
     ):
@@ -257,7 +264,7 @@ def start_bulk_action(
             f"at must be an aware datetime and is only for reschedule, not {at!r}."
         )
     options = {"at": at.isoformat()} if at else None
-    total = preview_bulk_action(_filter(matching, _FILTERS[action]), user=user).count
+    total = preview_bulk_action(check_filter(matching, _FILTERS[action]), user=user).count
     return int(
         bulk.ask(user, action, matching, reason=reason, options=options, pace=pace, total=total).pk
     )
@@ -265,7 +272,7 @@ def start_bulk_action(
 
 def stop_bulk_action(action_id: int, *, user: Actor = None) -> bool:
     """Stop a bulk action after its current batch. Return False if it had already finished."""
-    return bulk.stop(user, _id(action_id))
+    return bulk.stop(user, read_id(action_id))
 
 
 def pause(
@@ -275,7 +282,7 @@ def pause(
 
     Returns False if it was already paused. Nothing changes then, including ``until``.
     """
-    return operations.pause(user, queue, reason=reason, until=_instant(until))
+    return operations.pause(user, queue, reason=reason, until=read_time(until))
 
 
 def resume(queue: str, *, reason: str = "", user: Actor = None) -> bool:
@@ -291,7 +298,7 @@ def pause_job(
     user: Actor = None,
 ) -> bool:
     """Stop starting the jobs with one name, in all queues. Return False if it was paused."""
-    return operations.pause_job(user, job, reason=reason, until=_instant(until))
+    return operations.pause_job(user, job, reason=reason, until=read_time(until))
 
 
 def resume_job(job: Job[..., Any] | str, *, reason: str = "", user: Actor = None) -> bool:
@@ -358,17 +365,17 @@ def put_schedule(
 
 def run_schedule(schedule_id: int, *, user: Actor = None) -> JobId:
     """Enqueue a schedule's job now, and return the job's id."""
-    return schedules.run_schedule(user, _id(schedule_id))
+    return schedules.run_schedule(user, read_id(schedule_id))
 
 
 def pause_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> bool:
     """Pause a schedule. Return False if it was already paused."""
-    return schedules.pause_schedule(user, _id(schedule_id), reason=reason)
+    return schedules.pause_schedule(user, read_id(schedule_id), reason=reason)
 
 
 def resume_schedule(schedule_id: int, *, user: Actor = None) -> bool:
     """Resume a schedule without catching up. Return False if it wasn't paused."""
-    return schedules.resume_schedule(user, _id(schedule_id))
+    return schedules.resume_schedule(user, read_id(schedule_id))
 
 
 def drain_worker(worker_id: str, *, reason: str = "", user: Actor = None) -> bool:
@@ -394,35 +401,3 @@ def mute_error(fingerprint: str, *, user: Actor = None) -> None:
 def unmute_error(fingerprint: str, *, user: Actor = None) -> None:
     """Report a muted error group as a problem again."""
     mutes.unmute(user, fingerprint)
-
-
-def _ids(jobs: Jobs) -> list[int]:
-    if isinstance(jobs, str):
-        return _read(parse_ids, jobs) or [_id(jobs)]
-    if isinstance(jobs, Iterable) and not isinstance(jobs, bytes):
-        return [_id(job) for job in jobs]
-    return [_id(jobs)]
-
-
-def _id(value: object) -> int:
-    is_job = isinstance(value, EnqueuedJob | ActiveJob | CompletedJob)
-    return _read(parse_id, cast("EnqueuedJob", value).id if is_job else value)
-
-
-def _instant(value: datetime | str | None) -> datetime | None:
-    return _read(parse_datetime, value) if isinstance(value, str) else value
-
-
-def _read(parse: Callable[[object], T], value: object) -> T:
-    try:
-        return parse(value)
-    except ParseError as error:
-        raise OperationError(str(error)) from None
-
-
-def _filter(matching: F, kind: type[Filter] | None = None) -> F:
-    kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
-    if not isinstance(matching, kinds):
-        expected = " or ".join(one.__name__ for one in kinds)
-        raise OperationError(f"Expected an {expected}, not {matching!r}.")
-    return matching

@@ -1,0 +1,59 @@
+"""Read the arguments of the public operations, and raise ``OperationError`` for invalid ones."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from datetime import datetime, timedelta
+from typing import TypeAlias, TypeVar
+
+from ..exceptions import OperationError
+from ..models import ActiveJob, CompletedJob
+from ..parsing import ParseError, parse_datetime, parse_duration, parse_id, parse_ids
+from ..producer.enqueued import EnqueuedJob
+from .filters import UnfinishedFilter, UnsuccessfulFilter
+
+Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
+F = TypeVar("F", bound=Filter)
+T = TypeVar("T")
+
+
+def read_ids(jobs: object) -> list[int]:
+    """Return the ids of one job, an iterable of jobs, or text with a list of ids."""
+    if isinstance(jobs, str):
+        return _read(parse_ids, jobs) or [read_id(jobs)]
+    if isinstance(jobs, Iterable) and not isinstance(jobs, bytes):
+        return [read_id(job) for job in jobs]
+    return [read_id(jobs)]
+
+
+def read_id(value: object) -> int:
+    """Return an id that is given as a number, text, a job's handle or a job's model instance."""
+    if isinstance(value, EnqueuedJob | ActiveJob | CompletedJob):
+        value = value.id
+    return _read(parse_id, value)
+
+
+def read_time(value: datetime | str | None) -> datetime | None:
+    """Parse text. A datetime is checked by the operation itself."""
+    return _read(parse_datetime, value) if isinstance(value, str) else value
+
+
+def read_duration(value: object) -> timedelta:
+    """Return a duration that is given as a timedelta, seconds or text."""
+    return _read(parse_duration, value)
+
+
+def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
+    """Return ``matching`` if it is a filter of this kind, or of either kind by default."""
+    kinds = (kind,) if kind else (UnfinishedFilter, UnsuccessfulFilter)
+    if not isinstance(matching, kinds):
+        expected = " or ".join(one.__name__ for one in kinds)
+        raise OperationError(f"Expected an {expected}, not {matching!r}.")
+    return matching
+
+
+def _read(parse: Callable[[object], T], value: object) -> T:
+    try:
+        return parse(value)
+    except ParseError as error:
+        raise OperationError(str(error)) from None
