@@ -134,7 +134,8 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
                     pass
         except KeyboardInterrupt:
             if self.actor.entry_id:
-                record(shell_user(), f"stop to {self.verb} jobs", subject)
+                done = sum(map(_count_jobs, results))
+                record(shell_user(), f"stop to {self.verb} jobs", subject, count=done)
             raise
         finally:
             # Report the finished batches even after Ctrl-C.

@@ -136,7 +136,7 @@ def test_ctrl_c_ends_a_progress_bar_and_says_what_was_done(terminal):
     assert "redriven: 1" in command.text
     assert "1 of 4" in command.text.partition("Interrupted")[2]
     listed = AuditEntry.objects.filter(part_of=None).order_by("pk")
-    assert [entry.act for entry in listed] == ["redrive jobs", "stop to redrive jobs"]
+    assert [(e.act, e.jobs) for e in listed] == [("redrive jobs", 4), ("stop to redrive jobs", 1)]
 
 
 def test_ctrl_c_lets_a_batch_finish_unless_it_is_pressed_twice():
