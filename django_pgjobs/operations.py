@@ -118,14 +118,6 @@ __all__ = [
 OneJob: TypeAlias = int | str | EnqueuedJob | ActiveJob | CompletedJob
 Jobs: TypeAlias = OneJob | Iterable[OneJob]
 
-#: The kind of filter that each bulk action takes; None for either.
-_FILTERS: dict[str, type[Filter] | None] = {
-    "cancel": UnfinishedFilter,
-    "redrive": UnsuccessfulFilter,
-    "reschedule": UnfinishedFilter,
-    "purge": None,
-}
-
 
 def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
     """Cancel unfinished jobs. Those that are running are asked to stop."""
@@ -254,17 +246,8 @@ def start_bulk_action(
 
     ``at`` is the new time for ``"reschedule"``, and defaults to now.
     """
-    if action not in _FILTERS:
-        raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
-    at = read_time(at)
-    if at is not None and not (
-        action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
-    ):
-        raise OperationError(
-            f"at must be an aware datetime and is only for reschedule, not {at!r}."
-        )
-    options = {"at": at.isoformat()} if at else None
-    total = preview_bulk_action(check_filter(matching, _FILTERS[action]), user=user).count
+    options = read_bulk_options(action, matching, at)
+    total = preview_bulk_action(matching, user=user).count
     return int(
         bulk.ask(user, action, matching, reason=reason, options=options, pace=pace, total=total).pk
     )

@@ -16,6 +16,14 @@ Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
 F = TypeVar("F", bound=Filter)
 T = TypeVar("T")
 
+#: The kind of filter that each bulk action takes; None for either.
+_FILTERS: dict[str, type[Filter] | None] = {
+    "cancel": UnfinishedFilter,
+    "redrive": UnsuccessfulFilter,
+    "reschedule": UnfinishedFilter,
+    "purge": None,
+}
+
 
 def read_ids(jobs: object) -> list[int]:
     """Return the ids of one job, an iterable of jobs, or text with a list of ids."""
@@ -50,6 +58,23 @@ def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
         expected = " or ".join(one.__name__ for one in kinds)
         raise OperationError(f"Expected an {expected}, not {matching!r}.")
     return matching
+
+
+def read_bulk_options(
+    action: str, matching: Filter, at: datetime | str | None
+) -> dict[str, str] | None:
+    """Check that a bulk action fits its filter and time, and return its stored options."""
+    if action not in _FILTERS:
+        raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
+    at = read_time(at)
+    if at is not None and not (
+        action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
+    ):
+        raise OperationError(
+            f"at must be an aware datetime and is only for reschedule, not {at!r}."
+        )
+    check_filter(matching, _FILTERS[action])
+    return {"at": at.isoformat()} if at else None
 
 
 def _read(parse: Callable[[object], T], value: object) -> T:
