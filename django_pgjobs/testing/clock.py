@@ -20,11 +20,11 @@ from ..models import (
     CronSchedule,
     JobAttempt,
     JobBatch,
-    JobPause,
     QueueConfig,
     Quota,
 )
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation
+from ..models.job_names import JobPause
 from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
 from ..shards import ask_each

@@ -13,8 +13,8 @@ from django_pgjobs.admin import CompletedJobAdmin
 from django_pgjobs.admin.job_names import figures
 from django_pgjobs.admin.job_names.figures import Figures
 from django_pgjobs.maintenance.statistics import MinutePruner
-from django_pgjobs.models import ActiveJob, AuditEntry, JobPause
-from django_pgjobs.models.job_names import JobPeriod
+from django_pgjobs.models import ActiveJob, AuditEntry
+from django_pgjobs.models.job_names import JobPause, JobPeriod
 from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 

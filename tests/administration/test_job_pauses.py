@@ -13,7 +13,8 @@ from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.maintenance.pauses import PauseKeeper
-from django_pgjobs.models import ActiveJob, AuditEntry, JobPause
+from django_pgjobs.models import ActiveJob, AuditEntry
+from django_pgjobs.models.job_names import JobPause
 from django_pgjobs.observability.diagnosis import diagnose_row
 from django_pgjobs.testing import advance, run_jobs
 from tests import factories
@@ -102,7 +103,7 @@ def test_maintenance_unblocks_the_jobs_that_a_resume_missed(connection, connect)
     assert gates() == [None] * 3
 
 
-def test_paused_jobs_pass_a_shared_permit_on_without_maintenance(connection):
+def test_paused_jobs_pass_on_a_shared_permit(connection):
     limits = [Limit("one", concurrency=1)]
     jobs = registry_of(limits=limits)
     jobs.add(JobDefinition(name="other", function=noop.definition.function, limits=limits))
