@@ -35,6 +35,7 @@ SAMPLE: Final[dict[str, Any]] = {
     "queue": "default",
     "limit": 100,
     "walked": 50,
+    "gates_each": 500,
     "waiting": 100,
     "blocked": 100,
     "count": 100,

@@ -65,7 +65,7 @@ grouped AS MATERIALIZED (
 SELECT grouped.fingerprint,
     grouped.job_name,
     newest.error_class,
-    coalesce(left(newest.error_message, 300), '') AS message,
+    coalesce(substr(newest.error_message, 1, 300), '') AS message,
     newest.release,
     grouped.jobs,
     grouped.tenants,
