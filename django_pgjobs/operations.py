@@ -39,6 +39,7 @@ from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from .administration.inputs import (
     Filter,
     check_filter,
+    read_bulk_options,
     read_duration,
     read_id,
     read_ids,
