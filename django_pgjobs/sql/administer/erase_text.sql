@@ -80,6 +80,13 @@ facts AS (
     DELETE FROM database_state
     WHERE strpos(lower(database_state.facts::text), lower(%(text)s::text)) > 0
 ),
+-- An alert may name a schedule or quote a pause's reason. Its watcher loses the lease, or it would write it back.
+alerts AS (
+    UPDATE pgjobs_alerts
+    SET state = '{}',
+        watcher_id = ''
+    WHERE strpos(lower(pgjobs_alerts.state::text), lower(%(text)s::text)) > 0
+),
 outcomes AS (
     DELETE FROM outcome_counts
     WHERE strpos(lower(outcome_counts.subject), lower(%(text)s::text)) > 0
