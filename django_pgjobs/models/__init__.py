@@ -7,7 +7,7 @@ the PostgreSQL catalog.
 
 from __future__ import annotations
 
-from . import internal  # noqa: F401 - registers its models
+from . import internal, job_names  # noqa: F401 - registers their models
 from .audit import AuditEntry
 from .batches import JobBatch
 from .breakers import Breaker
@@ -15,7 +15,6 @@ from .bulk_acts import BulkAct
 from .config import QueueConfig, TenantConfig
 from .cursors import JobCursor
 from .database import DatabaseState
-from .job_names import JobPause
 from .jobs import ActiveJob, CompletedJob, JobAttempt, JobHistory, JobQuerySet
 from .limits import Limit
 from .quotas import Quota
@@ -34,7 +33,6 @@ __all__ = [
     "JobBatch",
     "JobCursor",
     "JobHistory",
-    "JobPause",
     "JobQuerySet",
     "JobWorker",
     "Limit",
