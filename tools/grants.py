@@ -113,6 +113,8 @@ PRIVATE: Final = frozenset(
         "breakers.name",
         "job_batches.name",
         "outcome_counts.subject",
+        # An alert that has not been delivered yet may quote the reason for a pause.
+        "pgjobs_alerts.state",
     }
 )
 

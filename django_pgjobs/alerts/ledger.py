@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
@@ -27,7 +28,7 @@ _END_AFTER: Final = 6
 _RELAPSE_WITHIN: Final = 360
 _END_RELAPSE_AFTER: Final = 90
 
-#: A symptom may show before its cause does. Its alert stands for the cause for this many intervals.
+#: A symptom may show before its cause does. For this many intervals, its alert covers both.
 _CAUSE_WITHIN: Final = 12
 
 #: Undelivered alerts are dropped when they are this old, and the oldest when there are more.
@@ -192,12 +193,16 @@ def _hashed(key: str) -> str:
 
 
 def _alert_of(problem: Problem, started_at: datetime, database: str) -> Alert:
-    public = problem.redacted()
+    text, detail = problem.text, problem.detail
+    for value in sorted(filter(None, problem.private), key=len, reverse=True):
+        # Whole words only, or a key such as "e" would garble the sentence.
+        pattern = rf"(?<!\w){re.escape(value)}(?!\w)"
+        text, detail = re.sub(pattern, "…", text), re.sub(pattern, "…", detail)
     return Alert(
         id=uuid4().hex,
         kind=str(problem.kind),
-        text=public.text,
-        detail=str(public).removeprefix(public.text).strip(),
+        text=text,
+        detail=detail,
         is_error=problem.is_error,
         database=database,
         started_at=started_at,

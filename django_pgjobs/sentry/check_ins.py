@@ -39,7 +39,7 @@ def check_in(context: JobContext, status: str) -> None:
     slot = context.slot if get_settings().sentry_check_ins and not context.tenant_id else None
     if slot is None or slot.at is None:
         return
-    for schedule in registry.schedules():
+    for schedule in registry.schedules:
         if schedule.key == (slot.schedule, 0):
             capture_checkin(
                 monitor_slug=slug_of(schedule.name),

@@ -34,7 +34,7 @@ class Handler(BaseHTTPRequestHandler):
 
 @pytest.fixture
 def web():
-    """Return a server that records ``texts`` and ``pings``, and first answers with ``statuses``."""
+    """Return a server that records ``texts`` and ``pings``, and first returns ``statuses``."""
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.texts, server.pings, server.statuses = [], [], []
         server.url = f"http://127.0.0.1:{server.server_port}"

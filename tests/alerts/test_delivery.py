@@ -9,6 +9,7 @@ from io import StringIO
 import pytest
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management import CommandError, call_command
+from django.db import connections
 
 from django_pgjobs import signals
 from django_pgjobs.alerts import Alert
@@ -17,10 +18,13 @@ from django_pgjobs.alerts.couriers import Courier
 from django_pgjobs.alerts.ledger import Delivery
 from django_pgjobs.alerts.watcher import Watcher, watchers_of
 from django_pgjobs.conf import PgJobsSettings, get_settings
+from django_pgjobs.observability.health import read_symptoms
 from django_pgjobs.store.alerts import save_alerts, take_alerts
+from django_pgjobs.store.execute import run
 from django_pgjobs.store.maintenance.upkeep import take_leadership
 from tests import factories
 from tests.fix_workers import wait_until
+from tests.security.test_roles import create_role
 
 HOUR = timedelta(hours=1)
 
@@ -43,6 +47,8 @@ def watch(connection, settings, web):
         "ALERT_WEBHOOK_URL": web.url,
         "ALERT_HEARTBEAT_URL": f"{web.url}/ping",
         "ALERT_INTERVAL": timedelta(seconds=0.1),
+        # Missing partitions would be another problem.
+        "MAINTENANCE_DDL": False,
     }
     take_leadership(connection, name="maintenance", leader_id="x", term=HOUR)
     watchers = []
@@ -97,6 +103,29 @@ def test_only_the_holder_of_the_lease_reads_and_stores_the_state(connection):
 
     assert take_alerts(connection, watcher_id="b", term=HOUR).state == '{"a": 1}'
     assert not save_alerts(connection, "{}", watcher_id="a", term=HOUR)
+
+
+def test_an_erasure_removes_a_stored_alert_for_good(connection):
+    take_alerts(connection, watcher_id="a", term=HOUR)
+    save_alerts(connection, '{"text": "Ann Lee"}', watcher_id="a", term=HOUR)
+
+    run(connection, "administer/erase_text", {"text": "ann lee"})
+
+    assert not save_alerts(connection, '{"text": "Ann Lee"}', watcher_id="a", term=HOUR)
+    assert connection.execute("SELECT state FROM pgjobs_alerts").fetchone() == ({},)
+
+
+def test_the_worker_role_may_check_for_problems(db):
+    factories.dead_job()
+    with connections["default"].cursor() as cursor:
+        cursor.execute(f"SET LOCAL ROLE {create_role(cursor, 'worker')}")
+
+        assert take_alerts(cursor.db, watcher_id="a", term=HOUR)
+        assert "dead_jobs" in {
+            one.kind for one in read_symptoms(cursor.db, get_settings()).problems
+        }
+        assert save_alerts(cursor.db, "{}", watcher_id="a", term=HOUR)
+        cursor.execute("RESET ROLE")
 
 
 def test_only_the_last_holder_reports_an_outage(watch, received, connect):

@@ -76,7 +76,7 @@ def test_an_old_alert_does_not_hide_a_new_cause():
 
 
 def test_arguments_are_neither_sent_nor_stored():
-    problem = Problem("a/ann", "ann", key="breaker:ann", message="ann", arguments=("ann",))
+    problem = Problem("a/ann", "ann", key="breaker:ann", message="ann", private=("ann",))
     ledger = Ledger()
 
     alerts = ledger.note([problem], (), now=START, interval=INTERVAL, database="x", is_urgent=True)

@@ -33,11 +33,15 @@ def _declare(pool):
     """Declare the same jobs for a pool, in the names ``serve.threads`` and so on."""
 
     def declare(name, function, **options):
-        async def handler(value):
+        def handler(value):
             function(value)
 
-        chosen = handler if pool == "async" else lambda value: function(value)  # noqa: PLW0108
-        return job(name=f"{name}.{pool}", pool=pool, **options)(chosen)
+        async def async_handler(value):
+            function(value)
+
+        if pool == "async":
+            return job(name=f"{name}.{pool}", **options)(async_handler)
+        return job(name=f"{name}.{pool}", pool=pool, **options)(handler)
 
     return (
         declare("serve", _serve, priority=1),
@@ -54,7 +58,7 @@ def crash():
     os._exit(3)
 
 
-@job(name="hang", max_attempts=1, timeout=timedelta(seconds=0.1))
+@job(name="hang", max_attempts=1, timeout=timedelta(seconds=1))
 def hang():
     threading.Event().wait()
 
@@ -88,7 +92,5 @@ def enqueue_in_trace(iban):
             serve.enqueue(value="customer-a")
             fail.enqueue(value=0)
             pay.enqueue(value=iban)
-    crash.enqueue()
-    hang.enqueue()
     for _ in range(2):
         chunked.enqueue(value=iban)

@@ -15,7 +15,9 @@ pytestmark = pytest.mark.process
 
 POOLS = ("threads", "processes", "async")
 IBAN = "DE02120300000000202051"
-ONE_AT_A_TIME = ("--concurrency", "2", "--process-concurrency", "1")
+ONE_AT_A_TIME = ("--concurrency", "1", "--process-concurrency", "1")
+# Building an event blocks the event loop, which must not count as stuck on a slow machine.
+LONG_LEASE = {"LEASE_DURATION": 60}
 
 
 @pytest.fixture
@@ -52,12 +54,12 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     meta = {"schedule": "Daily report", "slot": "2027-01-04T05:00:00+00:00"}
     factories.pending_job(job_name="report", payload={}, meta=meta, max_attempts=2)
 
-    worker = processes.worker(*ONE_AT_A_TIME, durations={"TIMEOUT_GRACE": 0.5})
+    processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
     processes.wait_until_empty()
-    # An abandoned thread makes the worker exit without flushing, so wait for the SDK's timer.
-    wait_until(lambda: len(transactions(sent)) >= 16, "the transactions are sent")
-    worker.popen.terminate()
-    worker.wait()
+    wait_until(
+        lambda: sum("." in name for name, *_ in transactions(sent)) == 4 * len(POOLS),
+        "the SDK has sent the transactions of all pools",
+    )
 
     events = sent("event")
     of_job = lambda name: [one for one in events if one.get("tags", {}).get("job.name") == name]  # noqa: E731
@@ -75,7 +77,7 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
         # The log line, the message, the death and the receiver's message.
         assert len(of_job(f"pay.{pool}")) == 4
         assert '"vars"' not in json.dumps(of_job(f"pay.{pool}"))
-    assert [len(of_job(name)) for name in ("crash", "hang", "chunked", "report")] == [1, 1, 2, 0]
+    assert (len(of_job("chunked")), len(of_job("report"))) == (2, 0)
     everything = json.dumps(events).upper()
     assert [word for word in (IBAN, IBAN[::-1], "CUSTOMER-A") if word in everything] == []
     begun, ended = sent("check_in")
@@ -84,6 +86,19 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     assert begun["monitor_slug"] == "daily-report"
     assert begun["monitor_config"]["schedule"] == {"type": "crontab", "value": "0 6 * * *"}
     assert begun["monitor_config"]["timezone"] == "Europe/Berlin"
+
+
+@pytest.mark.thorough
+def test_a_crash_and_an_abandoned_handler_are_reported(processes, sent):
+    for name in ("crash", "hang"):
+        factories.pending_job(job_name=name, max_attempts=1)
+
+    processes.worker(durations={"TIMEOUT_GRACE": 2, **LONG_LEASE})
+
+    def reported():
+        return sorted(filter(None, (one.get("tags", {}).get("job.name") for one in sent("event"))))
+
+    wait_until(lambda: reported() == ["crash", "hang"], "each death is one event")
 
 
 @pytest.mark.thorough
