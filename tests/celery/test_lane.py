@@ -182,7 +182,7 @@ def test_a_job_leaves_with_the_commit_of_its_shard_and_comes_back_to_it(lane):
     ("given", "check"),
     [
         ({"CELERY_QUEUES": ["previews"]}, "pgjobs.E001"),
-        ({"CELERY_QUEUES": "previews", "CELERY_APP": "shop.app"}, "pgjobs.E001"),
+        ({"CELERY_QUEUES": 7, "CELERY_APP": "shop.app"}, "pgjobs.E001"),
         ({"CELERY_APP": "nowhere.app"}, "pgjobs.E011"),
         ({"CELERY_APP": "os.path"}, "pgjobs.E011"),
     ],
