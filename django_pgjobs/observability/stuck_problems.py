@@ -68,7 +68,11 @@ def failing_problem(failures: stuck.Failures) -> Problem:
         text % {"jobs": grouped(failures.jobs), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
         in_release(failures.release),
-        _("Fix the cause. The jobs are retried automatically, or at once from the overview."),
+        _(
+            "Fix the cause. The jobs are retried automatically, or at once with: manage.py "
+            "pgjobs_reschedule --job %(name)s --status retrying"
+        )
+        % values,
         kind=Kind.FAILING,
         key=key_of("error", name, failures.fingerprint),
         subject=Subject.FAILING_JOBS,

@@ -6,6 +6,7 @@ import json
 from datetime import timedelta
 
 import pytest
+from django.core.management import call_command
 from django.db import connections
 
 from django_pgjobs import operations
@@ -13,6 +14,7 @@ from django_pgjobs.administration.mutes import mute, unmute
 from django_pgjobs.administration.operations import pause_job
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE, fingerprint_of
+from django_pgjobs.models import ActiveJob
 from django_pgjobs.observability import lateness
 from django_pgjobs.observability.causes import fold
 from django_pgjobs.observability.health import read_problems_of_tenants
@@ -227,6 +229,14 @@ class TestFailingJobs:
         assert "KeyError" in problem.text
         assert "2.0" in problem.detail
         assert "secret" not in json.dumps(health_of(site).as_dict())
+
+    def test_are_retried_by_the_stated_command(self, site):
+        failing(attempts=3)
+        (problem,) = problems_of(site)
+
+        call_command(*problem.detail.partition("manage.py ")[2].split())
+
+        assert ActiveJob.objects.get().scheduled_at <= factories.server_now()
 
     def test_are_a_problem_only_while_none_succeeds(self, site):
         for _ in range(5):
