@@ -73,6 +73,7 @@ def matching(make, filter_):
 #: Each operation that changes something, with a function that sets up and returns its arguments.
 CHANGES = {
     "cancel": lambda: ((pending(),), {}),
+    "force_stop": lambda: ((factories.running_job().id,), {}),
     "redrive": lambda: ((dead(),), {}),
     "reschedule": lambda: ((pending(),), {"delay": HOUR}),
     "prioritize": lambda: ((pending(), 5), {}),
@@ -85,6 +86,10 @@ CHANGES = {
     "stop_bulk_action": lambda: ((bulk_action(),), {}),
     "pause": lambda: (("email",), {}),
     "resume": lambda: ((paused_queue(),), {}),
+    "pause_job": lambda: (("pay",), {}),
+    "resume_job": lambda: ((operations.pause_job("pay") and "pay",), {}),
+    "move": lambda: ((pending(),), {"queue": "other"}),
+    "move_matching": lambda: ((matching(pending, UnfinishedFilter()),), {"queue": "other"}),
     "set_target": lambda: (("email", HOUR), {}),
     "change_limit": lambda: ((factories.LimitFactory().name,), {"concurrency": 3}),
     "open_breaker": lambda: ((factories.BreakerFactory().name,), {}),
@@ -125,7 +130,7 @@ def test_every_function_is_exported_and_covered():
         if inspect.isfunction(value) and value.__module__ == operations.__name__ and name[0] != "_"
     }
 
-    assert functions == {*CHANGES, "count_matching", "preview_bulk_action"}
+    assert functions == {*CHANGES, "count_matching", "inspect_job", "preview_bulk_action"}
     assert functions <= set(operations.__all__)
 
 
@@ -304,7 +309,7 @@ def bulk_cancel(pace):
         (lambda: bulk_cancel(Pace(rate=0)), "rate=0"),
         (lambda: bulk_cancel(Pace(trial=-1)), "trial=-1"),
         (lambda: bulk_cancel(Pace(rate="5")), "rate='5'"),
-        (lambda: operations.set_target("email", 5), "timedelta"),
+        (lambda: operations.set_target("email", True), "True"),
         (lambda: operations.pause("email", until=HOUR), "until"),
         (lambda: operations.cancel(1, user="root"), "'root'"),
     ],

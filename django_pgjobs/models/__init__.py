@@ -7,7 +7,11 @@ the PostgreSQL catalog.
 
 from __future__ import annotations
 
-from . import celery, internal  # noqa: F401 - registers their models
+from . import (  # noqa: F401 - registers their models
+    celery,
+    internal,
+    job_names,
+)
 from .audit import AuditEntry
 from .batches import JobBatch
 from .breakers import Breaker
@@ -15,7 +19,6 @@ from .bulk_acts import BulkAct
 from .config import QueueConfig, TenantConfig
 from .cursors import JobCursor
 from .database import DatabaseState
-from .job_names import JobPause
 from .jobs import ActiveJob, CompletedJob, JobAttempt, JobHistory, JobQuerySet
 from .limits import Limit
 from .quotas import Quota
@@ -34,7 +37,6 @@ __all__ = [
     "JobBatch",
     "JobCursor",
     "JobHistory",
-    "JobPause",
     "JobQuerySet",
     "JobWorker",
     "Limit",
