@@ -181,4 +181,4 @@ def find_definition(job_name: str) -> JobDefinition | None:
     return registry.find(job_name)
 
 
-registry.finder = find_definition
+registry.finders.append(find_definition)

@@ -6,7 +6,7 @@ import dataclasses
 import inspect
 from collections.abc import Callable, Iterable, Sequence
 from datetime import timedelta
-from typing import Any, cast
+from typing import Any, ClassVar, cast
 
 from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
@@ -112,6 +112,11 @@ class JobDefinition:
     _keywords: tuple[str, ...] | None = dataclasses.field(init=False, repr=False)
     _defaults: dict[str, Any] = dataclasses.field(init=False, repr=False)
 
+    #: Whether it stands for a task of another framework. Its arguments may then be as large as
+    #: MAX_STORED_PAYLOAD_BYTES even without a storage, and ``on_failure`` doesn't run after an
+    #: error that the handler has marked as final, because the framework has dealt with that one.
+    is_foreign: ClassVar[bool] = False
+
     def __post_init__(self) -> None:
         object.__setattr__(self, "name", plain(self.name))
         object.__setattr__(self, "former_names", _plain_names(self.former_names))
@@ -154,6 +159,11 @@ class JobDefinition:
     def effective_timeout(self) -> timedelta | None:
         """The job's own timeout, or ``PGJOBS["DEFAULT_TIMEOUT"]`` unless it has opted out."""
         return get_settings().default_timeout if self._takes_default_timeout else self.timeout
+
+    @property
+    def runs_at_most_once(self) -> bool:
+        """Whether a job that has started must not run again, whatever its row allows."""
+        return self.is_foreign and self.max_attempts == 1
 
     @property
     def takes_context(self) -> bool:

@@ -39,13 +39,13 @@ class Registry:
     Attributes:
         discoverer: imports the remaining modules that may declare jobs, and returns the failures,
             or None if it is too early. Runs before the first answer that could depend on them.
-        finder: returns the definition for an unregistered name, or None. It may import modules.
+        finders: each returns the definition of an unregistered name, or None. They may import.
         version: changes when a definition is added or removed, even while workers are running.
     """
 
     def __init__(self) -> None:
         self.version = 0
-        self.finder: Callable[[str], JobDefinition | None] | None = None
+        self.finders: list[Callable[[str], JobDefinition | None]] = []
         self.discoverer: Callable[[Registry], list[FailedImport] | None] | None = None
         self._definitions: dict[str, JobDefinition] = {}
         self._schedules: dict[tuple[str, int], Schedule] = {}
@@ -192,10 +192,10 @@ class Registry:
         return self._definitions.get(name)
 
     def load(self, name: str) -> JobDefinition | None:
-        """Like ``find``, but fall back to the finder, which may import a module."""
+        """Like ``find``, but fall back to the finders, which may import a module."""
         definition = self._definitions.get(name) or self.find(name)
-        if definition is None and self.finder is not None:
-            return self.finder(name)
+        if definition is None:
+            return next(filter(None, (find(name) for find in self.finders)), None)
         return definition
 
     @property

@@ -58,7 +58,7 @@ def new_job(
         PayloadNotStored: the storage for large arguments failed.
     """
     conf = get_settings()
-    if conf.payload_storage is None:
+    if conf.payload_storage is None and not definition.is_foreign:
         payload = encode_payload(arguments, max_bytes=conf.max_payload_bytes)
     else:
         payload = encode_payload(

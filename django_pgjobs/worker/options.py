@@ -10,6 +10,7 @@ from typing import Final
 from ..conf import PgJobsSettings, get_shards
 from ..definitions.pools import ASYNC, PROCESSES, THREADS
 from ..definitions.registry import Registry
+from .extensions import find_extension
 from .pools.pool import pools_wanted
 
 #: The connections of the claimer, finisher and heartbeat. The listener adds one.
@@ -81,9 +82,12 @@ def connections_needed(options: WorkerOptions, registry: Registry, *, maintains:
     Its own are always open, including one for maintenance if it ``maintains``. Each handler thread
     or process may add a Django connection, assuming that handlers use one database.
     """
+    per_child = 1
+    if extension := find_extension(registry):
+        options, per_child = extension.adapt(options), 1 + extension.connections_per_child
     users = {
         THREADS: options.sizes[THREADS],
-        PROCESSES: options.sizes[PROCESSES],
+        PROCESSES: options.sizes[PROCESSES] * per_child,
         ASYNC: options.settings.async_threads,
     }
     wanted = pools_wanted(registry, options.pool)

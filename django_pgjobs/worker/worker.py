@@ -30,6 +30,7 @@ from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
 from .attempts import Attempt
 from .capacity import MAX_PREFETCH_WAIT, Capacity, RunTime, Turns
+from .extensions import find_extension
 from .feed import Feed, FeedDependencies, Finishers
 from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
@@ -75,6 +76,9 @@ class Worker:
     ) -> None:
         read_statements()
         self.worker_id = WorkerId(new_process_id())
+        self._extension = find_extension(registry)
+        if self._extension:
+            options = self._extension.adapt(options)
         self._options = options
         self._settings = settings = options.settings
         self._random = random or SystemRandom()
@@ -174,6 +178,8 @@ class Worker:
                 reason.name.lower(),
             )
             self._drain()
+        if self._extension:
+            self._extension.worker_stopped()
         logger.info("worker stopped: worker=%s", self.worker_id)
         if self._options.until_empty and reason is StopReason.ASKED and self._deaths:
             return StopReason.JOBS_DIED
@@ -207,9 +213,13 @@ class Worker:
                     return StopReason.STUCK
 
     def _start(self) -> None:
+        if self._extension:
+            self._extension.worker_starting(self._options)
         self._pools.start()
         for feed in self._feeds:
             feed.start()
+        if self._extension:
+            self._extension.worker_ready()
 
     @property
     def _deaths(self) -> int:
@@ -265,6 +275,8 @@ class Worker:
             feed.claimer.join(_until(deadline))
         # Requeue the jobs that have not started, so that other workers can run them now.
         self._release(self._pools.begin_drain())
+        if self._extension:
+            self._extension.worker_stopping()
         in_flight = (attempt for feed in self._feeds for attempt in feed.in_flight.all())
         if running := [attempt for attempt in in_flight if not attempt.has_ended]:
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"

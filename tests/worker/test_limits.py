@@ -391,7 +391,7 @@ class TestLateDefinitions:
             registry.add(late)
             return late
 
-        registry.finder = find
+        registry.finders.append(find)
         worker = Turns(connection, registry)
         factories.pending_jobs(3)
 

@@ -5,7 +5,8 @@ A child runs one job at a time, in its main thread. Messages are JSON, never pic
 ::
 
     worker   -> process   a ClaimedJob
-    process  -> worker    Ready, then for each job any ProgressMessage or Snapshot, and Done
+    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage or Snapshot,
+                          and Done
 
 A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
 job". End of file on that pipe means that the worker has died.
@@ -25,7 +26,7 @@ from datetime import timedelta
 from multiprocessing.connection import Connection
 from time import sleep
 from types import FrameType
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 import django
 
@@ -36,10 +37,11 @@ from ...definitions.registry import Registry, registry
 from ...states import Outcome
 from ...store.claim import ClaimedJob
 from ...store.execute import FenceToken, WorkerId, read_statements
-from ...store.finish import AttemptOutcome, Ending, Recorded, Success
+from ...store.finish import AttemptOutcome, Ending
 from ...terminal import log_to_stderr
 from ..attempts import Attempt, context_of
 from ..capacity import RunTime
+from ..extensions import find_extension
 from ..forks import isolate_forks
 from ..run.connection_cleanup import QueryMonitor, cut_off
 from ..run.deadlines import DeadlineWatch
@@ -91,11 +93,18 @@ class ProgressMessage:
     message: str
 
 
-Message = ClaimedJob | Ready | ProgressMessage | Snapshot | Done
+@dataclasses.dataclass(frozen=True, slots=True)
+class TimeLimits:
+    """The time limits of the running job, in seconds from now. See ``extensions.LimitTime``."""
+
+    soft: float | None
+    hard: float | None
+
+
+Message = ClaimedJob | Ready | TimeLimits | ProgressMessage | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
-    cls.__name__: cls
-    for cls in (ClaimedJob, Ready, ProgressMessage, Snapshot, Done, Success, Ending, Recorded)
+    cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
 }
 
 
@@ -193,6 +202,8 @@ class Child:
         QueryMonitor(comments=settings.comment_queries).start()
         LogCapture.start(settings, definitions)
         threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
+        if extension := find_extension(definitions):
+            extension.child_starting(lambda soft, hard: self._send(TimeLimits(soft, hard)))
         self._send(Ready())
         while (job := self._next_job()) is not None:
             definition = definitions.load(job.job_name)
@@ -209,6 +220,8 @@ class Child:
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
             self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory))
+        if extension:
+            extension.child_stopping()
 
     def _send(self, message: Message) -> None:
         with self._sending:

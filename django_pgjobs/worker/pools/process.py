@@ -39,6 +39,7 @@ from .child import (
     Done,
     ProgressMessage,
     Ready,
+    TimeLimits,
     decode,
     encode,
 )
@@ -71,6 +72,7 @@ class Killed(Enum):
 
     NOT_READY = "It took too long to load the project."
     TIMEOUT = "The worker killed it after the grace period."
+    TIME_LIMIT = "The worker killed it."
     CANCELLED = "Its job was cancelled or lost its lease, but the handler kept running."
     FORCED = "Its job was force stopped."
     STOPPED = "The worker stopped."
@@ -159,8 +161,10 @@ class PoolProcess:
         message = self._receive()
         self.is_ready = isinstance(message, Ready)
 
-    def run(self, job: ClaimedJob, on_progress: Callable[[ProgressMessage], None]) -> Done:
-        """Send a job to the process and wait for its outcome, passing on its progress reports.
+    def run(
+        self, job: ClaimedJob, on_message: Callable[[ProgressMessage | TimeLimits], None]
+    ) -> Done:
+        """Send a job to the process and wait for its outcome, passing on what it reports.
 
         Raises:
             ProcessEnded: The process exited before or during the job.
@@ -170,12 +174,12 @@ class PoolProcess:
             self._jobs.send_bytes(encode(job))
         except OSError:
             raise self._ended(has_begun=False) from None
-        while isinstance(message := self._receive(), ProgressMessage | Snapshot):
+        while isinstance(message := self._receive(), (ProgressMessage, TimeLimits, Snapshot)):
             if isinstance(message, Snapshot):
                 self._snapshot = message
                 self._has_answered.set()
             else:
-                on_progress(message)
+                on_message(message)
         done: Done = message
         self.jobs_run += 1
         self.memory = done.memory
@@ -214,6 +218,10 @@ class PoolProcess:
         """Tell the process to cancel its queries and kill itself. It can't be used again."""
         self.killed = self.killed or Killed.FORCED
         self._command(FORCE_STOP)
+
+    def signal_soft_limit(self) -> None:
+        """Tell the process that its job has reached its soft time limit."""
+        self._popen.send_signal(signal.SIGUSR1)
 
     def notify_stopping(self) -> None:
         """Tell the process that the worker is stopping."""

@@ -26,7 +26,7 @@ from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import classify, killed_after_cancel, killed_at_timeout, process_died, released
 from ..run.reporting import AttemptEnd, report
 from ..run.snapshots import Snapshot
-from .child import ProgressMessage
+from .child import ProgressMessage, TimeLimits
 from .process import Killed, PoolProcess, ProcessEnded
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -78,6 +78,9 @@ class ProcessRunner:
         self._is_stopped = False
         # The last job was a suspected poison pill but succeeded, so its process can be reused.
         self._last_was_innocent = False
+        # The deadlines of the running attempt, and where it was at its hard time limit.
+        self._alarms: list[Alarm] = []
+        self._stack_at_limit = ""
 
     @property
     def is_busy(self) -> bool:
@@ -191,18 +194,18 @@ class ProcessRunner:
 
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> AttemptOutcome:
         definition = self._registry.find(attempt.job.job_name)
-        alarm = None
         if definition is not None and (timeout := definition.effective_timeout):
             seconds = (timeout + self._options.grace).total_seconds()
             alarm = self._kill_after(seconds + _STACK_DUMP_SECONDS, attempt, Killed.TIMEOUT)
+            self._alarms.append(alarm)
         if definition is not None:
             # The progress timeout is tracked in the worker, because that renews the lease.
             start_timeouts(attempt.context, None, definition.progress_timeout)
+            if definition.runs_at_most_once:
+                attempt.context.max_attempts = 1
         started, is_first = monotonic(), not process.jobs_run
         try:
-            return process.run(
-                attempt.job, lambda message: _note_progress(attempt, message)
-            ).outcome
+            return process.run(attempt.job, lambda message: self._note(attempt, message)).outcome
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
@@ -210,8 +213,26 @@ class ProcessRunner:
                 return replace(released(attempt), has_started=end.has_begun)
             return self._report(definition, attempt, end, monotonic() - started, is_first=is_first)
         finally:
-            if alarm is not None:
-                self._watch.drop(alarm)
+            while self._alarms:
+                self._watch.drop(self._alarms.pop())
+
+    def _note(self, attempt: Attempt, message: ProgressMessage | TimeLimits) -> None:
+        if isinstance(message, ProgressMessage):
+            attempt.context.progress(message.current, message.total, message.message)
+            return
+        if message.soft:
+            self._alarms.append(self._after(message.soft, lambda: self._signal(attempt)))
+        if message.hard:
+            self._alarms.append(self._after(message.hard, lambda: self._kill_at_limit(attempt)))
+
+    def _signal(self, attempt: Attempt) -> None:
+        with self._lock:
+            if self._attempt is attempt and self._process is not None:
+                self._process.signal_soft_limit()
+
+    def _kill_at_limit(self, attempt: Attempt) -> None:
+        self._stack_at_limit = (self.inspect(attempt) or Snapshot()).stack
+        self._kill_if_running(attempt, Killed.TIME_LIMIT)
 
     def _report(
         self,
@@ -226,6 +247,9 @@ class ProcessRunner:
         if end.killed is Killed.TIMEOUT and definition is not None:
             error = JobTimeout(f"The handler kept running after its timeout. {end}")
             ending = killed_at_timeout(definition, attempt, error, end.crash_stack)
+        elif end.killed is Killed.TIME_LIMIT and definition is not None:
+            error = JobTimeout(f"The hard time limit was exceeded. {end}")
+            ending = killed_at_timeout(definition, attempt, error, self._stack_at_limit)
         else:
             error = ProcessDied(str(end), exit_code=end.exit_code)
             if end.killed is None:
@@ -290,7 +314,3 @@ def _signals_blocked() -> Iterator[None]:
         yield
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, mask)
-
-
-def _note_progress(attempt: Attempt, message: ProgressMessage) -> None:
-    attempt.context.progress(message.current, message.total, message.message)
