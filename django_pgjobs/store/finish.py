@@ -52,6 +52,8 @@ class Ending:
         log: The handler's log, if logs are captured.
         breaker: The job's circuit breaker, if that is a keyed one.
         has_started: False for a requeued attempt whose handler was definitely not called.
+        payload: Replaces the payload of a job that runs again, like ``max_attempts``.
+        runs_hook: False if the job's ``on_failure`` hook must not run.
     """
 
     id: JobId
@@ -69,6 +71,9 @@ class Ending:
     log: str | None = None
     breaker: str | None = None
     has_started: bool = True
+    payload: str | None = None
+    max_attempts: int | None = None
+    runs_hook: bool = True
 
 
 @dataclass(frozen=True, slots=True)
@@ -239,6 +244,9 @@ def end_attempts(
         "logs": [ending.log for ending in endings],
         "breakers": [ending.breaker for ending in endings],
         "has_started": [ending.has_started for ending in endings],
+        "payloads": [ending.payload for ending in endings],
+        "max_attempts": [ending.max_attempts for ending in endings],
+        "without_hook": [ending.fence_token for ending in endings if not ending.runs_hook],
         "worker_id": worker_id,
         "now": now,
     }

@@ -15,6 +15,9 @@
 -- logs            text[]      the captured logs
 -- breakers        text[]      each job's circuit breaker, if that is a keyed one
 -- has_started     boolean[]   for a released attempt, whether its handler was called
+-- payloads        text[]      the new payload of a job that runs again; null keeps it
+-- max_attempts    integer[]   its new max_attempts; null keeps it
+-- without_hook    bigint[]    the fencing tokens of the attempts after which no on_failure hook runs
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
@@ -65,6 +68,8 @@ WITH given AS MATERIALIZED (
         unordered.fingerprint,
         unordered.log,
         unordered.breaker,
+        unordered.payload,
+        unordered.max_attempts,
         unordered.outcome = 'released' AND NOT unordered.has_started AS is_unstarted
     FROM unnest(
         %(ids)s::bigint[],
@@ -81,6 +86,8 @@ WITH given AS MATERIALIZED (
         %(fingerprints)s::text[],
         %(logs)s::text[],
         %(breakers)s::text[],
+        %(payloads)s::text[],
+        %(max_attempts)s::integer[],
         %(has_started)s::boolean[]
     ) AS unordered (
         id,
@@ -97,6 +104,8 @@ WITH given AS MATERIALIZED (
         fingerprint,
         log,
         breaker,
+        payload,
+        max_attempts,
         has_started
     )
     ORDER BY unordered.id
@@ -125,6 +134,8 @@ owned AS MATERIALIZED (
         given.traceback,
         given.fingerprint,
         given.log,
+        given.payload,
+        given.max_attempts,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         CASE
             WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
@@ -248,6 +259,8 @@ waiting AS (
             WHEN owned.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
             ELSE jobs_active.started_at
         END,
+        payload = coalesce(owned.payload::jsonb, jobs_active.payload),
+        max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
         is_probe = false,
         locked_by = NULL,
         locked_at = NULL,
@@ -359,7 +372,11 @@ buried AS (
     FROM finished
     RETURNING id,
         status,
-        pgjobs_after_end(jobs_completed) AS batch_id
+        -- The function reads the status only to decide whether to enqueue the hook.
+        CASE WHEN fence_token = ANY (%(without_hook)s::bigint[])
+            THEN pgjobs_after_end(jsonb_populate_record(jobs_completed, '{"status": "completed"}'))
+            ELSE pgjobs_after_end(jobs_completed)
+        END AS batch_id
 )
 SELECT waiting.id,
     waiting.status,

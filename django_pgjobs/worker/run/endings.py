@@ -14,6 +14,7 @@ from typing import Final
 
 from ...conf import LONGEST_DURATION
 from ...definitions.attempts.context import captured_log, is_final_error
+from ...definitions.attempts.continuations import Continuation
 from ...definitions.attempts.errors import (
     MAX_MESSAGE,
     MAX_TRACEBACK,
@@ -61,6 +62,8 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
         ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
     except BaseException as failure:
         ending = _uninspectable(attempt, failure)
+    if definition.is_foreign and is_final_error(attempt.context, error):
+        ending = replace(ending, runs_hook=False)
     captured = captured_log(attempt.context)
     if captured is None:
         return ending
@@ -70,6 +73,19 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
 def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
     match error:
+        case Continuation():
+            return Ending(
+                id=job_id,
+                fence_token=fence_token,
+                outcome=Outcome.SNOOZED,
+                delay=error.delay,
+                error_class=class_path(error.error),
+                error_message=message_of(error.error),
+                traceback=traceback_of(error.error),
+                fingerprint=fingerprint_of(error.error),
+                payload=error.payload,
+                max_attempts=error.max_attempts,
+            )
         case Snooze():
             return Ending(
                 id=job_id,
@@ -153,7 +169,7 @@ def settled(attempt: Attempt, ending: Ending) -> Ending:
         return ending
     if not (ending.has_started and attempt.has_begun):
         return replace(ending, has_started=False)
-    if attempt.job.max_attempts > 1:
+    if attempt.context.max_attempts > 1:
         return ending
     cause = ending.error_message or "Its worker stopped or could not record its error."
     error = JobInterrupted(

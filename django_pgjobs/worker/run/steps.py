@@ -82,6 +82,8 @@ class Steps:
         )
         attempt.context.arguments = definition.upcasted(arguments, job.payload_version)
         start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
+        if definition.runs_at_most_once:
+            attempt.context.max_attempts = 1
         if not attempt.begin():
             raise JobInterrupted("The job was requeued before its handler was called.")
 
