@@ -23,7 +23,7 @@ class ResultPruner:
     name: str = "celery_results"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Remove one batch of each, and report the chords, whose bodies will never run."""
+        """Remove one batch of each."""
         results = prune_results(connection, limit=batch_size)
         chords = prune_chords(connection, limit=_MAX_CHORDS)
-        return Report(touched=chords, is_full=results >= batch_size or len(chords) >= _MAX_CHORDS)
+        return Report(is_full=results >= batch_size or chords >= _MAX_CHORDS)

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from datetime import timedelta
 
-from .execute import Executor, execute, fetch_values, run
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.pq import TransactionStatus
+
+from .execute import Executor, execute, fetch_values, open_transaction, run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -51,6 +55,22 @@ def lock_chord(
     execute(connection, "celery_results/lock_chord", params)
 
 
+@contextmanager
+def locked_chord(
+    connection: BaseDatabaseWrapper, group_id: str, *, kept: timedelta | None
+) -> Iterator[None]:
+    """Open a transaction that holds the lock of a chord."""
+    connection.ensure_connection()
+    is_outermost = connection.connection.info.transaction_status == TransactionStatus.IDLE
+    with open_transaction(connection):
+        if is_outermost:
+            # At a stricter level, members that return together would fail to serialize.
+            with connection.cursor() as cursor:
+                cursor.execute("SET TRANSACTION ISOLATION LEVEL READ COMMITTED")
+        lock_chord(connection, group_id, kept=kept)
+        yield
+
+
 def count_chord_part(connection: Executor, part: ChordPart) -> bool:
     """Return whether all members have returned. See sql/celery_results/count_chord_part.sql."""
     return any(fetch_values(connection, "celery_results/count_chord_part", asdict(part)))
@@ -71,6 +91,6 @@ def delete_chord(connection: Executor, group_id: str) -> None:
     execute(connection, "celery_results/delete_chord", {"group_id": group_id})
 
 
-def prune_chords(connection: Executor, *, limit: int) -> list[str]:
-    """Delete expired chords; return their ids. See sql/celery_results/prune_chords.sql."""
-    return fetch_values(connection, "celery_results/prune_chords", {"limit": limit})
+def prune_chords(connection: Executor, *, limit: int) -> int:
+    """Delete expired chords; return how many. See sql/celery_results/prune_chords.sql."""
+    return len(fetch_values(connection, "celery_results/prune_chords", {"limit": limit}))
