@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Any
 
 from django.apps import AppConfig
@@ -27,6 +28,7 @@ class PgJobsConfig(AppConfig):
     def ready(self) -> None:
         # These need the app registry.
         from . import checks, deserialization  # noqa: F401, PLC0415
+        from .celery import loading  # noqa: PLC0415
         from .definitions import discovery  # noqa: PLC0415
         from .definitions.registry import registry  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
@@ -36,7 +38,9 @@ class PgJobsConfig(AppConfig):
             from . import backend  # noqa: F401, PLC0415
 
         settings = _settings_or_defaults()
-        registry.discoverer = discovery.import_other_modules
+        registry.discoverer = loading.discover
+        registry.finders.append(partial(loading.find_definition, registry))
+        loading.add_scheme()
         discovery.import_job_modules(settings.job_modules)
         if settings.outbox:
             from .outbox import jobs  # noqa: F401, PLC0415

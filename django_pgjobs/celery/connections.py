@@ -1,0 +1,121 @@
+"""Database connections for sending and starting tasks, besides the caller's own."""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import threading
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from contextvars import copy_context
+from functools import cache
+from time import monotonic
+from typing import Final, TypeVar
+
+from django.db import close_old_connections, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ..conf import get_shards
+
+T = TypeVar("T")
+
+#: Seconds that a kept connection may be idle before it is tested.
+_TRUSTED_FOR: Final = 1.0
+
+#: How many threads send the tasks that can't use their caller's connection.
+_SENDERS: Final = 4
+
+
+class _Kept(threading.local):
+    """The connections that a worker's child process keeps open, and when each was last used."""
+
+    def __init__(self) -> None:
+        self.pid: int | None = None
+        self.by_alias: dict[str, tuple[BaseDatabaseWrapper, float]] = {}
+
+
+_kept: Final = _Kept()
+
+
+def keep_connections() -> None:
+    """Give this thread a lasting connection to each database, for ``kept_connection``.
+
+    With ``CONN_MAX_AGE = 0``, even a task that runs no query would otherwise have to connect.
+    """
+    _kept.pid = os.getpid()
+
+
+def kept_connection(alias: str) -> BaseDatabaseWrapper:
+    """Return this thread's lasting connection, or Django's own if it keeps none."""
+    if _kept.pid != os.getpid():
+        return connections[alias]
+    now = monotonic()
+    connection, used_at = _kept.by_alias.get(alias) or (_new_connection(alias), now)
+    if connection.in_atomic_block:
+        return connection
+    is_doubtful = connection.errors_occurred or now - used_at > _TRUSTED_FOR
+    if connection.connection is not None and is_doubtful and not connection.is_usable():
+        connection.close()
+    connection.errors_occurred = False
+    _kept.by_alias[alias] = connection, now
+    return connection
+
+
+def _new_connection(alias: str) -> BaseDatabaseWrapper:
+    connection = connections.create_connection(alias)
+    options = {**connection.settings_dict["OPTIONS"], "pool": None}
+    if get_shards()[alias].settings.keeps_state:
+        options["prepare_threshold"] = 1
+    connection.settings_dict = {**connection.settings_dict, "OPTIONS": options, "AUTOCOMMIT": True}
+    return connection
+
+
+@contextmanager
+def without_connecting(alias: str) -> Iterator[None]:
+    """Let the block's queries use the lasting connection, unless Django's own is open."""
+    usual = connections[alias]
+    if usual.connection is not None or _kept.pid is None:
+        yield
+        return
+    connections[alias] = kept_connection(alias)
+    try:
+        yield
+    finally:
+        connections[alias] = usual
+
+
+def is_in_test(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether a connection is in a TestCase's transaction, or a job that it runs."""
+    blocks = getattr(connection, "_lender", connection).atomic_blocks
+    return any(getattr(block, "_from_testcase", False) for block in blocks)
+
+
+def call_blocking(function: Callable[[], T]) -> T:
+    """Call a function that runs queries, even from a coroutine, where it commits at once."""
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        pass
+    else:
+        return call_in_thread(function)
+    return function()
+
+
+def call_in_thread(function: Callable[[], T]) -> T:
+    """Call a function outside this thread's transactions, and wait for it."""
+
+    def call() -> T:
+        close_old_connections()
+        try:
+            return function()
+        finally:
+            close_old_connections()
+
+    return _senders(os.getpid()).submit(copy_context().run, call).result()
+
+
+# By process, because the threads of an executor don't survive a fork.
+@cache
+def _senders(pid: int) -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(_SENDERS, thread_name_prefix="pgjobs-celery")

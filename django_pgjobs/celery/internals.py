@@ -1,0 +1,107 @@
+"""Everything that we use of Celery and that it doesn't document. Tested with 5.5 to 5.7."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from celery import _state, signals, states
+from celery.app import trace
+from celery.fixups.django import DjangoFixup
+from celery.worker import state as worker_state
+
+
+def list_apps() -> list[Any]:
+    """Return the current app and the default app, without creating one."""
+    return [app for app in (_state._tls.current_app, _state.default_app) if app is not None]
+
+
+def import_tasks(app: Any) -> None:
+    """Import an app's task modules, without setting up Django and running its checks again."""
+    for fixup in _django_fixups(app):
+        # Celery 5.7 connects it for one sender.
+        for sender in (app, None):
+            signals.import_modules.disconnect(fixup.on_import_modules, sender=sender)
+    app.loader.import_default_modules()
+    app.finalize()
+
+
+def disable_connection_fixup(app: Any) -> None:
+    """Keep Celery from closing Django's connections around each task, despite CONN_MAX_AGE."""
+    for fixup in _django_fixups(app):
+        signals.task_prerun.disconnect(fixup.worker_fixup.on_task_prerun)
+        signals.task_postrun.disconnect(fixup.worker_fixup.on_task_postrun)
+        signals.worker_process_init.disconnect(fixup.worker_fixup.on_worker_process_init)
+
+
+def _django_fixups(app: Any) -> list[Any]:
+    return [fixup for fixup in app._fixups if isinstance(fixup, DjangoFixup)]
+
+
+def become_worker(app: Any, hostname: str) -> None:
+    """Make ``app`` the default of all threads, and let a task's own ``__call__`` use super()."""
+    trace.setup_worker_optimizations(app, hostname)
+
+
+def forbid_waiting() -> None:
+    """Make ``get()`` raise in a task, as it does in Celery's process pool."""
+    _state._set_task_join_will_block(True)
+
+
+def build_tracer(task: Any, hostname: str) -> Any:
+    """Return the function that runs a task, stores its result and sends its signals."""
+    # By the module's attribute, which Sentry replaces.
+    return trace.build_tracer(task.name, task, task.app.loader, hostname, app=task.app)
+
+
+def run_tracer(tracer: Any, request: Any) -> tuple[tuple[int, Any, Any], BaseException | None]:
+    """Run a task. Return the argument of ``Request.on_success``, and the task's exception."""
+    args, kwargs, embed = request._payload
+    context = {**request.request_dict, **(embed or {}), "is_eager": False}
+    result, failure, runtime, text = tracer(request.id, args, kwargs, context)
+    return ((1, result, runtime), failure.retval) if failure else ((0, text, runtime), None)
+
+
+def log_received(request: Any) -> None:
+    """Log the line with which Celery's worker reports a message."""
+    data = {"id": request.id, "name": request.name, "eta": request.eta}
+    data |= {"args": request.argsrepr, "kwargs": request.kwargsrepr}
+    trace.get_logger("celery.worker.strategy").info(trace.LOG_RECEIVED, data, extra={"data": data})
+
+
+def announce_revoked(request: Any, *, was_running: bool) -> None:
+    """Store a task as revoked, tell its chord, and send ``task_revoked``."""
+    request._announce_revoked("terminated" if was_running else "revoked", was_running, None, False)
+
+
+def forget_expiry(request: Any) -> None:
+    """Let a task run although it has expired, which this process may remember."""
+    request.expires = None
+    worker_state.revoked.discard(request.id)
+
+
+def forget_request(request: Any) -> None:
+    """Drop a request from the sets that Celery's worker keeps, whichever way it ended."""
+    worker_state.task_ready(request)
+
+
+def mark_as_failure(request: Any, error: BaseException) -> None:
+    """Store a task as failed, and tell its errbacks, chain and chord."""
+    request.task.backend.mark_as_failure(
+        request.id, error, request=request._context, store_result=request.store_errors
+    )
+
+
+def has_succeeded(backend: Any, task_id: str) -> bool:
+    """Return whether a result backend has stored a task's success."""
+    return stores_results(backend) and backend.get_state(task_id) == states.SUCCESS
+
+
+def stores_results(backend: Any) -> bool:
+    """Return whether a result backend can be asked for the state of any task."""
+    return backend.as_uri() not in {"disabled://", "rpc://"}
+
+
+def queue_of(task: Any) -> str:
+    """Return the queue to which a call without arguments or options is routed."""
+    name: str = task.app.amqp.router.route(dict(task._get_exec_options()), task.name)["queue"].name
+    return name

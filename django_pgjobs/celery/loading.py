@@ -1,0 +1,135 @@
+"""Find the project's Celery app. A project that doesn't use Celery imports none of it here."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+from importlib import import_module
+from importlib.util import find_spec
+from typing import TYPE_CHECKING, Any, Final
+
+import django
+from django.apps import apps
+from django.conf import settings
+from django.utils.module_loading import import_string
+
+from ..conf import get_settings
+
+if TYPE_CHECKING:
+    from ..definitions.definition import JobDefinition
+    from ..definitions.registry import FailedImport, Registry
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+TRANSPORT: Final = "django_pgjobs.celery:Transport"
+
+#: The transport's name in a broker URL.
+SCHEME: Final = "pgjobs"
+
+
+def set_up_django() -> None:
+    """Set up Django, unless that has begun. ``celery call`` and ``celery inspect`` don't."""
+    if not (apps.ready or apps.loading):
+        django.setup()
+
+
+def add_scheme() -> None:
+    """Let kombu accept ``pgjobs://`` as a broker URL, if the project has imported it."""
+    if "kombu" in sys.modules:
+        import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
+
+
+def is_transport(value: Any) -> bool:
+    """Return whether a value of ``broker_transport`` refers to our transport."""
+    name = value if isinstance(value, str) else getattr(value, "__module__", "")
+    return name == SCHEME or name.startswith("django_pgjobs.celery")
+
+
+def uses_transport(app: Any) -> bool:
+    """Return whether an app sends its tasks to the job tables."""
+    if app.conf.broker_transport:
+        return is_transport(app.conf.broker_transport)
+    return str(app.conf.broker_write_url).startswith(f"{SCHEME}://")
+
+
+def is_transport_in_settings() -> bool:
+    """Return whether Django's settings name the transport, with or without a namespace."""
+    names = ("CELERY_BROKER_TRANSPORT", "BROKER_TRANSPORT")
+    return any(is_transport(getattr(settings, name, None)) for name in names)
+
+
+def find_app() -> Any:
+    """Return the Celery app whose tasks run as jobs, or None.
+
+    ``PGJOBS["CELERY_APP"]`` counts even if it sends to a broker, because jobs may be left from
+    before a switch, or come from processes that have already switched.
+    """
+    conf = get_settings()
+    if conf.celery_app is not None:
+        app = import_string(conf.celery_app)
+        return app if uses_transport(app) or not conf.celery_queues else None
+    app = _find_imported_app()
+    if app is None and is_transport_in_settings():
+        # Where Celery's documentation puts the app.
+        package = os.environ.get("DJANGO_SETTINGS_MODULE", "").partition(".")[0]
+        if hasattr(sys.modules.get(package), "__path__") and find_spec(f"{package}.celery"):
+            import_module(f"{package}.celery")
+            return _find_imported_app()
+    return app
+
+
+def _find_imported_app() -> Any:
+    if "celery.app.base" not in sys.modules:
+        return None
+    from .internals import list_apps  # noqa: PLC0415
+
+    return next(filter(uses_transport, list_apps()), None)
+
+
+def load_app() -> Any:
+    """Like ``find_app``, and import the app's tasks as Celery's worker does."""
+    if (app := find_app()) is not None:
+        from .internals import import_tasks  # noqa: PLC0415
+
+        add_scheme()
+        import_tasks(app)
+    return app
+
+
+def discover(registry: Registry) -> list[FailedImport] | None:
+    """Import the modules that may declare jobs, and register a job for each Celery task."""
+    from ..definitions.discovery import import_other_modules  # noqa: PLC0415
+    from ..definitions.registry import FailedImport  # noqa: PLC0415
+
+    failures = import_other_modules(registry)
+    if failures is None:
+        return None
+    try:
+        load_app()
+    except Exception:
+        logger.exception("Could not import the Celery app or its tasks, so some are unknown.")
+        failures.append(FailedImport("the Celery app", may_declare=False))
+    if (app := _find_app_quietly()) is not None:
+        from .lifecycle import install  # noqa: PLC0415
+
+        install(app, registry)
+    return failures
+
+
+def find_definition(registry: Registry, name: str) -> JobDefinition | None:
+    """Register the job of a task that was declared after discovery, and return it."""
+    if not apps.ready or (app := _find_app_quietly()) is None:
+        return None
+    from .definitions import register  # noqa: PLC0415
+
+    register(app, registry, [name])
+    return registry.peek(name)
+
+
+def _find_app_quietly() -> Any:
+    try:
+        return find_app()
+    except Exception:
+        # Discovery logs it, and the system checks report it.
+        return None

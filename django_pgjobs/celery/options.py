@@ -1,0 +1,62 @@
+"""Our keys in Celery's ``broker_transport_options``."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+from functools import cache
+from typing import Any, Final, Self
+
+from django.core.exceptions import ImproperlyConfigured
+
+logger: Final = logging.getLogger("django_pgjobs")
+
+PRIORITY_ADVICE: Final = (
+    "Set broker_transport_options['priorities'] to 'highest_first' if you come from RabbitMQ, or "
+    "to 'lowest_first' if you come from Redis, where 0 runs first."
+)
+
+
+@dataclass(frozen=True, slots=True)
+class TransportOptions:
+    """The validated options.
+
+    Attributes:
+        priorities: ``"highest_first"``, ``"lowest_first"``, or None if the project hasn't said.
+        immediate_tasks: Patterns for the names of tasks that don't join the open transaction.
+    """
+
+    priorities: str | None
+    immediate_tasks: tuple[str, ...]
+
+    @classmethod
+    def parse(cls, options: Mapping[str, Any]) -> Self:
+        """Read our keys, and ignore those of other transports. Raises ImproperlyConfigured."""
+        priorities, names = options.get("priorities"), options.get("immediate_tasks", ())
+        if priorities not in (None, "highest_first", "lowest_first"):
+            raise ImproperlyConfigured(f"Unknown priorities {priorities!r}. {PRIORITY_ADVICE}")
+        is_list = isinstance(names, list | tuple | set | frozenset)
+        if not (is_list and all(isinstance(name, str) for name in names)):
+            raise ImproperlyConfigured(
+                "broker_transport_options['immediate_tasks'] must be a list of task names or "
+                f"patterns such as 'reports.*', not {names!r}."
+            )
+        return cls(priorities, tuple(names))
+
+    def is_immediate(self, name: str) -> bool:
+        """Return whether a task is sent at once, even if the caller's transaction rolls back."""
+        return any(fnmatchcase(name, pattern) for pattern in self.immediate_tasks)
+
+    def job_priority(self, priority: Any) -> int:
+        """Return the job's priority for a task's."""
+        if priority and self.priorities is None:
+            # Not an error, which would lose a task that is sent only on a rare path.
+            _warn_of_priorities()
+        return int(priority or 0) * (-1 if self.priorities == "lowest_first" else 1)
+
+
+@cache
+def _warn_of_priorities() -> None:
+    logger.warning("A Celery task has a priority, and higher ones run first. %s", PRIORITY_ADVICE)

@@ -1,0 +1,126 @@
+"""Turn a Celery message into a job. messages.py describes the stored form."""
+
+from __future__ import annotations
+
+import base64
+from dataclasses import dataclass
+from datetime import UTC, datetime
+from functools import lru_cache
+from typing import Any, Final
+
+from django.db import connections
+from kombu.utils import json
+
+from ..conf import get_settings, get_shards
+from ..definitions.attempts.context import running_job
+from ..definitions.definition import JobDefinition
+from ..exceptions import EnqueueError
+from ..producer.enqueueing import enqueue_one, new_job
+from ..producer.options import EnqueueOptions, current_tenant
+from ..shards import shard_for
+from ..store.enqueue import NewJob
+from . import waiting
+from .connections import call_in_thread, is_in_test, without_connecting
+from .messages import STAMPS, TASK_ID, stamps_of
+from .options import TransportOptions
+
+#: Celery counts a task's retries itself. These attempts are only for workers that are lost.
+MAX_ATTEMPTS: Final = 10
+
+
+class TaskDefinition(JobDefinition):
+    """The definition of a job that stands for a Celery task."""
+
+    __slots__ = ()
+
+    is_foreign = True
+
+
+@dataclass(frozen=True, slots=True)
+class Outgoing:
+    """A message as kombu has prepared it, on its way to a queue."""
+
+    queue: str
+    message: dict[str, Any]
+    options: TransportOptions
+
+    @property
+    def headers(self) -> dict[str, Any]:
+        """The message's headers."""
+        headers: dict[str, Any] = self.message["headers"]
+        return headers
+
+    @property
+    def priority(self) -> Any:
+        """The priority as the sender gave it."""
+        return self.message["properties"].get("priority") or 0
+
+    @property
+    def eta(self) -> datetime | None:
+        """When the task is due, or None for now. Celery reads a naive time as UTC."""
+        if not (text := self.headers.get("eta")):
+            return None
+        eta = datetime.fromisoformat(text)
+        return eta if eta.tzinfo else eta.replace(tzinfo=UTC)
+
+    def to_job(self, *, tenant: int | None = None, claims: int = 0) -> NewJob:
+        """Return the job's row. ``claims`` counts those of the job that it continues.
+
+        Raises:
+            InvalidOption, InvalidPayload: as for any enqueue.
+        """
+        headers = self.headers
+        options = EnqueueOptions().changed(
+            queue=self.queue,
+            at=self.eta,
+            priority=self.options.job_priority(self.priority),
+            tenant=_choose_tenant() if tenant is None else tenant,
+        )
+        meta: dict[str, Any] = {TASK_ID: str(headers["id"])}
+        if stamps := stamps_of(headers):
+            meta[STAMPS] = stamps
+        return new_job(_definition_for(headers["task"]), options, self._pack(claims), meta)
+
+    def _pack(self, claims: int) -> dict[str, Any]:
+        envelope = {**self.message, "queue": self.queue, "claims": claims}
+        body = envelope.pop("body")
+        is_json = envelope["content-type"] == "application/json"
+        envelope["is_text"] = is_json and "compression" not in self.headers
+        if isinstance(body, str):
+            body = body.encode()
+        text = body.decode() if envelope["is_text"] else base64.b64encode(body).decode()
+        return {"envelope": json.dumps(envelope), "body": text}
+
+    def send(self) -> None:
+        """Enqueue the job, in the caller's transaction unless the task has opted out."""
+        job = self.to_job()
+        alias = shard_for(tenant=job.tenant_id, queue=job.queue)
+        if self.options.is_immediate(job.job_name) and _is_in_transaction():
+            call_in_thread(lambda: enqueue_one(job))
+            return
+        with without_connecting(alias):
+            enqueue_one(job)
+        waiting.note_sent(connections[alias], str(self.headers["id"]))
+
+
+def _is_in_transaction() -> bool:
+    """Return whether a rollback could undo an enqueue. What a test sends must stay in the test."""
+    in_use = [connections[alias] for alias in {*get_shards(), "default"}]
+    is_open = any(one.connection is not None and not one.autocommit for one in in_use)
+    return is_open and not any(map(is_in_test, in_use))
+
+
+def _choose_tenant() -> int:
+    """Return the current tenant, or else the running job's: a chain can't name its tenant."""
+    running = running_job()
+    return current_tenant(get_settings().current_tenant) or (running.tenant_id if running else 0)
+
+
+def _not_here(*, envelope: str, body: str) -> None:
+    raise EnqueueError("This definition is only for sending a task.")
+
+
+# A producer needs only the name, so send_task() works without the task's code.
+@lru_cache(maxsize=4096)
+def _definition_for(name: str) -> TaskDefinition:
+    return TaskDefinition(name=name, function=_not_here, max_attempts=MAX_ATTEMPTS)

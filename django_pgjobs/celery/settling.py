@@ -1,0 +1,81 @@
+"""Tell Celery of the ends that its tracer never sees. Otherwise ``get()`` and chords would hang.
+
+This is the ``on_failure`` hook of every task. The database enqueues it when a task's job becomes
+dead or cancelled, after a crash, a hard time limit, a lost lease or an operator's action.
+"""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from billiard.einfo import ExceptionInfo
+from celery.exceptions import WorkerLostError
+
+from ..definitions.arguments.encryption import stored_arguments
+from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.errors import class_path
+from ..exceptions import EncryptionKeyMissing, JobTimeout, StorageUnavailable
+from ..models import CompletedJob
+from ..models.jobs import find_job
+from ..shards import on_shard
+from ..states import JobStatus
+from . import internals
+from .delivery import Delivery, report_undecodable
+from .messages import task_id_of
+
+#: The name of the hook, and its queue, which every worker serves.
+SETTLE: Final = "django_pgjobs.celery.settle"
+SETTLE_QUEUE: Final = "pgjobs.celery"
+
+
+def settle_task(app: Any, context: JobContext) -> None:
+    """Report the end of the job whose hook is running."""
+    job = _find_ended(context)
+    if job is None or (task_id := task_id_of(job.meta)) is None:
+        return
+    task = app.tasks.get(job.job_name)
+    backend = (task or app).backend
+    if internals.has_succeeded(backend, task_id):
+        # Its worker was lost, or its job cancelled, just after it had returned.
+        return
+    arguments: dict[str, Any] = {}
+    try:
+        arguments = stored_arguments(job)
+        delivery = Delivery(app.tasks[job.job_name], context, **arguments)
+    except (EncryptionKeyMissing, StorageUnavailable):
+        raise
+    except Exception as error:
+        if job.status == JobStatus.CANCELLED:
+            backend.mark_as_revoked(task_id, "revoked")
+        else:
+            report_undecodable(backend, task_id, arguments, error)
+        return
+    if job.status == JobStatus.CANCELLED:
+        internals.announce_revoked(delivery.request, was_running=job.locked_at is not None)
+    else:
+        _report_death(delivery, job)
+
+
+def _find_ended(context: JobContext) -> CompletedJob | None:
+    """Return the job, or None if it has been redriven or deleted meanwhile."""
+    try:
+        (parent,) = context.parents
+    except LookupError:
+        return None
+    with on_shard(context.database):
+        job = find_job(parent.id)
+    return job if isinstance(job, CompletedJob) and job.status != JobStatus.COMPLETED else None
+
+
+def _report_death(delivery: Delivery, job: CompletedJob) -> None:
+    request = delivery.request
+    if job.error_class == class_path(JobTimeout()):
+        request.on_timeout(False, request.time_limits[0] or request.task.time_limit)
+        return
+    try:
+        raise WorkerLostError(job.error_message)
+    except WorkerLostError as error:
+        request.on_failure(ExceptionInfo())
+        if delivery.is_requeued:
+            # Celery counts on another delivery, but the job has used up its attempts.
+            internals.mark_as_failure(request, error)

@@ -1,0 +1,31 @@
+-- acknowledge_task: like check_task, and make this the job's only attempt.
+--
+-- id           bigint
+-- fence_token  bigint    of the attempt
+-- task_id      text
+-- stamps       text[]    the keys of the task's stamps; null if it has none
+-- lifetime     interval  how long a revocation lasts
+--
+-- This is Celery's early acknowledgment. A job that was enqueued with max_attempts = 1 would die with
+-- a worker that had only prefetched it.
+--
+-- The commit doesn't wait for the disk, which would take longer than a small task. So the task can run
+-- twice if the server loses its last moments and the worker dies too.
+--
+-- Returns `is_cancelled`, `is_redriven` and `is_revoked`, or no row if the lease is lost.
+-- Locks   the job's row, waiting, until commit.
+-- Index   jobs_active_pkey, pgjobs_celery_revocations_pkey
+UPDATE jobs_active AS job
+SET attempt = 1,
+    max_attempts = 1
+WHERE job.id = %(id)s::bigint
+    AND job.fence_token = %(fence_token)s::bigint
+    AND set_config('synchronous_commit', 'off', true) = 'off'
+RETURNING job.cancel_requested AS is_cancelled,
+    job.generation > 0 AS is_redriven,
+    EXISTS (
+        SELECT FROM pgjobs_celery_revocations AS revoked
+        WHERE revoked.key = ANY (array_append(%(stamps)s::text[], %(task_id)s::text))
+            AND revoked.revoked_at + %(lifetime)s::interval > statement_timestamp()
+            AND (job.generation = 0 OR revoked.revoked_at > job.started_at)
+    ) AS is_revoked

@@ -1,0 +1,61 @@
+"""Celery tasks: acknowledge them, revoke them, and find their jobs."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from datetime import timedelta
+from typing import Any, Final, NamedTuple
+
+from .execute import Executor, JobId, execute, fetch_values, run
+
+#: How long a revocation applies to tasks that are sent later, such as the next steps of a chain.
+REVOCATION_LIFETIME: Final = timedelta(days=7)
+
+
+class ClaimedTask(NamedTuple):
+    """An attempt of a task's job. ``stamps`` are their keys, or None if the task has none."""
+
+    id: int
+    fence_token: int
+    task_id: str
+    stamps: list[str] | None
+
+
+class TaskState(NamedTuple):
+    """What has happened to a task since it was sent."""
+
+    is_cancelled: bool
+    is_redriven: bool
+    is_revoked: bool
+
+
+def check_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
+    """Return a task's state, or None if the lease is lost. See sql/celery_tasks/check_task.sql."""
+    rows = run(connection, "celery_tasks/check_task", _params_of(task))
+    return TaskState(*rows[0]) if rows else None
+
+
+def acknowledge_task(connection: Executor, task: ClaimedTask) -> TaskState | None:
+    """Like ``check_task``, and allow no rerun. See sql/celery_tasks/acknowledge_task.sql."""
+    rows = run(connection, "celery_tasks/acknowledge_task", _params_of(task))
+    return TaskState(*rows[0]) if rows else None
+
+
+def _params_of(task: ClaimedTask) -> dict[str, Any]:
+    return {**task._asdict(), "lifetime": REVOCATION_LIFETIME}
+
+
+def revoke_tasks(connection: Executor, keys: Iterable[str]) -> None:
+    """Record revocations of task ids or stamps. See sql/celery_tasks/revoke_tasks.sql."""
+    execute(connection, "celery_tasks/revoke_tasks", {"keys": list(keys)})
+
+
+def prune_revocations(connection: Executor, *, limit: int) -> None:
+    """Delete expired revocations. See sql/celery_tasks/prune_revocations.sql."""
+    params = {"lifetime": REVOCATION_LIFETIME, "limit": limit}
+    execute(connection, "celery_tasks/prune_revocations", params)
+
+
+def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:
+    """Return the unfinished jobs of tasks. See sql/celery_tasks/find_task_jobs.sql."""
+    return fetch_values(connection, "celery_tasks/find_task_jobs", {"task_ids": list(task_ids)})
