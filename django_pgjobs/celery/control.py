@@ -102,7 +102,8 @@ def _revoke_stamped(headers: Any, terminate: bool = False, **ignored: Any) -> di
         # From the command line.
         headers = dict(one.split("=", 1) for one in headers)
     revoking.revoke_stamped(headers, terminate=terminate)
-    return {"ok": f"headers {headers} flagged as revoked"}
+    suffix = "" if terminate else ", but not terminated"
+    return {"ok": f"headers {headers} flagged as revoked{suffix}"}
 
 
 def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
