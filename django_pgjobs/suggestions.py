@@ -8,7 +8,6 @@ from typing import Final
 
 #: Our equivalents of Celery and django.tasks options, which spelling alone would not find.
 _SYNONYMS: Final = {
-    "autoretry_for": "retry_on",
     "countdown": "delay",
     "dont_autoretry_for": "discard_on",
     "eta": "at",

@@ -242,6 +242,11 @@ def _check_names(options: Iterable[str]) -> None:
             raise InvalidHandler(
                 "@job has no option 'bind'. Take a JobContext as first parameter."
             )
+        if option == "autoretry_for":
+            raise InvalidHandler(
+                "@job has no option 'autoretry_for'. To retry only these exceptions, pass them as "
+                "retry_on, and add discard_on=Exception."
+            )
         if option not in known:
             hint = suggest(option, [name for name in known if name != "at_a_time"])
             raise InvalidHandler(f"@job has no option {option!r}. {hint}")

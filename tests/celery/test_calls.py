@@ -5,8 +5,11 @@ from __future__ import annotations
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from django.db import models
 from django.utils import timezone
+from django.utils.translation import gettext_lazy
 
+from django_pgjobs import JobContext, job
 from django_pgjobs.celery import with_delay
 from django_pgjobs.exceptions import InvalidHandler, InvalidOption
 from django_pgjobs.models import ActiveJob
@@ -52,6 +55,41 @@ def test_tuples_become_lists():
     assert ActiveJob.objects.get().payload == {"left": [1, 2], "right": [{"pair": [3, 4]}]}
 
 
+def test_keys_lazy_text_and_choices_are_converted_as_by_celery():
+    size = models.TextChoices("Size", "LARGE")
+
+    with_delay(add).delay({1: gettext_lazy("hi"), None: 2, 2.5: 3}, right=size.LARGE)
+
+    left = {"1": "hi", "null": 2, "2.5": 3}
+    assert ActiveJob.objects.get().payload == {"left": left, "right": "LARGE"}
+
+
+def test_harmless_options_are_ignored_and_headers_become_meta():
+    options = {"ignore_result": True, "retry": False, "serializer": "json", "link": None}
+
+    with_delay(describe).apply_async(headers={"via": ("web",)}, compression="gzip", **options)
+
+    assert ActiveJob.objects.get().meta["data"] == {"via": ["web"]}
+
+
+def test_apply_calls_the_handler_in_place(declare):
+    async def halve(context: JobContext, number):
+        return context.attempt, number / 2
+
+    task = with_delay(declare(halve))
+
+    assert task.apply((4,)).get() == (1, 2)
+    assert task.apply(kwargs={"number": "four"}).failed()
+    with pytest.raises(TypeError):
+        task.apply(("four",), throw=True)
+    assert not ActiveJob.objects.exists()
+
+
+def test_autoretry_for_is_translated_with_discard_on():
+    with pytest.raises(InvalidHandler, match=r"retry_on.*discard_on=Exception"):
+        job(autoretry_for=(OSError,))(lambda: None)
+
+
 def test_datetimes_are_passed_on():
     eta = timezone.now() + MINUTE
 
@@ -77,7 +115,9 @@ def test_naive_datetimes_are_in_utc(settings):
 @pytest.mark.parametrize(
     ("options", "message"),
     [
-        ({"link": None}, r"tests\.describe.*'link'.*using\(after="),
+        ({"serializer": "pickle"}, "serializer"),
+        ({"contdown": None}, "contdown"),
+        ({"link": add}, r"tests\.describe.*'link'.*using\(after="),
         ({"contdown": 3}, "'contdown'.*countdown, eta, expires, queue, priority"),
         ({"countdown": "soon"}, "countdown.*'soon'"),
         ({"countdown": 60, "expires": 60}, r"expires .*timedelta\(0\)"),
