@@ -23,6 +23,7 @@
     │   ├── NewerPayload
     │   ├── ProcessDied
     │   ├── PoisonPill
+    │   ├── StepError
     │   ├── StorageUnavailable
     │   ├── UndecodablePayload
     │   └── JobTimeout
@@ -202,6 +203,10 @@ class PoisonPill(AttemptError):
 
     Never raised: it is recorded as the error of the job.
     """
+
+
+class StepError(AttemptError):
+    """A handler used steps in a way that cannot work. The job is not retried."""
 
 
 class StorageUnavailable(AttemptError):

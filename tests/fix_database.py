@@ -52,6 +52,8 @@ _TABLES = (
     "enqueue_quotas",
     "enqueue_counts",
     "job_cursors",
+    "pgjobs_steps",
+    "pgjobs_messages",
     "job_hooks",
     "queue_config",
     "tenant_config",

@@ -115,6 +115,9 @@ PRIVATE: Final = frozenset(
         "outcome_counts.subject",
         # An alert that has not been delivered yet may quote the reason for a pause.
         "pgjobs_alerts.state",
+        # In a loop, the name of a step has an id.
+        "pgjobs_messages.name",
+        "pgjobs_steps.name",
     }
 )
 
@@ -385,6 +388,7 @@ def _add_pages(rights: Rights) -> None:
         ("pgjobs_job_pauses", "INSERT"),
         ("pgjobs_job_pauses", "DELETE"),
         ("pgjobs_job_periods", "SELECT"),
+        ("pgjobs_messages", "UPDATE"),
         ("queue_config", "INSERT"),
         ("queue_config", "UPDATE"),
     ):

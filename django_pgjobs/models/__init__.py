@@ -11,6 +11,7 @@ from . import (  # noqa: F401 - registers their models
     celery,
     internal,
     job_names,
+    steps,
 )
 from .audit import AuditEntry
 from .batches import JobBatch

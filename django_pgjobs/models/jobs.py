@@ -150,6 +150,7 @@ class ActiveJob(BaseJob):
             ("clone_job", _("Can clone jobs")),
             ("enqueue_job", _("Can enqueue any job with any arguments")),
             ("move_job", _("Can move jobs to another queue or job name")),
+            ("message_job", _("Can send messages to jobs")),
             ("purge_job", _("Can permanently delete jobs")),
             ("erase_job", _("Can erase personal data from jobs")),
             ("view_payload", _("Can view payloads and results")),
