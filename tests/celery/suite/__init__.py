@@ -1,0 +1,1 @@
+"""Celery's own integration tests, unedited, against our worker: ``make celery-suite``."""

@@ -1,0 +1,18 @@
+"""Settings of the suite's processes."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import environ
+
+SECRET_KEY = "for-tests-only"
+USE_TZ = True
+TIME_ZONE = "UTC"
+INSTALLED_APPS = ["django.contrib.contenttypes", "django.contrib.auth", "django_pgjobs"]
+DATABASES = {"default": {**environ.Env().db_url("DATABASE_URL"), "CONN_MAX_AGE": 60}}
+PGJOBS = {
+    "CELERY_APP": "tests.celery.suite.app.app",
+    "TIMEOUT_GRACE": timedelta(seconds=1),
+    "SHUTDOWN_TIMEOUT": timedelta(seconds=1),
+}
