@@ -34,7 +34,6 @@ CANARY = "jane@example.com"
 
 #: Columns that an erasure clears, or whose rows it deletes, if they contain the text.
 ERASED = {
-    "pgjobs_alerts.state",
     "pgjobs_batch_outcomes.result",
     "pgjobs_gate_changes.gate",
     "pgjobs_job_pauses.pause_reason",
