@@ -170,7 +170,8 @@ def _add_with_siblings(path: Path, paths: set[Path]) -> None:
         paths.add(path)
         for node in ast.walk(ast.parse(path.read_text())):
             if isinstance(node, ast.ImportFrom) and node.level == 1:
-                _add_with_siblings(path.with_name(f"{node.module}.py"), paths)
+                for name in [node.module] if node.module else [one.name for one in node.names]:
+                    _add_with_siblings(path.with_name(f"{name}.py"), paths)
 
 
 def _statements_by_function() -> dict[str, set[str]]:
@@ -203,9 +204,18 @@ def _statements_by_function() -> dict[str, set[str]]:
 
 
 def _imports_of_store(path: Path) -> Iterator[str]:
-    for node in ast.walk(ast.parse(path.read_text())):
-        if isinstance(node, ast.ImportFrom) and "store" in (node.module or "").split("."):
-            yield from (alias.name for alias in node.names)
+    nodes = list(ast.walk(ast.parse(path.read_text())))
+    names = {
+        alias.name
+        for node in nodes
+        if isinstance(node, ast.ImportFrom) and "store" in (node.module or "").split(".")
+        for alias in node.names
+    }
+    yield from names
+    # A name may be a whole module, whose functions are used as attributes.
+    for node in nodes:
+        if isinstance(node, ast.Attribute) and getattr(node.value, "id", None) in names:
+            yield node.attr
 
 
 class Planner:

@@ -21,6 +21,7 @@ GRANT USAGE ON SEQUENCE jobs_id, jobs_place TO :"producer";
 -- worker: runs jobs, which may enqueue others.
 GRANT SELECT, INSERT, UPDATE (job_names, state, reason, changed_at, changed_by, opened_at, retry_at, failure_ratio, minimum, period, cooldown, probes), DELETE ON breakers TO :"worker";
 GRANT SELECT ON claim_floors TO :"worker";
+GRANT SELECT ON cron_runs TO :"worker";
 GRANT SELECT ON cron_schedules TO :"worker";
 GRANT SELECT ON database_state TO :"worker";
 GRANT SELECT ON django_migrations TO :"worker";

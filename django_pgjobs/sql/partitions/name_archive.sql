@@ -1,6 +1,6 @@
 -- name_archive: choose an unused name for a partition that is being detached.
 --
--- partition_name  text  qualified and quoted
+-- partition_name  regclass  qualified and quoted
 --
 -- Returns one row with `name`, without a schema. It has a number if that day has been detached before.
 SELECT names.name

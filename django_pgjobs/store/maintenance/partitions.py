@@ -195,6 +195,13 @@ def drop_partition(
         cursor.execute(sql.SQL("DROP TABLE {}").format(sql.SQL(partition.name)))
 
 
+def name_archive(connection: Executor, partition: Partition) -> str:
+    """Return an unused name for a detached partition. See sql/partitions/name_archive.sql."""
+    params = {"partition_name": partition.name}
+    (name,) = fetch_values(connection, "partitions/name_archive", params)
+    return str(name)
+
+
 def detach_partition(
     connection: psycopg.Connection[Any],
     partition: Partition,
@@ -204,8 +211,7 @@ def detach_partition(
 ) -> None:
     """Turn a partition of ``table`` into an ordinary table.
 
-    It is renamed, so that a late row of the same day can still get a partition. See
-    sql/partitions/name_archive.sql.
+    It is renamed, so that a late row of the same day can still get a partition.
 
     Raises:
         psycopg.errors.LockNotAvailable: as for ``drop_partition``.
@@ -216,8 +222,7 @@ def detach_partition(
         # CONCURRENTLY is not possible while there is a DEFAULT partition.
         detach = sql.SQL("ALTER TABLE {} DETACH PARTITION {}")
         cursor.execute(detach.format(sql.Identifier(table), quoted))
-        params = {"partition_name": partition.name}
-        (name,) = fetch_values(connection, "partitions/name_archive", params)
+        name = name_archive(connection, partition)
         cursor.execute(sql.SQL("ALTER TABLE {} RENAME TO {}").format(quoted, sql.Identifier(name)))
 
 
