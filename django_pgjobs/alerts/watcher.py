@@ -47,6 +47,9 @@ _YIELD_FOR: Final = 12
 _HEARTBEAT_EVERY: Final = 6
 _RECONNECT_WITHIN: Final = 3
 
+#: A busy process must not lose the lease during a delivery, which the next holder would repeat.
+_SHORTEST_TERM: Final = timedelta(seconds=5)
+
 #: How many seconds a delivery in flight gets when the process stops.
 _LAST_DELIVERY: Final = 2.0
 
@@ -58,6 +61,7 @@ class Watcher:
         self._settings = settings
         self._interval = settings.alert_interval
         self._seconds = self._interval.total_seconds()
+        self._term = max(_TERM * self._interval, _SHORTEST_TERM)
         self._id = new_process_id()
         self._session = Session(
             settings.database, "pgjobs alerts", SessionOptions.from_settings(settings)
@@ -98,7 +102,7 @@ class Watcher:
             try:
                 if checks:
                     self._check()
-                stored = self._ledger if self._save(_TERM * self._interval) else None
+                stored = self._ledger if self._save(self._term) else None
             except psycopg.Error as error:
                 self._session.note_error(error)
                 if checks:
@@ -116,7 +120,7 @@ class Watcher:
 
     def _check(self) -> None:
         connection = self._session.connection
-        lease = take_alerts(connection, watcher_id=self._id, term=_TERM * self._interval)
+        lease = take_alerts(connection, watcher_id=self._id, term=self._term)
         pause = self._interval
         if lease is None or lease.state is None:
             self._ledger = None

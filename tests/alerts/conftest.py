@@ -33,8 +33,9 @@ class Handler(BaseHTTPRequestHandler):
 
 
 @pytest.fixture
-def web():
+def web(monkeypatch):
     """Return a server that records ``texts`` and ``pings``, and first returns ``statuses``."""
+    monkeypatch.setenv("no_proxy", "127.0.0.1")
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as server:
         server.texts, server.pings, server.statuses = [], [], []
         server.url = f"http://127.0.0.1:{server.server_port}"

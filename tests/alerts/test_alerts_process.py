@@ -19,7 +19,7 @@ def test_two_workers_report_a_missing_maintenance_process_once(processes, connec
         "PGJOBS_TEST_SMTP_PORT": str(smtp.port),
         "PGJOBS_TEST_SETTINGS": json.dumps({"ALERT_EMAILS": ["ops@example.com"]}),
     }
-    durations = {"ALERT_INTERVAL": 0.4}
+    durations = {"ALERT_INTERVAL": 0.25}
     for _ in range(2):
         processes.start("pgjobs_worker", durations=durations)
 
