@@ -107,9 +107,9 @@ def _describe_filter(subject: str) -> str:
         "batch": f"{_('Batch')} {given.get('batch')}",
         "fingerprint": _("with one error"),
     }
-    parts = [label for status, label in JobStatus.choices if status == given.get("status")]
-    parts += [text for name, text in texts.items() if name in given]
-    return f"({', '.join(map(str, parts)) or subject})"
+    parts = [str(label) for status, label in JobStatus.choices if status == given.get("status")]
+    parts += [str(text) for name, text in texts.items() if name in given]
+    return f"({', '.join(parts) or subject})"
 
 
 def reason_to_stop(stopped: Mapping[str, Any]) -> str:
