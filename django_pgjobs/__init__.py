@@ -13,6 +13,7 @@ from .definitions.schedules.declaration import ScheduleOptions
 from .definitions.schedules.previews import UpcomingSlot
 from .definitions.schedules.previews import preview as preview_schedule
 from .definitions.schedules.slots import ScheduledSlot
+from .definitions.steps.waits import Message
 from .definitions.tenants import tenant_number
 from .outcomes import Cancel, Retry, Snooze
 from .producer.decorator import job, schedule
@@ -39,6 +40,7 @@ __all__ = [
     "JobRequest",
     "JobStatus",
     "Limit",
+    "Message",
     "PreparedJob",
     "Retry",
     "RetryBudget",

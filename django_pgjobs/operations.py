@@ -46,7 +46,7 @@ from .administration.inputs import (
     read_time,
 )
 from .administration.moves import JobMove
-from .administration.operations import Cancellation, Purge, Redrive
+from .administration.operations import Cancellation, Purge, Redrive, steps
 from .administration.operations.reasons import check_reason
 from .administration.priorities import Prioritization
 from .administration.rescheduling import Rescheduling
@@ -103,6 +103,7 @@ __all__ = [
     "put_schedule",
     "recover_jobs",
     "redrive",
+    "redrive_from_step",
     "redrive_matching",
     "reschedule",
     "resume",
@@ -110,6 +111,7 @@ __all__ = [
     "resume_schedule",
     "resume_worker",
     "run_schedule",
+    "send_message",
     "set_target",
     "start_bulk_action",
     "stop_bulk_action",
@@ -141,6 +143,18 @@ def inspect_job(job: OneJob, *, timeout: Duration = 10, user: Actor = None) -> I
 def redrive(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Redrive:
     """Retry dead or cancelled jobs manually. They keep their ids and get new attempts."""
     return operations.redrive(user, read_ids(jobs), reason=reason)
+
+
+def redrive_from_step(job: OneJob, step: str, *, reason: str = "", user: Actor = None) -> Redrive:
+    """Redrive a dead or cancelled job, and run ``step`` and all later steps again."""
+    return steps.redrive_from_step(user, read_id(job), step, reason=reason)
+
+
+def send_message(
+    job: OneJob, name: str, value: Any = None, *, reason: str = "", user: Actor = None
+) -> bool:
+    """Like ``EnqueuedJob.send``. The audit log gets the message's name, but not its value."""
+    return steps.send_message(user, read_id(job), name, value, reason=reason)
 
 
 def reschedule(

@@ -74,6 +74,7 @@ from .sequences import SequenceKeeper
 from .service import MaintenanceService
 from .stager import Expirer, Stager
 from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
+from .steps import Resumer
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -148,6 +149,7 @@ class Maintainer:
             # Before the stager, which wakes workers for the jobs of the resumed queues.
             PauseKeeper(listen=settings.listen),
             Stager(listen=settings.listen),
+            Resumer(listen=settings.listen),
             # Before the scheduler, to report what became overdue while maintenance was down.
             ScheduleWatch(),
             BreakerKeeper(listen=settings.listen),

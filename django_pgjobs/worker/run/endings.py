@@ -36,7 +36,7 @@ from ...exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
-from ...outcomes import Cancel, Retry, Snooze
+from ...outcomes import Cancel, Retry, Snooze, Suspended, suspension_in
 from ...states import Outcome
 from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
@@ -72,7 +72,7 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
 
 def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
     job_id, fence_token = attempt.key
-    match error:
+    match error := suspension_in(error) or error:
         case Continuation():
             return Ending(
                 id=job_id,
@@ -86,7 +86,7 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
                 payload=error.payload,
                 max_attempts=error.max_attempts,
             )
-        case Snooze():
+        case Snooze() | Suspended():
             return Ending(
                 id=job_id,
                 fence_token=fence_token,
@@ -132,7 +132,7 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
 def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
     if isinstance(error, Retry) and error.delay is not None:
         return _checked(error.delay)
-    return chosen_delay(definition.backoff, attempt.job.attempt, error)
+    return chosen_delay(definition.backoff, attempt.context.attempt, error)
 
 
 def _checked(delay: timedelta) -> timedelta:

@@ -229,7 +229,7 @@ def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId)
 def report_abandoned(attempt: Attempt, ending: Ending) -> None:
     """Report the death of a job whose handler is stuck, and so can't report it."""
     job, cause = attempt.job, "its handler was abandoned"
-    if not (ending.may_retry and job.attempt < job.max_attempts):
+    if not (ending.may_retry and attempt.context.attempt < job.max_attempts):
         extra = _capture_loss(attempt, cause)
         log(logging.ERROR, "job dead: %s. id=%s name=%s", cause, job.id, job.job_name, extra=extra)
 

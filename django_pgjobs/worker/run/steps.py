@@ -88,7 +88,13 @@ class Steps:
             raise JobInterrupted("The job was requeued before its handler was called.")
 
     def success(self, attempt: Attempt, result: Any) -> Success:
-        """Return the outcome of an attempt whose handler returned ``result``."""
+        """Return the outcome of an attempt whose handler returned ``result``.
+
+        Raises:
+            StepError: The handler has swallowed the suspension of a wait.
+        """
+        if (journal := attempt.context._journal) is not None:
+            journal.check_not_suspended()
         job = attempt.job
         text = None if result is None else self._encode(attempt, result)
         success = Success(job.id, job.fence_token, text)
