@@ -27,14 +27,14 @@ class Retry(Exception):
 
     def __init__(self, reason: str = "", *, delay: Duration | None = None) -> None:
         super().__init__(reason)
-        self.delay = _checked(delay) if delay is not None else None
+        self.delay = checked_delay(delay) if delay is not None else None
 
 
 class Snooze(Exception):
     """Run the job again after ``delay`` (0 to 36,525 days), without counting the attempt."""
 
     def __init__(self, delay: Duration) -> None:
-        self.delay = _checked(delay)
+        self.delay = checked_delay(delay)
         super().__init__(f"Snoozed for {self.delay}.")
 
     def __reduce__(self) -> tuple[type[Snooze], tuple[timedelta]]:
@@ -48,13 +48,34 @@ class Cancel(Exception):
         super().__init__(reason)
 
 
-def _checked(value: Duration) -> timedelta:
+class Suspended(BaseException):
+    """Raised by a wait, such as ``context.sleep()``, to end the attempt for at most ``delay``.
+
+    It is not an ``Exception``, so that a handler's error handling doesn't swallow it.
+    """
+
+    def __init__(self, step: str, delay: timedelta) -> None:
+        super().__init__(step, delay)
+        self.step = step
+        self.delay = delay
+
+
+def suspension_in(error: BaseException | None) -> Suspended | None:
+    """Return the suspension that ``error`` is, or that a task group has wrapped in it."""
+    if isinstance(error, BaseExceptionGroup):
+        found = [suspension_in(one) for one in error.exceptions]
+        return found[0] if all(found) else None
+    return error if isinstance(error, Suspended) else None
+
+
+def checked_delay(value: Duration, name: str = "delay") -> timedelta:
+    """Return a duration as a timedelta, or raise TypeError or ValueError, which use ``name``."""
     if isinstance(value, bool) or not isinstance(value, timedelta | int | float | Decimal | str):
-        raise TypeError(f"delay must be a timedelta, seconds or text, not {short_repr(value)}.")
+        raise TypeError(f"{name} must be a timedelta, seconds or text, not {short_repr(value)}.")
     delay = parse_duration(value)
     if delay < timedelta(0):
-        raise ValueError(f"delay must not be negative, but is {delay!r}.")
+        raise ValueError(f"{name} must not be negative, but is {delay!r}.")
     if delay > LONGEST_DURATION:
         # Adding it to the server's clock could overflow, and the outcome would not be recorded.
-        raise ValueError(f"delay must be at most 36525 days, but is {delay!r}.")
+        raise ValueError(f"{name} must be at most 36525 days, but is {delay!r}.")
     return delay

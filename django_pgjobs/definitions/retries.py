@@ -19,6 +19,7 @@ from ..exceptions import (
     InvalidHandler,
     InvalidOption,
     InvalidPayload,
+    StepError,
     UndecodablePayload,
 )
 from ..outcomes import Retry
@@ -46,6 +47,7 @@ DISCARDED: Final[Exceptions] = (
     DeclarationError,
     InvalidOption,
     InvalidPayload,
+    StepError,
     django.core.exceptions.ValidationError,
     django.core.exceptions.FieldError,
     django.core.exceptions.FieldDoesNotExist,

@@ -37,6 +37,7 @@ from ..store.maintenance.upkeep import (
     lock_old_history_of_queue,
     read_clock,
 )
+from ..store.steps import delete_steps
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -224,6 +225,7 @@ def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition
     keep_parents(connection, **bounds)
     keep_members(connection, **bounds)
     delete_cursors(connection, **bounds)
+    delete_steps(connection, **bounds)
 
 
 def _remove(

@@ -49,6 +49,8 @@ _RULES: Final = {
     "job_places": f"gate ~ ('^(group|key|debounce) ' || {_TENANT} || '/')",
     "jobs_active": f"tenant_id = {_TENANT}",
     "jobs_completed": f"tenant_id = {_TENANT}",
+    "pgjobs_messages": f"tenant_id = {_TENANT}",
+    "pgjobs_steps": f"tenant_id = {_TENANT}",
     "tenant_config": f"tenant_id = {_TENANT}",
     "tenant_holds": f"tenant_id = {_TENANT}",
 }

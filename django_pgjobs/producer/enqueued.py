@@ -26,6 +26,7 @@ from ..states import FINAL, JobStatus
 from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.gates.dependencies import BatchProgress, count_batch
+from .messages import send_message
 
 if TYPE_CHECKING:
     from ..operations import Actor
@@ -193,6 +194,28 @@ class EnqueuedJob(_StateCache):
 
         self._invalidate()
         return bool(redrive(self.id, reason=reason, user=user).redriven)
+
+    def send(self, name: str, value: Any = None) -> bool:
+        """Send a message for the handler's ``context.receive(name)``, now or later.
+
+        It commits with the current transaction on the job's database.
+
+        Args:
+            value: any value that is valid as a job argument.
+
+        Returns:
+            False if the job is finished, already has a message with this name, or its wait for it
+            has timed out. Otherwise the handler gets the value when it calls ``receive``.
+
+        Raises:
+            InvalidPayload: the name is invalid, or the value can't be stored.
+        """
+        self._invalidate()
+        return send_message(self.id, name, value)
+
+    async def asend(self, name: str, value: Any = None) -> bool:
+        """Call ``send`` from async code."""
+        return await sync_to_async(self.send)(name, value)
 
     async def acancel(self, *, reason: str = "", user: Actor = None) -> bool:
         """Call ``cancel`` from async code."""

@@ -25,6 +25,7 @@ from ..models import (
 )
 from ..models.internal import EnqueueCount, JobKey, LimitUse, OutcomeCount, Reservation
 from ..models.job_names import JobPause
+from ..models.steps import JobMessage, JobStep
 from ..parsing import Duration, parse_duration
 from ..producer.jobs import JobRequest
 from ..shards import ask_each
@@ -44,6 +45,8 @@ _AGING: Final = (
     EnqueueCount,
     JobKey,
     Reservation,
+    JobStep,
+    JobMessage,
 )
 
 

@@ -15,7 +15,14 @@ from .runs import JobRun, helper_calls, run_jobs
 from .statements import statement_executed
 
 #: The statements after which a job may be due. ``reserve_ids`` precedes a COPY.
-_ENQUEUES: Final = ("enqueue_", "reserve_ids", "replace_jobs", "redrive_jobs", "reschedule_jobs")
+_ENQUEUES: Final = (
+    "enqueue_",
+    "reserve_ids",
+    "replace_jobs",
+    "redrive_jobs",
+    "reschedule_jobs",
+    "insert_message",
+)
 
 #: The open blocks, of which only the innermost runs jobs.
 _blocks: Final[list[_EagerBlock]] = []

@@ -16,6 +16,7 @@ from ..definitions.arguments.payloads import decode_stored
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.errors import BETWEEN
 from ..definitions.registry import registry
+from ..definitions.steps.journal import Journal
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
@@ -86,6 +87,7 @@ def run_jobs(
     *,
     raise_errors: bool = True,
     crash_after: Literal["claim", "handler"] | None = None,
+    crash_after_step: str | None = None,
     max_jobs: int | None = None,
 ) -> list[JobRun]:
     """Run all jobs that are due, including those that they enqueue, until none are left.
@@ -96,6 +98,8 @@ def run_jobs(
 
     Each job runs at most once per call. A job that failed or was snoozed waits, like a delayed
     job, until you ``advance`` the time, or move a clock that time-machine or freezegun has frozen.
+    The exception is a job whose handler waits for a message or another job: it continues in the
+    same call if its wait ends.
 
     Args:
         raise_errors: Re-raise a handler's exception as soon as its attempt is recorded. Pass False
@@ -103,6 +107,8 @@ def run_jobs(
         crash_after: Simulate a worker crash during every job: right after the ``"claim"``, or
             after the ``"handler"`` has run but before its outcome is recorded. The leases expire
             immediately, so the next call runs those jobs again.
+        crash_after_step: Simulate a worker crash as soon as a job has recorded the step with this
+            name. Jobs that don't finish such a step run as usual.
         max_jobs: Guards against endless loops: fail the test if it runs more jobs than this.
             Defaults to ten for each job that is unfinished at the start, and at least 5,000.
 
@@ -112,12 +118,14 @@ def run_jobs(
     Raises:
         Exception: Whatever a handler raised, with its traceback.
         UnknownJob: An enqueued job is not declared in the code.
-        AssertionError: There were more than ``max_jobs``, or ``crash_after`` found no job to run.
-        ValueError: ``max_jobs`` is not a positive integer.
+        AssertionError: There were more than ``max_jobs``, or there was no job to crash.
+        ValueError: ``max_jobs`` is not a positive integer, or both kinds of crash are given.
     """
     __tracebackhide__ = True
     if max_jobs is not None and (type(max_jobs) is not int or max_jobs < 1):
         raise ValueError(f"max_jobs must be a positive integer, not {max_jobs!r}.")
+    if crash_after is not None and crash_after_step is not None:
+        raise ValueError("Pass either crash_after or crash_after_step, not both.")
     runs: list[JobRun] = []
     count_time_once()
     with helper_calls, ExitStack() as stack:
@@ -129,7 +137,7 @@ def run_jobs(
         limit = max_jobs or max(MOST_RUNS, _RUNS_PER_JOB * unfinished)
         for worker, attempt in _claims(workers):
             latest = (
-                _run(worker, attempt)
+                _run(worker, attempt, crash_after_step)
                 if crash_after is None
                 else _crash(worker, attempt, crash_after)
             )
@@ -147,6 +155,10 @@ def run_jobs(
                 )
     if crash_after is not None and not runs:
         raise AssertionError("run_jobs(crash_after=…) cannot simulate a crash: no job is due.")
+    if crash_after_step is not None and all(run.outcome != Outcome.LOST for run in runs):
+        raise AssertionError(
+            f"run_jobs() cannot simulate a crash: no job has finished step {crash_after_step!r}."
+        )
     return runs
 
 
@@ -158,9 +170,13 @@ def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt
         yield claimed
 
 
-def _run(worker: InlineWorker, attempt: Attempt) -> list[JobRun]:
+def _run(worker: InlineWorker, attempt: Attempt, last_step: str | None) -> list[JobRun]:
+    journal = attempt.context._journal = Journal(attempt.context, last_step)
     with _collect_errors() as errors:
         ended = worker.execute(attempt)
+    if journal.has_reached_last_step:
+        worker.abandon(attempt)
+        return [_run_of(attempt, Outcome.LOST)]
     worker.finish(ended)
     return [_run_of_ended(one, outcome, errors) for one, outcome in ended]
 

@@ -26,6 +26,7 @@ from ..maintenance.breakers import BreakerKeeper
 from ..maintenance.pauses import PauseKeeper
 from ..maintenance.reaper import Reaper
 from ..maintenance.stager import Expirer
+from ..maintenance.steps import Resumer
 from ..models import ActiveJob
 from ..states import Outcome
 from ..store.breakers import list_holders
@@ -197,13 +198,15 @@ class InlineWorker(Worker):
         base = settings.backoff_base if ending.backoff_base is None else ending.backoff_base
         cap = settings.backoff_cap if ending.backoff_cap is None else ending.backoff_cap
         # The formula of end_attempts, in seconds so that it can't overflow.
-        seconds = base.total_seconds() * 2 ** min(attempt.job.attempt - 1, 29)
+        seconds = base.total_seconds() * 2 ** min(attempt.context.attempt - 1, 29)
         return replace(ending, delay=timedelta(seconds=min(cap.total_seconds(), seconds)))
 
     def _release_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
         if self._feed.unblocker.unblock_all(connection):
+            return True
+        if Resumer(listen=False).run_once(connection, batch_size=_ALL).notes:
             return True
         ended = PauseKeeper(listen=False).run_once(connection, batch_size=_ALL)
         if ended.touched or ended.notes:

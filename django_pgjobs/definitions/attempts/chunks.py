@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, NoReturn
 
+from ...exceptions import StepError
 from .context import JobContext
 
 
@@ -29,6 +30,9 @@ class ChunkedJob(JobContext):
 
     chunk: list[ChunkedJob] = field(default_factory=list, repr=False)
     _outcome: Completion | BaseException | None = field(default=None, repr=False)
+
+    def _open_journal(self) -> NoReturn:
+        raise StepError(f"{self.name} runs in chunks, so it can't use steps or waits.")
 
     def complete(self, result: Any = None) -> None:
         """Complete this job with ``result``, regardless of what happens to the others."""

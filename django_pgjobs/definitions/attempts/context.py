@@ -21,6 +21,8 @@ from ...shards import on_shard
 from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_value
 from ..schedules.slots import ScheduledSlot, slot_of
+from ..steps.journal import Journal
+from ..steps.methods import StepMethods
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
 from .parents import parents_of
@@ -28,7 +30,7 @@ from .progress import Progress
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
-class JobContext:
+class JobContext(StepMethods):
     """The current attempt of a job, as passed to its handler.
 
     When you call an external system, use ``id`` as the idempotency key. Pass ``claims`` as a
@@ -41,6 +43,7 @@ class JobContext:
         priority: Jobs with a higher priority are claimed first.
         tenant_id: The job's tenant, or 0 if it has none.
         attempt: The attempt number, starting at 1. Snoozed and requeued attempts don't count.
+            Each finished step sets it back to 1.
         max_attempts: The job is dead after this many failed attempts.
         claims: How often the job has been claimed, including attempts that didn't count.
         payload_version: The version that the arguments were enqueued with.
@@ -70,6 +73,7 @@ class JobContext:
     _stopping: threading.Event | None = None
     _progress: Progress | None = None
     _final_error: BaseException | None = field(default=None, repr=False)
+    _journal: Journal | None = field(default=None, repr=False)
     if not TYPE_CHECKING:
         # Still a constructor argument, but hidden from editors. See captured_log().
         log: AttemptLog | None = field(default=None, repr=False)
@@ -80,6 +84,11 @@ class JobContext:
 
     def __dir__(self) -> list[str]:
         return [name for name in object.__dir__(self) if name not in _HIDDEN]
+
+    def _open_journal(self) -> Journal:
+        if self._journal is None:
+            self._journal = Journal(self)
+        return self._journal
 
     def progress(self, current: float, total: float | None = None, message: str = "") -> None:
         """Report the handler's progress. You can call this as often as you like.

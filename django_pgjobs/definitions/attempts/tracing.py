@@ -22,7 +22,7 @@ from opentelemetry.context import Context
 from opentelemetry.trace import Link, Span, SpanKind, Status, StatusCode
 
 from ...conf import get_settings
-from ...outcomes import Cancel, Snooze
+from ...outcomes import Cancel, Snooze, suspension_in
 from ...store.enqueue import NewJob
 from ..arguments.payloads import encode
 from .context import JobContext, claimed_meta
@@ -107,6 +107,8 @@ def _processing(context: JobContext) -> Iterator[None]:
             # The handler chose this outcome, so it is not an error.
             raise
         except BaseException as error:
+            if suspension_in(error) is not None:
+                raise
             span.record_exception(error)
             span.set_attribute("error.type", type(error).__qualname__)
             span.set_status(Status(StatusCode.ERROR, str(error)))

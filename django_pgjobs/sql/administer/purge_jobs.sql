@@ -1,4 +1,4 @@
--- purge_jobs: delete jobs that are not running, with their attempts.
+-- purge_jobs: delete jobs that are not running, with their attempts, steps and messages.
 --
 -- ids  bigint[]
 --
@@ -75,6 +75,14 @@ gone_finished AS (
 gone_attempts AS (
     DELETE FROM job_attempts
     WHERE job_attempts.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
+),
+gone_steps AS (
+    DELETE FROM pgjobs_steps
+    WHERE pgjobs_steps.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
+),
+gone_messages AS (
+    DELETE FROM pgjobs_messages
+    WHERE pgjobs_messages.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
 ),
 gone_dependencies AS (
     DELETE FROM job_dependencies

@@ -1,0 +1,89 @@
+"""Operations on the steps of a job: send it a message, or redrive it from a step."""
+
+from __future__ import annotations
+
+from typing import Any, Final
+
+from django.db import transaction
+
+from ...definitions.steps.values import name_problem
+from ...exceptions import InvalidPayload, OperationError
+from ...producer.messages import encode_message, write_message
+from ...shards import ask_for, on_shard_of
+from ...store.administer import find_chosen_jobs
+from ...store.execute import JobId
+from ...store.steps import find_recipient, rewind_steps
+from ..actors import Actor, require
+from ..audit import record
+from ..tenants import tenants_of
+from .reasons import check_reason
+from .redrives import REDRIVE_JOB, Redrive, redrive
+from .selection import connection, wanted_ids
+
+MESSAGE_JOB: Final = "django_pgjobs.message_job"
+
+
+def send_message(
+    actor: Actor, job_id: int, name: str, value: Any = None, *, reason: str = ""
+) -> bool:
+    """Send a message to a job. The audit log gets its name, but not its value.
+
+    Returns:
+        False if the job is finished or unknown, already has a message with this name, or its wait
+        for it has timed out.
+
+    Raises:
+        PermissionRequired: the actor may not send messages.
+        OperationError: the id, the name, the value or the reason is invalid.
+    """
+    require(actor, MESSAGE_JOB)
+    check_reason(reason)
+    (wanted,) = wanted_ids([job_id])
+    try:
+        text = encode_message(name, value)
+    except InvalidPayload as error:
+        raise OperationError(str(error)) from None
+    return bool(ask_for(wanted, lambda: _send(actor, wanted, name, text, reason)))
+
+
+def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> bool | None:
+    tenants = tenants_of(actor)
+    with transaction.atomic(using=connection().alias):
+        job = find_recipient(connection(), job_id)
+        if job is None or not (tenants is None or job.tenant_id in tenants):
+            return None
+        if is_accepted := write_message(job_id, name, text):
+            record(
+                actor, "send message", name, ids=[job_id], tenants=[job.tenant_id], reason=reason
+            )
+    return is_accepted
+
+
+def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "") -> Redrive:
+    """Redrive a dead or cancelled job, and run a step and all later ones again.
+
+    Their effects are not undone. Waits among them start over, and wait for new messages.
+
+    Raises:
+        PermissionRequired: the actor may not redrive jobs.
+        OperationError: the job has no such step, or the id or the reason is invalid.
+    """
+    require(actor, REDRIVE_JOB)
+    (wanted,) = wanted_ids([job_id])
+    if problem := name_problem(step):
+        raise OperationError(problem)
+    with on_shard_of(wanted), transaction.atomic(using=connection().alias):
+        done = redrive(actor, [wanted], reason=reason)
+        if done.redriven:
+            if not (names := rewind_steps(connection(), wanted, step)):
+                raise OperationError(f"Job #{wanted} has no step {step!r}.")
+            record(
+                actor,
+                "redrive from step",
+                step,
+                ids=[wanted],
+                tenants=find_chosen_jobs(connection(), [wanted], tenants=None).tenants,
+                reason=reason,
+                details={"steps": len(names)},
+            )
+    return done

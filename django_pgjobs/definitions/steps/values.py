@@ -1,0 +1,73 @@
+"""The names and stored values of steps and messages."""
+
+from __future__ import annotations
+
+import json
+from dataclasses import dataclass
+from typing import Any
+
+from ...conf import get_settings
+from ...parsing import short_repr
+from ..arguments.encryption import MARK, decrypt_arguments, encrypt_arguments
+from ..arguments.payloads import decode_stored, encode_bounded
+from ..registry import registry
+from ..validation import MAX_NAME_BYTES, is_text
+
+
+@dataclass(frozen=True, slots=True)
+class Owner:
+    """The job that a value belongs to. An encrypted value can't be copied to another job."""
+
+    job_id: int
+    tenant_id: int
+
+    def seal(self, name: str, text: str) -> str:
+        """Encrypt an encoded value with the first key."""
+        sealed = encrypt_arguments({name: json.loads(text)}, [name], **self._binding)
+        return json.dumps(sealed[name])
+
+    def unseal(self, name: str, stored: str) -> Any:
+        """Return a stored value as parsed JSON, decrypted if necessary.
+
+        Raises:
+            EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
+        """
+        value = json.loads(stored)
+        return decrypt_arguments({name: value}, **self._binding)[name] if MARK in stored else value
+
+    def read(self, name: str, stored: str) -> Any:
+        """Return a stored value, decrypted and decoded. Raises as ``unseal`` does."""
+        return decode_stored(self.unseal(name, stored))
+
+    @property
+    def _binding(self) -> dict[str, Any]:
+        # The id instead of the name, because a job can be moved to another name.
+        return {"job_name": f"job {self.job_id}", "tenant_id": self.tenant_id}
+
+
+def is_encrypted(job_name: str) -> bool:
+    """Return whether a job's steps and messages are encrypted: if any of its arguments may be."""
+    settings = get_settings()
+    if not settings.encryption_keys:
+        return False
+    definition = registry.load(job_name)
+    # Without the job's code, assume that it has secrets.
+    return definition is None or bool(
+        settings.encrypt if definition.encrypt is None else definition.encrypt
+    )
+
+
+def encode_limited(value: Any, what: str) -> str:
+    """Encode a step's result or a message, or raise InvalidPayload, which calls it ``what``."""
+    limit = get_settings().max_payload_bytes
+    return encode_bounded(value, what, limit, "that PGJOBS['MAX_PAYLOAD_BYTES'] allows")
+
+
+def name_problem(name: object) -> str | None:
+    """Validate the name of a step or a message. Return an error message, or None."""
+    if is_text(name, MAX_NAME_BYTES):
+        return None
+    return (
+        f"The name of a step or message must be a string of 1 to {MAX_NAME_BYTES} bytes, "
+        f"not {short_repr(name)}."
+    )

@@ -1,0 +1,145 @@
+"""Waits: steps that suspend the job until a time, a message, or the end of other jobs.
+
+A wait that isn't over ends the attempt like a snooze until its deadline, so the stager handles
+timeouts. The sender of a message and maintenance/steps.py make the job pending earlier.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from typing import Any, Final, NoReturn
+
+from django.db import OperationalError, transaction
+from psycopg.errors import LockNotAvailable
+
+from ...conf import LONGEST_DURATION
+from ...exceptions import StepError
+from ...outcomes import checked_delay
+from ...parsing import Duration, ParseError, parse_id, short_repr
+from ...store.administer import limit_lock_wait
+from ...store.gates.dependencies import EndedParent
+from ...store.steps import Step, Wait, begin_wait, close_message, read_awaited
+from ..arguments.payloads import encode
+from .journal import Journal
+
+#: The size limit for the outcomes of a batch.
+MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
+
+#: How long a timeout waits for an open transaction that has sent the message, and when it tries
+#: again. The commit resumes the job earlier.
+_LOCK_TIMEOUT: Final = "100ms"
+_RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
+
+
+@dataclass(frozen=True, slots=True)
+class Message:
+    """The result of ``context.receive()``.
+
+    Attributes:
+        arrived: False if the wait timed out.
+        value: the value that was sent, or None after a timeout.
+    """
+
+    arrived: bool
+    value: Any = None
+
+
+def sleep(journal: Journal, name: str, duration: Duration) -> None:
+    """Return once ``duration`` has passed since the job first got here."""
+    delay = checked_delay(duration, "duration")
+    step = journal.enter(name, "sleep")
+    if step.result is None:
+        with journal.finishing(step):
+            _suspend_until_deadline(journal, step, _begin(journal, step, delay))
+            journal.finish(step, "null")
+
+
+def receive(journal: Journal, name: str, timeout: Duration | None) -> Message:
+    """Return the message with this name, once it has arrived or the wait has timed out."""
+    limit = None if timeout is None else checked_delay(timeout, "timeout")
+    step = journal.enter(name, "receive")
+    if step.result is None:
+        with journal.finishing(step):
+            wait = _begin(journal, step, limit)
+            if (message := wait.message) is None:
+                _suspend_until_deadline(journal, step, wait)
+                message = _close(journal, name)
+            text = "null" if message is None else encode(journal.unseal(name, message))
+            step = journal.finish(replace(step, timed_out=message is None), text)
+    return Message(not step.timed_out, journal.read(step))
+
+
+def wait_for(
+    journal: Journal, name: str, kind: str, awaited: object, timeout: Duration | None
+) -> list[EndedParent] | None:
+    """Return the outcomes of a job or a batch once it has finished, or None after the timeout."""
+    limit = None if timeout is None else checked_delay(timeout, "timeout")
+    step = journal.enter(name, kind, _id_of(name, kind, awaited))
+    if step.result is None:
+        with journal.finishing(step):
+            outcomes = _read_outcomes(journal, step)
+            wait = _begin(journal, step, limit)
+            if outcomes is None:
+                _suspend_until_deadline(journal, step, wait)
+            step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
+    return None if step.timed_out else [EndedParent(*one) for one in journal.read(step)]
+
+
+def _begin(journal: Journal, step: Step, timeout: timedelta | None) -> Wait:
+    wait = begin_wait(journal.connection, journal.job_id, journal.fence_token, step, timeout)
+    if wait is None:
+        raise journal.lost()
+    return wait
+
+
+def _suspend_until_deadline(journal: Journal, step: Step, wait: Wait) -> None:
+    if wait.time_left is None:
+        journal.suspend(step.name, LONGEST_DURATION)
+    if wait.time_left > timedelta(0):
+        journal.suspend(step.name, wait.time_left)
+
+
+def _close(journal: Journal, name: str) -> str | None:
+    """Time out, unless the message was sent first. In that case, return it."""
+    connection = journal.connection
+    try:
+        with transaction.atomic(using=connection.alias):
+            previous = limit_lock_wait(connection, timeout=_LOCK_TIMEOUT)
+            found = close_message(connection, journal.job_id, journal.fence_token, name)
+            limit_lock_wait(connection, timeout=previous)
+    except OperationalError as error:
+        if not isinstance(error.__cause__, LockNotAvailable):
+            raise
+    else:
+        if not found:
+            raise journal.lost()
+        return found[0]
+    # The sender was told that the message is accepted, and may still commit.
+    journal.suspend(name, _RETRY_TIMEOUT_AFTER)
+
+
+def _read_outcomes(journal: Journal, step: Step) -> str | None:
+    """Return the encoded outcomes of what a step waits for, or None if that is unfinished."""
+    awaited = read_awaited(journal.connection, journal.job_id, step)
+    if not awaited.is_known:
+        _refuse(step, "it doesn't exist, is past its retention, or is on another shard")
+    if awaited.is_circular:
+        _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
+    if len(awaited.outcomes.encode()) > MAX_OUTCOME_BYTES:
+        _refuse(step, f"its results take more than {MAX_OUTCOME_BYTES} bytes")
+    return awaited.outcomes if awaited.is_finished else None
+
+
+def _refuse(step: Step, reason: str) -> NoReturn:
+    raise StepError(f"Step {step.name!r} can't wait for {step.kind} {step.awaited_id}: {reason}.")
+
+
+def _id_of(name: str, kind: str, awaited: object) -> int:
+    try:
+        return parse_id(awaited)
+    except ParseError:
+        raise StepError(
+            f"Step {name!r} takes the id of a {kind}, not {short_repr(awaited)}. Enqueue in a "
+            "step that returns the id."
+        ) from None

@@ -1,0 +1,60 @@
+-- begin_wait: record that an attempt has reached a wait. Only the first one sets the deadline.
+--
+-- job_id       bigint
+-- fence_token  bigint    of the attempt; see save_step
+-- name         text
+-- kind         text      sleep, receive, job or batch
+-- position     int
+-- timeout      interval  null to wait forever
+-- awaited_id   bigint    the job or batch, or null
+--
+-- Returns `time_left` (null without a deadline) and the `message` with this name, if any; no row if the lease is lost.
+-- Locks   the rows of job_cursors and pgjobs_steps, until commit.
+-- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
+WITH job AS MATERIALIZED (
+    SELECT jobs_active.id,
+        jobs_active.tenant_id,
+        jobs_active.fence_token,
+        jobs_active.claims
+    FROM jobs_active
+    WHERE jobs_active.id = %(job_id)s::bigint
+        AND jobs_active.fence_token = %(fence_token)s::bigint
+),
+owned AS (
+    INSERT INTO job_cursors AS kept (job_id, fence_token)
+    SELECT job.id, job.fence_token FROM job
+    ON CONFLICT (job_id) DO UPDATE
+    SET fence_token = excluded.fence_token
+    WHERE kept.fence_token <= excluded.fence_token
+    RETURNING kept.job_id
+),
+saved AS (
+    INSERT INTO pgjobs_steps AS step (
+        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched
+    )
+    SELECT job.id,
+        job.tenant_id,
+        job.claims,
+        %(name)s::text,
+        %(kind)s::text,
+        %(position)s::integer,
+        statement_timestamp(),
+        statement_timestamp() + %(timeout)s::interval,
+        %(awaited_id)s::bigint,
+        %(awaited_id)s::bigint IS NOT NULL
+    FROM job, owned
+    ON CONFLICT (job_id, name) DO UPDATE
+    SET claim = excluded.claim,
+        finished_at = NULL,
+        is_watched = excluded.is_watched
+    WHERE step.result IS NULL
+    RETURNING step.deadline
+)
+SELECT saved.deadline - statement_timestamp() AS time_left,
+    (
+        SELECT message.payload
+        FROM pgjobs_messages AS message
+        WHERE message.job_id = %(job_id)s::bigint
+            AND message.name = %(name)s::text
+    ) AS message
+FROM saved

@@ -1,0 +1,19 @@
+-- delete_steps: delete the steps and messages of jobs whose partition is about to be dropped.
+--
+-- starts_at  timestamptz  the partition's lower bound; null if unbounded
+-- ends_at    timestamptz
+--
+-- Returns nothing.
+-- Locks   pgjobs_steps and pgjobs_messages rows, until commit.
+WITH messages AS (
+    DELETE FROM pgjobs_messages
+    USING jobs_completed
+    WHERE jobs_completed.id = pgjobs_messages.job_id
+        AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
+        AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+)
+DELETE FROM pgjobs_steps
+USING jobs_completed
+WHERE jobs_completed.id = pgjobs_steps.job_id
+    AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
+    AND jobs_completed.completed_at < %(ends_at)s::timestamptz

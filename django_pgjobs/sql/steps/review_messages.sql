@@ -1,0 +1,55 @@
+-- review_messages: find new messages whose job is still suspended, and mark the others as no longer new.
+--
+-- limit  int  at least 1
+--
+-- A sender resumes the job itself, unless it crashes after its commit, or the job is locked or about to be suspended.
+-- So the messages of a running job stay new. For any other job, the next attempt starts after this statement's
+-- snapshot, and sees them. A message whose job was purged before the commit is deleted.
+--
+-- Returns `job_id`, `name` and `is_awaited` (pass it to resume_jobs) of each message that was examined.
+-- Locks   pgjobs_messages rows, SKIP LOCKED, until commit.
+-- Index   pgjobs_messages_new, jobs_active_pkey, pgjobs_steps_pkey
+WITH found AS MATERIALIZED (
+    SELECT message.ctid,
+        message.job_id,
+        message.name,
+        (
+            SELECT job.status = 'retryable' AND EXISTS (
+                SELECT FROM pgjobs_steps AS step
+                WHERE step.job_id = message.job_id
+                    AND step.name = message.name
+                    AND step.claim = job.claims
+                    AND step.kind = 'receive'
+                    AND step.finished_at IS NULL
+            )
+            FROM jobs_active AS job
+            WHERE job.id = message.job_id
+        ) AS is_awaited
+    FROM pgjobs_messages AS message
+    WHERE message.is_new
+        AND (SELECT job.status FROM jobs_active AS job WHERE job.id = message.job_id) IS DISTINCT FROM 'running'
+    ORDER BY message.job_id
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+),
+orphans AS MATERIALIZED (
+    SELECT found.ctid
+    FROM found
+    WHERE found.is_awaited IS NULL
+        AND (SELECT ended.id FROM jobs_completed AS ended WHERE ended.id = found.job_id LIMIT 1) IS NULL
+),
+deleted AS (
+    DELETE FROM pgjobs_messages
+    WHERE pgjobs_messages.ctid = ANY (ARRAY(SELECT orphans.ctid FROM orphans))
+),
+reviewed AS (
+    UPDATE pgjobs_messages
+    SET is_new = false
+    WHERE pgjobs_messages.ctid = ANY (
+            ARRAY(SELECT found.ctid FROM found WHERE found.is_awaited IS NOT TRUE EXCEPT SELECT orphans.ctid FROM orphans)
+        )
+)
+SELECT found.job_id,
+    found.name,
+    found.is_awaited IS TRUE AS is_awaited
+FROM found

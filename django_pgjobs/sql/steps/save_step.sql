@@ -1,0 +1,63 @@
+-- save_step: record that a step has finished, or that a wait is over.
+--
+-- job_id       bigint
+-- fence_token  bigint    of the attempt
+-- name         text
+-- kind         text
+-- position     int
+-- duration     interval  how long the step ran
+-- timed_out    boolean
+-- result       text
+--
+-- The job's cursor is the fence, as in save_cursor: the next attempt takes it over before it reads the steps, so it
+-- either waits for this transaction or makes this statement fail. A result is never overwritten.
+--
+-- Returns `cancel_requested` and `has_failures` (see reset_attempts), or no row if the lease is lost.
+-- Locks   the rows of job_cursors and pgjobs_steps, until commit.
+-- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey
+WITH job AS MATERIALIZED (
+    SELECT jobs_active.id,
+        jobs_active.tenant_id,
+        jobs_active.fence_token,
+        jobs_active.claims,
+        jobs_active.cancel_requested,
+        jobs_active.attempt > 1 OR jobs_active.losses > 0 AS has_failures
+    FROM jobs_active
+    WHERE jobs_active.id = %(job_id)s::bigint
+        AND jobs_active.fence_token = %(fence_token)s::bigint
+),
+owned AS (
+    INSERT INTO job_cursors AS kept (job_id, fence_token)
+    SELECT job.id, job.fence_token FROM job
+    ON CONFLICT (job_id) DO UPDATE
+    SET fence_token = excluded.fence_token
+    WHERE kept.fence_token <= excluded.fence_token
+    RETURNING kept.job_id
+),
+saved AS (
+    INSERT INTO pgjobs_steps AS step (
+        job_id, tenant_id, claim, name, kind, position, started_at, finished_at, timed_out, result
+    )
+    SELECT job.id,
+        job.tenant_id,
+        job.claims,
+        %(name)s::text,
+        %(kind)s::text,
+        %(position)s::integer,
+        statement_timestamp() - %(duration)s::interval,
+        statement_timestamp(),
+        %(timed_out)s::boolean,
+        %(result)s::text
+    FROM job, owned
+    ON CONFLICT (job_id, name) DO UPDATE
+    SET claim = excluded.claim,
+        finished_at = excluded.finished_at,
+        timed_out = excluded.timed_out,
+        is_watched = false,
+        result = excluded.result
+    WHERE step.result IS NULL
+    RETURNING step.job_id
+)
+SELECT job.cancel_requested,
+    job.has_failures
+FROM job, saved

@@ -1,0 +1,164 @@
+"""Steps: the recorded progress of a job, its waits, and the messages sent to it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from .execute import Executor, execute, fetch_rows, fetch_values, run
+
+
+@dataclass(slots=True)
+class Step:
+    """A step of a job. ``result`` is its stored value, or None if it has not finished."""
+
+    name: str
+    kind: str
+    position: int
+    awaited_id: int | None = None
+    timed_out: bool = False
+    result: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class SavedStep:
+    """The state of a job that has just finished a step."""
+
+    cancel_requested: bool
+    has_failures: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Wait:
+    """The time until the deadline of a wait, and the stored value of its message."""
+
+    time_left: timedelta | None
+    message: str | None
+
+
+@dataclass(frozen=True, slots=True)
+class Awaited:
+    """The state of a job or batch that a job waits for. See sql/steps/read_awaited.sql."""
+
+    is_known: bool
+    is_finished: bool
+    is_circular: bool
+    outcomes: str
+
+
+@dataclass(frozen=True, slots=True)
+class Recipient:
+    """The job that a message is for."""
+
+    job_name: str
+    tenant_id: int
+
+
+@dataclass(frozen=True, slots=True)
+class Review:
+    """A message or a wait. ``is_awaited`` is true if its job should be resumed."""
+
+    job_id: int
+    name: str
+    is_awaited: bool
+
+
+def read_steps(connection: Executor, job_id: int) -> list[Step]:
+    """Return a job's steps. See sql/steps/read_steps.sql."""
+    return fetch_rows(connection, "steps/read_steps", {"job_id": job_id}, Step)
+
+
+def save_step(
+    connection: Executor, job_id: int, fence_token: int, step: Step, duration: timedelta
+) -> SavedStep | None:
+    """Record a finished step; return None if the lease is lost. See sql/steps/save_step.sql."""
+    params = _params_of(job_id, fence_token, step) | {
+        "duration": duration,
+        "timed_out": step.timed_out,
+        "result": step.result,
+    }
+    rows = run(connection, "steps/save_step", params)
+    return SavedStep(*rows[0]) if rows else None
+
+
+def begin_wait(
+    connection: Executor, job_id: int, fence_token: int, step: Step, timeout: timedelta | None
+) -> Wait | None:
+    """Record a wait; return None if the lease is lost. See sql/steps/begin_wait.sql."""
+    params = _params_of(job_id, fence_token, step) | {
+        # Seconds, because the server adds days in its time zone, where one may have 23 hours.
+        "timeout": None if timeout is None else f"{timeout.total_seconds():f} seconds",
+        "awaited_id": step.awaited_id,
+    }
+    return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
+
+
+def _params_of(job_id: int, fence_token: int, step: Step) -> dict[str, object]:
+    return {
+        "job_id": job_id,
+        "fence_token": fence_token,
+        "name": step.name,
+        "kind": step.kind,
+        "position": step.position,
+    }
+
+
+def reset_attempts(connection: Executor, job_id: int, fence_token: int) -> bool:
+    """Count attempts from 1 again, unless the row is locked. See sql/steps/reset_attempts.sql."""
+    params = {"job_id": job_id, "fence_token": fence_token}
+    return bool(run(connection, "steps/reset_attempts", params))
+
+
+def close_message(
+    connection: Executor, job_id: int, fence_token: int, name: str
+) -> list[str | None]:
+    """Return ``[message]``, or ``[]`` if the lease is lost. See sql/steps/close_message.sql."""
+    params = {"job_id": job_id, "fence_token": fence_token, "name": name}
+    return fetch_values(connection, "steps/close_message", params)
+
+
+def read_awaited(connection: Executor, job_id: int, step: Step) -> Awaited:
+    """Return the state of what a step waits for. See sql/steps/read_awaited.sql."""
+    params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
+    return fetch_rows(connection, "steps/read_awaited", params, Awaited)[0]
+
+
+def find_recipient(connection: Executor, job_id: int) -> Recipient | None:
+    """Return an unfinished job, or None. See sql/steps/find_recipient.sql."""
+    rows = fetch_rows(connection, "steps/find_recipient", {"job_id": job_id}, Recipient)
+    return next(iter(rows), None)
+
+
+def insert_message(connection: Executor, job_id: int, name: str, payload: str) -> bool | None:
+    """Return whether it was accepted; None without the job. See sql/steps/insert_message.sql."""
+    params = {"job_id": job_id, "name": name, "payload": payload}
+    return next(iter(fetch_values(connection, "steps/insert_message", params)), None)
+
+
+def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:
+    """Make suspended jobs pending, and return their queues. See sql/steps/resume_jobs.sql."""
+    params = {"ids": [job_id for job_id, _ in waits], "names": [name for _, name in waits]}
+    return fetch_values(connection, "steps/resume_jobs", params)
+
+
+def review_messages(connection: Executor, *, limit: int) -> list[Review]:
+    """Examine new messages. See sql/steps/review_messages.sql."""
+    return fetch_rows(connection, "steps/review_messages", {"limit": limit}, Review)
+
+
+def review_waits(connection: Executor, *, after: int, limit: int) -> list[Review]:
+    """Examine the waits for jobs and batches. See sql/steps/review_waits.sql."""
+    return fetch_rows(connection, "steps/review_waits", {"after": after, "limit": limit}, Review)
+
+
+def rewind_steps(connection: Executor, job_id: int, name: str) -> list[str]:
+    """Delete a step and the later ones; return their names. See sql/steps/rewind_steps.sql."""
+    return fetch_values(connection, "steps/rewind_steps", {"job_id": job_id, "name": name})
+
+
+def delete_steps(
+    connection: Executor, *, starts_at: datetime | None, ends_at: datetime | None
+) -> None:
+    """Delete the steps and messages of dropped history. See sql/steps/delete_steps.sql."""
+    execute(connection, "steps/delete_steps", {"starts_at": starts_at, "ends_at": ends_at})
