@@ -1,0 +1,25 @@
+"""Settings of a project that runs its Celery tasks as jobs, with short leases."""
+
+from __future__ import annotations
+
+import json
+import os
+
+import environ
+
+SECRET_KEY = "for-tests-only"
+USE_TZ = True
+INSTALLED_APPS = [
+    "django.contrib.contenttypes",
+    "django.contrib.auth",
+    "django_pgjobs",
+    __package__,
+]
+DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
+PGJOBS = {
+    "HEARTBEAT_INTERVAL": 0.5,
+    "REAPER_INTERVAL": 0.2,
+    "POLL_INTERVAL": 0.1,
+    "BACKOFF_BASE": 0.1,
+    **json.loads(os.environ.get("PGJOBS_TEST_DURATIONS", "{}")),
+}
