@@ -14,6 +14,7 @@ from django.core.files.storage import storages
 from django.db import connections, router
 from django.utils.module_loading import import_string
 
+from .celery.checks import list_problems as list_celery_problems
 from .conf import find_function, get_settings, get_shards
 from .definitions.arguments.encryption import key_problem
 from .definitions.attempts.middleware import find_factory
@@ -62,6 +63,14 @@ def check_settings(
     if any(problem.is_serious() for problem in problems):
         return problems
     return problems + [one for alias in get_shards() for one in _problems_of_routers(alias)]
+
+
+@register()
+def check_celery_tasks(
+    app_configs: Sequence[AppConfig] | None = None, **kwargs: Any
+) -> list[CheckMessage]:
+    """Check the Celery app, if it sends its tasks through our transport."""
+    return list_celery_problems()
 
 
 def _problems_of_shards() -> list[CheckMessage]:
