@@ -9,6 +9,7 @@ from threading import Barrier
 
 import psycopg
 import pytest
+from asgiref.sync import sync_to_async
 from celery import Celery, group
 from celery.app.task import Context
 from celery.exceptions import ChordError, TaskRevokedError
@@ -94,8 +95,11 @@ class TestResults:
 
     def test_a_coroutine_can_store_and_wait(self, app, backend):
         async def use():
-            backend.mark_as_done("a", 1)
-            return app.AsyncResult("a").get(timeout=0)
+            try:
+                backend.mark_as_done("a", 1)
+                return app.AsyncResult("a").get(timeout=0)
+            finally:
+                await sync_to_async(connections.close_all)()
 
         assert asyncio.run(use()) == 1
 

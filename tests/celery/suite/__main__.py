@@ -14,7 +14,7 @@ from pathlib import Path
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import home
 
-from .running import BACKENDS, Outcome, run_suite
+from .running import BACKENDS, FILES, Outcome, run_suite
 
 
 def report(backend: str, outcomes: dict[str, Outcome]) -> bool:
@@ -37,7 +37,7 @@ def main() -> int:
     """Run the suite with each result backend."""
     parser = argparse.ArgumentParser(prog="python -m tests.celery.suite", description=__doc__)
     parser.add_argument("--backend", choices=BACKENDS, help="defaults to both")
-    parser.add_argument("--parts", type=int, default=4, help="how many processes share the tests")
+    parser.add_argument("--parts", type=int, default=6, help="how many processes share the tests")
     parser.add_argument("--logs", type=Path, default=home() / "celery-suite")
     parser.add_argument("-k", default="", help="select tests, as in pytest")
     options = parser.parse_args()
@@ -50,7 +50,11 @@ def main() -> int:
             for old in options.logs.glob(f"{backend}_[0-9]*"):
                 shutil.rmtree(old)
             outcomes = run_suite(
-                server.url(), options.logs.resolve(), backend, parts=options.parts, only=options.k
+                server.url(),
+                options.logs.resolve(),
+                backend,
+                parts=options.parts,
+                selection=[*FILES, "-k", options.k],
             )
             is_good &= report(backend, outcomes)
     return 0 if is_good else 1

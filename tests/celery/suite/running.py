@@ -43,7 +43,13 @@ class Outcome:
 
 
 def run_suite(
-    conninfo: str, folder: Path, backend: str, *, parts: int, threads: bool = True, only: str = ""
+    conninfo: str,
+    folder: Path,
+    backend: str,
+    *,
+    parts: int,
+    threads: bool = True,
+    selection: Sequence[str] = FILES,
 ) -> dict[str, Outcome]:
     """Return the outcome of each test by name. No test is rerun.
 
@@ -53,14 +59,14 @@ def run_suite(
         backend: the result backend, one of ``BACKENDS``.
         parts: how many processes share the tests whose worker is a separate process.
         threads: whether to also run the tests that need the worker in their own process.
-        only: an expression for pytest's ``-k``.
+        selection: pytest's arguments that select the tests.
     """
     plans = [("prefork", f"{part}/{parts}") for part in range(parts)]
     plans += [("threads", "0/1")] * threads
     folders = [folder / f"{backend}_{number}" for number in range(len(plans))]
     with ExitStack() as stack:
         started = [
-            stack.enter_context(_part(conninfo, own, backend, *plan, only=only))
+            stack.enter_context(_part(conninfo, own, backend, *plan, selection=selection))
             for own, plan in zip(folders, plans, strict=True)
         ]
         for own, process in zip(folders, started, strict=True):
@@ -71,7 +77,7 @@ def run_suite(
 
 @contextmanager
 def _part(
-    conninfo: str, folder: Path, backend: str, pool: str, part: str, *, only: str
+    conninfo: str, folder: Path, backend: str, pool: str, part: str, *, selection: Sequence[str]
 ) -> Iterator[subprocess.Popen[bytes]]:
     source = find_tests("celery", "t")
     folder.mkdir(parents=True)
@@ -100,12 +106,12 @@ def _part(
             "SUITE_POOL": pool,
             "SUITE_PART": part,
         }
-        command = [sys.executable, "-m", "pytest", "-c", str(folder / "pytest.ini"), "-k", only]
+        command = [sys.executable, "-m", "pytest", "-c", str(folder / "pytest.ini")]
         command += ["--rootdir=.", "--confcutdir=.", "--verbose", "--tb=short", "--durations=10"]
         for plugin in _PLUGINS:
             command += ["-p", plugin]
         process = subprocess.Popen(
-            [*command, *FILES],
+            [*command, *selection],
             cwd=source,
             env=environment,
             stdout=stack.enter_context((folder / "pytest.log").open("w")),
