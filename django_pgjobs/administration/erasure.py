@@ -21,6 +21,7 @@ from ..conf import get_settings
 from ..definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
 from ..definitions.arguments.files import FILE_MARK, delete_files, files_of, read_files
 from ..definitions.arguments.payloads import encode, encode_value
+from ..definitions.steps.values import Owner
 from ..exceptions import (
     EncryptionKeyMissing,
     InvalidPayload,
@@ -30,6 +31,7 @@ from ..exceptions import (
 )
 from ..models import ActiveJob, CompletedJob, CronSchedule, JobAttempt
 from ..models.cursors import JobCursor
+from ..models.steps import VALUE_COLUMNS, JobMessage, JobStep
 from ..store.administer import erase_attempts, erase_jobs, erase_text
 from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
@@ -79,6 +81,8 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
     CronSchedule: ("payload", "name"),
     JobAttempt: ("error_message", "traceback", "log"),
     JobCursor: ("cursor",),
+    JobStep: ("name", "result"),
+    JobMessage: ("name", "payload"),
 }
 
 
@@ -283,6 +287,8 @@ class _Search:
                     for row in opaque.only("payload", "job_name", "tenant_id"):
                         if row.pk not in found and self._is_about(row):
                             found.add(row.pk)
+                if self.texts and model is not CronSchedule:
+                    found.update(self._find_encrypted_steps(rows))
         return sorted(found)
 
     def _conditions(self, model: type[Any]) -> Q:
@@ -296,7 +302,7 @@ class _Search:
             conditions |= Q(payload__contains={_TASK_KWARGS: {name: value.stored}})
         for text in self.texts:
             conditions |= Q(_text__icontains=text)
-            for part in (JobAttempt, JobCursor) if is_job else ():
+            for part in (JobAttempt, JobCursor, JobStep, JobMessage) if is_job else ():
                 parts = _with_text(part.objects.filter(job_id=OuterRef("pk")))
                 conditions |= Q(Exists(parts.filter(_text__icontains=text)))
         return conditions
@@ -308,6 +314,17 @@ class _Search:
                 values = rows.annotate(_value=KeyTransform(name, parent))
                 found = values.filter(_value__isnull=False).values_list("pk", "_value")
                 yield from (pk for pk, value in found if wanted.matches(value))
+
+    def _find_encrypted_steps(self, jobs: models.QuerySet[Any]) -> Iterator[Any]:
+        """Yield the ids of the jobs with one of the texts in an encrypted step or message."""
+        for job_id, tenant_id, name, stored in _encrypted_values(jobs):
+            try:
+                value = encode(Owner(job_id, tenant_id).unseal(name, stored)).lower()
+            except (EncryptionKeyMissing, UndecodablePayload):
+                self.unreadable.add(f"job {job_id}")
+                continue
+            if any(text.lower() in value for text in self.texts):
+                yield job_id
 
     def _is_about(self, row: ActiveJob | CompletedJob | CronSchedule) -> bool:
         """Return whether a row's encrypted arguments or argument files match the person."""
@@ -326,6 +343,12 @@ class _Search:
         if any(_has_argument(payload, *argument) for argument in self.arguments):
             return True
         return any(text.lower() in encode(payload).lower() for text in self.texts)
+
+
+def _encrypted_values(jobs: models.QuerySet[Any]) -> Iterator[Any]:
+    for model, column in VALUE_COLUMNS.items():
+        rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
+        yield from rows.values_list("job_id", "tenant_id", "name", column)
 
 
 def _windows(rows: models.QuerySet[Any]) -> Iterator[Any]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Final
@@ -21,6 +22,7 @@ from ..definitions.arguments.files import files_of, read_files, write_files
 from ..definitions.arguments.payloads import encode, is_erased
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.registry import registry
+from ..definitions.steps.values import Owner, is_encrypted
 from ..exceptions import (
     EncryptionKeyMissing,
     OperationError,
@@ -28,6 +30,7 @@ from ..exceptions import (
     UndecodablePayload,
 )
 from ..models import ActiveJob, CompletedJob, CronSchedule
+from ..models.steps import VALUE_COLUMNS
 from ..store.connections.hidden_values import bound_on_server
 from ..terminal import count_for_progress, note_progress
 from .all_shards import on_all_shards
@@ -42,7 +45,7 @@ _PASSES: Final = 5
 
 @dataclass(slots=True)
 class Reencryption:
-    """The result of a re-encryption, as numbers of jobs and schedules.
+    """The result of a re-encryption, as numbers of jobs, schedules, steps and messages.
 
     Attributes:
         changed: re-encrypted.
@@ -57,7 +60,7 @@ class Reencryption:
 
 @on_all_shards
 def reencrypt() -> Reencryption:
-    """Encrypt the arguments of all jobs and schedules with the first key.
+    """Encrypt the arguments, steps and messages of all jobs and schedules with the first key.
 
     This includes plaintext arguments that their job now declares as encrypted. Afterward the other
     keys are needed only for backups.
@@ -75,6 +78,8 @@ def reencrypt() -> Reencryption:
         for model in (CronSchedule, ActiveJob, CompletedJob, ActiveJob):
             for ids in _ids(model):
                 _reencrypt(model, ids, done)
+                if model is not CronSchedule:
+                    _reencrypt_steps(model, ids, done)
         changed += done.changed
         if not done.outdated:
             break
@@ -129,6 +134,34 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
         changed = _write(model, locked, wanted)
     done.changed += changed
     done.outdated += len(wanted)
+
+
+def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
+    """Encrypt the step results and messages of some jobs, each in a statement of its own."""
+    job_name = model.objects.filter(pk=models.OuterRef("job_id")).values("job_name")[:1]
+    for part, column in VALUE_COLUMNS.items():
+        rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
+        for row in rows.annotate(job_name=models.Subquery(job_name)).exclude(job_name=None):
+            before = getattr(row, column)
+            try:
+                after = _encrypted_value(row, before)
+            except (EncryptionKeyMissing, UndecodablePayload):
+                done.unreadable.add((model, row.job_id))
+                continue
+            if after is not None:
+                unchanged = part.objects.filter(pk=row.pk, **{column: before})
+                with bound_on_server(connections[get_settings().database]):
+                    done.changed += unchanged.update(**{column: after})
+                done.outdated += 1
+
+
+def _encrypted_value(row: Any, stored: str) -> str | None:
+    """Return a step's result or a message as it should be stored, or None if it is already."""
+    value = {row.name: json.loads(stored)}
+    if not (needs_new_key(value) if encrypted_names(value) else is_encrypted(row.job_name)):
+        return None
+    owner = Owner(row.job_id, row.tenant_id)
+    return owner.seal(row.name, encode(owner.unseal(row.name, stored)))
 
 
 def _write(

@@ -127,9 +127,10 @@ class TenantMove:
         running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
         started = monotonic()
         # A claim that started before the hold ignores it, and its jobs don't show as running yet.
+        # Nor has a message that was sent before the hold locked its job.
         earlier = moves.list_claimers(connections[self.source])
         while earlier := earlier & moves.list_claimers(connections[self.source]):
-            self._pause(started, "A worker is still claiming jobs")
+            self._pause(started, "A worker is still claiming jobs, or a message is uncommitted")
         while ids := list(running.values_list("pk", flat=True)[:1]):
             self._pause(started, f"Job {ids[0]} is still running")
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any, Final
+
 from django.db import models
 
 from ..fields import InstantField
@@ -43,3 +45,7 @@ class JobMessage(InternalModel):
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_messages"
+
+
+#: The column of each model that holds a value, which may be encrypted.
+VALUE_COLUMNS: Final[dict[type[Any], str]] = {JobStep: "result", JobMessage: "payload"}

@@ -83,13 +83,20 @@ def save_step(
 
 
 def begin_wait(
-    connection: Executor, job_id: int, fence_token: int, step: Step, timeout: timedelta | None
+    connection: Executor,
+    job_id: int,
+    fence_token: int,
+    step: Step,
+    timeout: timedelta | None,
+    *,
+    is_watched: bool,
 ) -> Wait | None:
     """Record a wait; return None if the lease is lost. See sql/steps/begin_wait.sql."""
     params = _params_of(job_id, fence_token, step) | {
         # Seconds, because the server adds days in its time zone, where one may have 23 hours.
         "timeout": None if timeout is None else f"{timeout.total_seconds():f} seconds",
         "awaited_id": step.awaited_id,
+        "is_watched": is_watched,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
 

@@ -122,10 +122,7 @@ def run_jobs(
         ValueError: ``max_jobs`` is not a positive integer, or both kinds of crash are given.
     """
     __tracebackhide__ = True
-    if max_jobs is not None and (type(max_jobs) is not int or max_jobs < 1):
-        raise ValueError(f"max_jobs must be a positive integer, not {max_jobs!r}.")
-    if crash_after is not None and crash_after_step is not None:
-        raise ValueError("Pass either crash_after or crash_after_step, not both.")
+    _check_options(crash_after, crash_after_step, max_jobs)
     runs: list[JobRun] = []
     count_time_once()
     with helper_calls, ExitStack() as stack:
@@ -160,6 +157,13 @@ def run_jobs(
             f"run_jobs() cannot simulate a crash: no job has finished step {crash_after_step!r}."
         )
     return runs
+
+
+def _check_options(crash_after: object, crash_after_step: object, max_jobs: object) -> None:
+    if max_jobs is not None and (type(max_jobs) is not int or max_jobs < 1):
+        raise ValueError(f"max_jobs must be a positive integer, not {max_jobs!r}.")
+    if crash_after is not None and crash_after_step is not None:
+        raise ValueError("Pass either crash_after or crash_after_step, not both.")
 
 
 def _claims(workers: list[InlineWorker]) -> Iterator[tuple[InlineWorker, Attempt]]:

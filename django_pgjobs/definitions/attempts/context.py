@@ -22,7 +22,7 @@ from ...store.gates.dependencies import EndedParent
 from ..arguments.payloads import decode_value
 from ..schedules.slots import ScheduledSlot, slot_of
 from ..steps.journal import Journal
-from ..steps.methods import StepMethods
+from ..steps.methods import BaseJobContext
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
 from .parents import parents_of
@@ -30,7 +30,7 @@ from .progress import Progress
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
-class JobContext(StepMethods):
+class JobContext(BaseJobContext):
     """The current attempt of a job, as passed to its handler.
 
     When you call an external system, use ``id`` as the idempotency key. Pass ``claims`` as a

@@ -16,7 +16,7 @@ from .waits import Message
 T = TypeVar("T")
 
 
-class StepMethods:
+class BaseJobContext:
     """Durable steps. Each has a name that is unique within its job."""
 
     __slots__ = ()
@@ -73,10 +73,10 @@ class StepMethods:
         """Wait until another job is completed, dead or cancelled, without holding a worker.
 
         Enqueue that job in a step that returns its id. Returns its status and result, or None
-        after the timeout.
+        after the timeout. A job on another shard is checked once a minute.
 
         Raises:
-            StepError: The job is not on this shard, or is in this job's group.
+            StepError: The job doesn't exist, or is in this job's group.
         """
         outcomes = waits.wait_for(self._open_journal(), name, "job", job_id, timeout)
         return None if outcomes is None else outcomes[0]

@@ -10,16 +10,17 @@ from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Final, NoReturn
 
-from django.db import OperationalError, transaction
+from django.db import OperationalError, connections, transaction
 from psycopg.errors import LockNotAvailable
 
-from ...conf import LONGEST_DURATION
+from ...conf import LONGEST_DURATION, get_settings
 from ...exceptions import StepError
 from ...outcomes import checked_delay
 from ...parsing import Duration, ParseError, parse_id, short_repr
+from ...shards import ask_for
 from ...store.administer import limit_lock_wait
 from ...store.gates.dependencies import EndedParent
-from ...store.steps import Step, Wait, begin_wait, close_message, read_awaited
+from ...store.steps import Awaited, Step, Wait, begin_wait, close_message, read_awaited
 from ..arguments.payloads import encode
 from .journal import Journal
 
@@ -30,6 +31,9 @@ MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
 #: again. The commit resumes the job earlier.
 _LOCK_TIMEOUT: Final = "100ms"
 _RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
+
+#: The maintenance process sees only its own shard, so the waiting job has to check for itself.
+_POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,29 +79,36 @@ def wait_for(
 ) -> list[EndedParent] | None:
     """Return the outcomes of a job or a batch once it has finished, or None after the timeout."""
     limit = None if timeout is None else checked_delay(timeout, "timeout")
-    step = journal.enter(name, kind, _id_of(name, kind, awaited))
+    awaited_id = _id_of(name, kind, awaited)
+    step = journal.enter(name, kind, awaited_id)
     if step.result is None:
         with journal.finishing(step):
-            outcomes = _read_outcomes(journal, step)
-            wait = _begin(journal, step, limit)
+            shard, outcomes = _read_outcomes(journal, step, awaited_id)
+            is_here = shard == journal.connection.alias
+            wait = _begin(journal, step, limit, is_watched=is_here)
             if outcomes is None:
-                _suspend_until_deadline(journal, step, wait)
+                at_most = LONGEST_DURATION if is_here else _POLL_OTHER_SHARD_EVERY
+                _suspend_until_deadline(journal, step, wait, at_most)
             step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     return None if step.timed_out else [EndedParent(*one) for one in journal.read(step)]
 
 
-def _begin(journal: Journal, step: Step, timeout: timedelta | None) -> Wait:
-    wait = begin_wait(journal.connection, journal.job_id, journal.fence_token, step, timeout)
+def _begin(
+    journal: Journal, step: Step, timeout: timedelta | None, *, is_watched: bool = False
+) -> Wait:
+    attempt = journal.job_id, journal.fence_token
+    wait = begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
     if wait is None:
         raise journal.lost()
     return wait
 
 
-def _suspend_until_deadline(journal: Journal, step: Step, wait: Wait) -> None:
-    if wait.time_left is None:
-        journal.suspend(step.name, LONGEST_DURATION)
-    if wait.time_left > timedelta(0):
-        journal.suspend(step.name, wait.time_left)
+def _suspend_until_deadline(
+    journal: Journal, step: Step, wait: Wait, at_most: timedelta = LONGEST_DURATION
+) -> None:
+    delay = at_most if wait.time_left is None else min(wait.time_left, at_most)
+    if delay > timedelta(0):
+        journal.suspend(step.name, delay)
 
 
 def _close(journal: Journal, name: str) -> str | None:
@@ -119,16 +130,22 @@ def _close(journal: Journal, name: str) -> str | None:
     journal.suspend(name, _RETRY_TIMEOUT_AFTER)
 
 
-def _read_outcomes(journal: Journal, step: Step) -> str | None:
-    """Return the encoded outcomes of what a step waits for, or None if that is unfinished."""
-    awaited = read_awaited(journal.connection, journal.job_id, step)
-    if not awaited.is_known:
-        _refuse(step, "it doesn't exist, is past its retention, or is on another shard")
+def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str, str | None]:
+    """Return the shard of what a step waits for, and its encoded outcomes if it has finished."""
+
+    def read() -> tuple[str, Awaited] | None:
+        alias = get_settings().database
+        awaited = read_awaited(connections[alias], journal.job_id, step)
+        return (alias, awaited) if awaited.is_known else None
+
+    if (found := ask_for(awaited_id, read)) is None:
+        _refuse(step, "it doesn't exist, or is past its retention")
+    alias, awaited = found
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
     if len(awaited.outcomes.encode()) > MAX_OUTCOME_BYTES:
         _refuse(step, f"its results take more than {MAX_OUTCOME_BYTES} bytes")
-    return awaited.outcomes if awaited.is_finished else None
+    return alias, awaited.outcomes if awaited.is_finished else None
 
 
 def _refuse(step: Step, reason: str) -> NoReturn:

@@ -43,6 +43,14 @@ cursors AS (
     DELETE FROM job_cursors
     WHERE job_cursors.job_id = ANY (%(ids)s::bigint[])
 ),
+steps AS (
+    DELETE FROM pgjobs_steps
+    WHERE pgjobs_steps.job_id = ANY (%(ids)s::bigint[])
+),
+messages AS (
+    DELETE FROM pgjobs_messages
+    WHERE pgjobs_messages.job_id = ANY (%(ids)s::bigint[])
+),
 places AS (
     DELETE FROM job_places
     WHERE job_places.job_id = ANY (%(ids)s::bigint[])
@@ -63,6 +71,27 @@ outcomes AS (
     SET result = NULL
     WHERE kept.job_id = ANY (%(ids)s::bigint[])
         AND kept.result IS NOT NULL
+),
+-- A job that has waited for these reads their outcomes again in its next attempt.
+waits AS (
+    UPDATE pgjobs_steps AS step
+    SET result = NULL
+    WHERE step.awaited_id = ANY (
+            %(ids)s::bigint[] || ARRAY(
+                SELECT jobs_completed.batch_id
+                FROM jobs_completed
+                WHERE jobs_completed.id = ANY (%(ids)s::bigint[])
+                UNION
+                SELECT job_batches.id
+                FROM job_batches
+                CROSS JOIN jsonb_array_elements_text(job_batches.outsiders) AS outsider (id)
+                WHERE job_batches.outsiders <> '[]'
+                    AND outsider.id::bigint = ANY (%(ids)s::bigint[])
+            )
+        )
+        AND step.job_id <> ALL (%(ids)s::bigint[])
+        AND step.result IS NOT NULL
+        AND NOT step.timed_out
 ),
 reservations AS (
     DELETE FROM pgjobs_reservations

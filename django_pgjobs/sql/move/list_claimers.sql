@@ -1,7 +1,7 @@
 -- list_claimers: list the open transactions that may be claims, because they read caps and write jobs.
 --
 -- A statement acquires these locks before it takes its snapshot. So a claim that is not listed sees every
--- cap that has been committed so far.
+-- cap that has been committed so far. The same goes for a message and a tenant's hold, so senders are listed too.
 --
 -- Returns `virtualtransaction` of each.
 SELECT held.virtualtransaction
@@ -12,3 +12,4 @@ WHERE here.datname = current_database()
 GROUP BY held.virtualtransaction
 HAVING bool_or(held.relation = 'tenant_config'::regclass)
     AND bool_or(held.relation = 'jobs_active'::regclass AND held.mode = 'RowExclusiveLock')
+    OR bool_or(held.relation = 'pgjobs_messages'::regclass AND held.mode = 'RowExclusiveLock')

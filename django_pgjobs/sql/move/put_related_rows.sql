@@ -2,6 +2,8 @@
 --
 -- places     text[]  rows of job_places
 -- keys       text[]  of job_keys
+-- steps      text[]  of pgjobs_steps
+-- messages   text[]  of pgjobs_messages
 -- schedules  text[]  of cron_schedules
 -- runs       text[]  of cron_runs
 -- quotas     text[]  of enqueue_quotas
@@ -53,6 +55,14 @@ keys AS (
     INSERT INTO job_keys SELECT (kept).*
     FROM unnest(%(keys)s::text[]) AS given, jsonb_populate_record(NULL::job_keys, given::jsonb) AS kept
     ON CONFLICT DO NOTHING
+),
+steps AS (
+    INSERT INTO pgjobs_steps SELECT (kept).*
+    FROM unnest(%(steps)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_steps, given::jsonb) AS kept
+),
+messages AS (
+    INSERT INTO pgjobs_messages SELECT (kept).*
+    FROM unnest(%(messages)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_messages, given::jsonb) AS kept
 ),
 -- A deploy may already have created the schedule here. It stays paused if either is, and repeats no tick.
 schedules AS (

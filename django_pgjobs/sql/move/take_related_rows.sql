@@ -1,10 +1,11 @@
--- take_related_rows: delete a moving tenant's group positions, keys and schedules, for put_related_rows.
+-- take_related_rows: delete a moving tenant's group positions, keys, steps and schedules, for put_related_rows.
 --
 -- tenant_id     bigint
 -- ids           bigint[]  all of its jobs that are moving
 -- schedule_ids  bigint[]
 --
 -- Runs after take_jobs. The tenant's cap, weight and quotas are only copied, because some jobs may stay.
+-- Steps and messages are taken here, because take_jobs may have waited for a transaction that wrote one.
 --
 -- Returns one row with an array for each table, like take_jobs.
 -- Locks   the rows, until commit.
@@ -19,6 +20,16 @@ keys AS (
         AND gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
     RETURNING to_jsonb(gone)::text
 ),
+steps AS (
+    DELETE FROM pgjobs_steps AS gone
+    WHERE gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
+    RETURNING to_jsonb(gone)::text
+),
+messages AS (
+    DELETE FROM pgjobs_messages AS gone
+    WHERE gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
+    RETURNING to_jsonb(gone)::text
+),
 schedules AS (
     DELETE FROM cron_schedules AS gone WHERE gone.id = ANY (%(schedule_ids)s::bigint[]) RETURNING to_jsonb(gone)::text
 ),
@@ -27,6 +38,8 @@ runs AS (
 )
 SELECT ARRAY(TABLE places) AS places,
     ARRAY(TABLE keys) AS keys,
+    ARRAY(TABLE steps) AS steps,
+    ARRAY(TABLE messages) AS messages,
     ARRAY(TABLE schedules) AS schedules,
     ARRAY(TABLE runs) AS runs,
     ARRAY(

@@ -7,6 +7,7 @@
 -- position     int
 -- timeout      interval  null to wait forever
 -- awaited_id   bigint    the job or batch, or null
+-- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
 --
 -- Returns `time_left` (null without a deadline) and the `message` with this name, if any; no row if the lease is lost.
 -- Locks   the rows of job_cursors and pgjobs_steps, until commit.
@@ -41,7 +42,7 @@ saved AS (
         statement_timestamp(),
         statement_timestamp() + %(timeout)s::interval,
         %(awaited_id)s::bigint,
-        %(awaited_id)s::bigint IS NOT NULL
+        %(is_watched)s::boolean
     FROM job, owned
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,

@@ -43,6 +43,8 @@ class RelatedRows:
 
     places: list[str]
     keys: list[str]
+    steps: list[str]
+    messages: list[str]
     schedules: list[str]
     runs: list[str]
     quotas: list[str]
@@ -60,7 +62,7 @@ def release_tenant(connection: Executor, tenant_id: int) -> bool:
 
 
 def list_claimers(connection: Executor) -> set[str]:
-    """Return the transactions that may be claiming. See sql/move/list_claimers.sql."""
+    """Return the transactions that may claim or send. See sql/move/list_claimers.sql."""
     return set(fetch_values(connection, "move/list_claimers", {}))
 
 
