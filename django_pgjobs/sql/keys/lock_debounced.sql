@@ -46,6 +46,8 @@ locked AS MATERIALIZED (
                 )
             )
             AND jobs_active.started_at IS NULL
+            -- Or it was redriven, and would resume with a cursor or steps that belong to its old arguments.
+            AND (SELECT job_cursors.job_id FROM job_cursors WHERE job_cursors.job_id = jobs_active.id) IS NULL
             AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
             AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
         LIMIT 1
