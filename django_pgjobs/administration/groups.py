@@ -12,8 +12,8 @@ _APP: Final = Q(content_type__app_label="django_pgjobs")
 _VIEWER: Final = _APP & Q(codename__startswith="view_") & ~Q(codename="view_payload")
 
 #: For administrators only: configuration changes, actions that can't be undone, and those that
-#: let a user run any job.
-_RESERVED: Final = Q(codename__regex="^(add|change|delete|purge|enqueue|move)_")
+#: let a user run any job or answer for a person.
+_RESERVED: Final = Q(codename__regex="^(add|change|delete|purge|enqueue|move|message)_")
 
 #: The permissions of each group, by group name.
 GROUPS: Final = {

@@ -25,6 +25,7 @@ def test_the_command_creates_three_groups():
     assert "view_payload" not in viewers
     assert operators >= {*viewers, "view_payload", "pause_queue", "mute_error", "manage_worker"}
     assert not {"purge_job", "change_queueconfig", "enqueue_job", "move_job"} & operators
+    assert "message_job" not in operators
     assert rights["Job administrators"] > {*operators, "purge_job", "change_queueconfig"}
 
 
