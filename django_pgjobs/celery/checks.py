@@ -49,7 +49,7 @@ def list_problems() -> list[CheckMessage]:
 
 def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
     conf = app.conf
-    if conf.task_protocol != 2:
+    if conf.task_protocol == 1:
         yield "The transport cannot send tasks with task_protocol = 1.", "Remove that setting."
     if str(conf.result_backend).startswith(("rpc", "amqp")):
         hint = "Set result_backend to 'django_pgjobs.celery:ResultBackend'."
@@ -143,6 +143,8 @@ def _ignored_settings(app: Any) -> Iterator[tuple[str, str]]:
         limited = [
             name for name, one in app.tasks.items() if one.time_limit or one.soft_time_limit
         ]
+        if conf.task_time_limit or conf.task_soft_time_limit:
+            limited = [name for name in app.tasks if not name.startswith("celery.")]
         if limited:
             message = f"worker_pool runs tasks in threads, without time limits: {_list(limited)}."
             yield message, "Remove worker_pool to run them in processes."

@@ -13,6 +13,8 @@ from functools import cache
 from time import monotonic
 from typing import Final, TypeVar
 
+from asgiref.sync import AsyncToSync
+from django.core import mail
 from django.db import close_old_connections, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
@@ -98,6 +100,11 @@ def call_blocking(function: Callable[[], T]) -> T:
     except RuntimeError:
         pass
     else:
+        # In tests, use the thread that has called async_to_sync() and has the test's transaction.
+        # In production that could deadlock, because the thread may be waiting for this loop.
+        if hasattr(mail, "outbox") and (caller := getattr(AsyncToSync.executors, "current", None)):
+            result: T = caller.submit(copy_context().run, function).result()
+            return result
         return call_in_thread(function)
     return function()
 

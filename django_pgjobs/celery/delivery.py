@@ -114,8 +114,10 @@ class Delivery:
 
     def apply_async(self, target: Any, **pool: Any) -> None:
         """Run the task now. The arguments are those that Celery passes to its pools."""
-        request = self.request
-        soft, hard = pool.get("soft_timeout"), pool.get("timeout")
+        request, conf = self.request, self.request.app.conf
+        # Celery leaves the app's defaults to its pool.
+        soft = pool.get("soft_timeout") or conf.task_soft_time_limit
+        hard = pool.get("timeout") or conf.task_time_limit
         tracer = process.tracer_of(request.task)
         pool["accept_callback"](getpid(), monotonic())
         token = _current.set(self)

@@ -36,7 +36,7 @@ def set_up_django() -> None:
 
 def add_scheme() -> None:
     """Let kombu accept ``pgjobs://`` as a broker URL, if the project has imported it."""
-    if "kombu" in sys.modules:
+    if sys.modules.get("kombu") is not None:
         import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
 
 

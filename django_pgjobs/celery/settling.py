@@ -70,7 +70,8 @@ def _find_ended(context: JobContext) -> CompletedJob | None:
 def _report_death(delivery: Delivery, job: CompletedJob) -> None:
     request = delivery.request
     if job.error_class == class_path(JobTimeout()):
-        request.on_timeout(False, request.time_limits[0] or request.task.time_limit)
+        limit = request.time_limits[0] or request.task.time_limit
+        request.on_timeout(False, limit or request.app.conf.task_time_limit)
         return
     try:
         raise WorkerLostError(job.error_message)

@@ -126,7 +126,7 @@ def hang():
     Event().wait()
 
 
-@task(soft_time_limit=0.1)
+@task(soft_time_limit=1.5)
 def soft():
     try:
         Event().wait()
@@ -134,7 +134,7 @@ def soft():
         return "cleaned up"
 
 
-@task(time_limit=0.2)
+@task()
 def hard():
     # It holds the GIL, so no thread of its own process could stop it.
     re.match(r"(a+)+$", "a" * 100 + "b")

@@ -12,8 +12,12 @@ from django_pgjobs import job
 from django_pgjobs.celery.checks import list_problems
 from django_pgjobs.celery.loading import TRANSPORT
 
+from . import tasks
+
 #: Set by each test.
 APP = None
+
+REDIS_ORDER = {"priorities": "lowest_first"}
 
 
 @pytest.fixture
@@ -54,8 +58,9 @@ def check(settings, monkeypatch):
         ({"task_routes": {"checked": "no spaces"}}, {}, ["E041"]),
         ({"task_routes": ([("*", {"priority": 1})],)}, {}, ["E041"]),
         ({"broker_transport_options": {"priorities": 1}}, {}, ["E041"]),
-        ({}, {"priority": 1}, ["E041"]),
-        ({"broker_transport_options": {"priorities": "lowest_first"}}, {"priority": 1}, []),
+        ({"task_default_priority": 1}, {}, ["E041"]),
+        ({"task_default_priority": 1, "broker_transport_options": REDIS_ORDER}, {}, []),
+        ({"worker_pool": "gevent", "task_time_limit": 5}, {}, ["W041"]),
         ({}, {"rate_limit": "fast"}, ["E042", "W040"]),
         ({}, {"rate_limit": "1/s"}, ["W040"]),
         ({"worker_disable_rate_limits": True}, {"rate_limit": "1/s"}, []),
@@ -69,7 +74,7 @@ def test_settings_and_tasks(check, conf, task_options, expected):
 
 
 def test_a_job_with_the_name_of_a_task(check):
-    job(name="checked")(lambda: None)
+    job(name="checked")(tasks.note_signal)
 
     assert check({}) == ["E042"]
 

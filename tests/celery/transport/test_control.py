@@ -69,7 +69,7 @@ def test_other_commands_are_refused(app):
 def test_purge_cancels_only_the_tasks_that_are_ready(app):
     tasks.add.delay(1, 2)
     tasks.total.apply_async([[]], countdown=60)
-    job(name="own", queue="celery")(lambda: None).enqueue()
+    job(name="own", queue="celery")(tasks.note_signal).enqueue(name="")
     with app.connection() as broker:
         assert broker.default_channel.queue_declare("celery", passive=True).message_count == 2
 

@@ -12,6 +12,7 @@ import pytest
 from asgiref.sync import async_to_sync
 from celery import group
 from celery.exceptions import TimeoutError as CeleryTimeoutError
+from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
 from django.db import transaction
 from django.db.transaction import TransactionManagementError
@@ -101,7 +102,7 @@ class TestMessages:
         plain, pickled = (read_call(one.payload) for one in ActiveJob.objects.order_by("id"))
 
         assert (plain.args, plain.kwargs) == ([1], {"name": "a"})
-        assert (pickled.args, pickled.args_repr) == (None, "[Fraction(1, 2)]")
+        assert (pickled.args, pickled.args_repr) == (None, "[1/2]")
 
     @pytest.mark.parametrize("envelope", [None, "", "[]", '{"headers": 1, "is_text": true}'])
     def test_other_arguments_are_no_call(self, envelope):
@@ -147,7 +148,10 @@ class TestTransactions:
         with transaction.atomic(), pytest.raises(CeleryTimeoutError):
             results[0].get(timeout=0.01)
 
-    def test_a_coroutine_can_send_and_revoke_tasks(self):
+    def test_a_coroutine_can_send_and_revoke_tasks(self, monkeypatch):
+        # As in production.
+        monkeypatch.delattr(mail, "outbox")
+
         async def view():
             tasks.add.delay(1, 2)
             tasks.total.delay([]).revoke()

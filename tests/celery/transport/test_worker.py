@@ -8,7 +8,6 @@ import signal
 import pytest
 from celery import chord
 from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
-from django.db import connection
 
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
@@ -72,6 +71,7 @@ def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):
 
 
 def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):
+    configure(processes, task_time_limit=0.2)
     processes.worker("--queues=celery")
 
     assert isinstance(error_of(tasks.hard.delay()), TimeLimitExceeded)
@@ -79,6 +79,7 @@ def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):
     assert JobAttempt.objects.get(job_name="shop.hard").outcome == "timeout"
 
 
+@pytest.mark.thorough
 def test_a_task_that_outlasts_the_shutdown_timeout_does_not_run_again(processes, events):
     result = tasks.hang.delay()
     worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 0.1})
@@ -122,14 +123,14 @@ def test_only_terminate_stops_a_running_task(app, processes, events):
 
 @pytest.mark.thorough
 def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, events):
+    # The worker's own sessions have other names.
+    processes.environment["PGAPPNAME"] = "shop"
     processes.worker()
     assert (tasks.add.s(1, 1) | tasks.add.s(1)).delay().get(PATIENCE) == 3
     processes.wait_until_empty()
     ended = processes.value(
         "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity "
-        "WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid <> %s "
-        "AND application_name = ''",
-        connection.connection.info.backend_pid,
+        "WHERE datname = current_database() AND application_name = 'shop'"
     )
 
     assert ended == 1
