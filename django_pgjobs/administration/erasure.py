@@ -7,6 +7,7 @@ doesn't reach the write-ahead log, lagging replicas or backups.
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
@@ -273,6 +274,10 @@ class _Search:
     def texts(self) -> set[str]:
         """The texts to find, as they appear in a text column and in a JSON column."""
         texts = {text for one in self.persons if one.text for text in spell_uuids(one.text)}
+        # A Celery message is JSON in a string, and escapes letters such as "ë" in either case.
+        cases = {case for text in texts for case in (text, text.lower(), text.upper())}
+        texts |= {json.dumps(case)[1:-1] for case in cases if not case.isascii()}
+        texts |= {json.dumps(text)[1:-1] for text in texts if '"' in text}
         return texts | {encode(text)[1:-1] for text in texts}
 
     def find(self, model: type[Any]) -> list[Any]:
