@@ -37,6 +37,10 @@ ERASED = {
     "pgjobs_batch_outcomes.result",
     "pgjobs_gate_changes.gate",
     "pgjobs_job_pauses.pause_reason",
+    "pgjobs_messages.name",
+    "pgjobs_messages.payload",
+    "pgjobs_steps.name",
+    "pgjobs_steps.result",
     "pgjobs_reservations.costs",
     "pgjobs_reservations.waits_for",
     *(f"jobs_active.{name}" for name in ("cancel_reason", "held_by", "inspection", "progress")),
@@ -65,6 +69,7 @@ ERASED = {
 #: Columns that hold only names of code, processes and operators, or our own text.
 NAMES = re.findall(
     r"\S+",
+    "pgjobs_celery_results.key pgjobs_celery_revocations.key group_id task_id "
     "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
