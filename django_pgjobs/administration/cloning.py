@@ -24,6 +24,7 @@ from ..producer.jobs import enqueue
 from ..shards import ask_for, on_shard, shard_for
 from .actors import Actor, require
 from .audit import record
+from .job_names import refuse_celery_task
 from .tenants import is_own
 
 CLONE_JOB: Final = "django_pgjobs.clone_job"
@@ -41,13 +42,14 @@ def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None)
 
     Raises:
         PermissionRequired: the actor may not clone jobs.
-        OperationError: the job doesn't exist, it isn't registered in this process, or the
-            arguments don't match the handler's signature.
+        OperationError: the job doesn't exist, it isn't registered in this process, it is a
+            Celery task, or the arguments don't match the handler's signature.
     """
     require(actor, CLONE_JOB)
     job = ask_for(job_id, lambda: find_job(job_id))
     if job is None or not is_own(actor, job.tenant_id):
         raise OperationError(f"Job {job_id} doesn't exist. Its history may have been deleted.")
+    refuse_celery_task(registry.load(job.job_name))
     try:
         given = upcast_arguments(job) if arguments is None else arguments
         shard = shard_for(tenant=job.tenant_id, queue=job.queue_name)

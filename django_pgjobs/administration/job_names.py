@@ -29,9 +29,19 @@ def names_of_job(job: JobOrName) -> tuple[str, ...]:
 
 
 def load_job(job: JobOrName) -> JobDefinition:
-    """Return a job's definition, or raise OperationError if it is not registered."""
+    """Return a job's definition, or raise OperationError if it can't be enqueued by name."""
     name = names_of_job(job)[0]
     definition = registry.load(name)
     if definition is None:
         raise OperationError(registry.explain_missing(name))
+    refuse_celery_task(definition)
     return definition
+
+
+def refuse_celery_task(definition: JobDefinition | None) -> None:
+    """Raise OperationError for a Celery task: only Celery can write its message and task id."""
+    if definition is not None and definition.is_foreign:
+        raise OperationError(
+            f"{definition.name} is a Celery task, so only Celery can send it. Use delay(), or "
+            "the command celery call."
+        )

@@ -166,7 +166,9 @@ def _is_missing(name: str, failures: Collection[stuck.Failures]) -> bool:
     if registry.find(name) is not None:
         return False
     module = name.rpartition(".")[0]
-    if module and any(known.rpartition(".")[0] == module for known in registry.names):
+    # The names of Celery tasks are often chosen, so they say nothing about modules.
+    own = (known for one in registry if not one.is_foreign for known in one.names)
+    if module and any(known.rpartition(".")[0] == module for known in own):
         return registry.load(name) is None
     return any(
         (one.fingerprint, one.job_name) == (NEEDS_NEWER_CODE, name)

@@ -25,7 +25,7 @@ from .bulk_forms import BulkForm
 
 
 def _job_choices() -> list[tuple[str, Any]]:
-    names = sorted(definition.name for definition in registry)
+    names = sorted(one.name for one in registry if not one.is_foreign)
     return [("", _("unchanged")), *zip(names, names, strict=True)]
 
 

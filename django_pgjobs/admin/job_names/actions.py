@@ -126,12 +126,12 @@ class _Enqueue(Confirmation[ArgumentsForm]):
 
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         if not request.GET.get("job"):
-            names = sorted(definition.name for definition in registry)
+            names = sorted(one.name for one in registry if not one.is_foreign)
             return page.render(
                 request, self.template, title=_("Enqueue a job"), parents=(), names=names
             )
         definition = registry.find(request.GET["job"])
-        if definition is None:
+        if definition is None or definition.is_foreign:
             raise Http404
         data = request.POST if request.method == "POST" else None
         return self.confirm(page, request, ArgumentsForm(definition, data=data))

@@ -169,7 +169,8 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
 
 
 def _buttons(request: HttpRequest, name: str, *, is_paused: bool) -> Iterator[tuple[str, str]]:
-    if name in registry and ENQUEUE.is_allowed(request):
+    definition = registry.find(name)
+    if definition and not definition.is_foreign and ENQUEUE.is_allowed(request):
         yield _("Enqueue…"), _url(request, ENQUEUE.name, name)
     if not is_paused and PAUSE_JOB.is_allowed(request):
         yield _("Pause…"), _url(request, PAUSE_JOB.name, name)

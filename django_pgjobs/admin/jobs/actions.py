@@ -18,6 +18,7 @@ from ...administration.cloning import CLONE_JOB, clone
 from ...administration.inspections import VIEW_PAYLOAD, start_inspection
 from ...administration.priorities import prioritize
 from ...administration.rescheduling import RESCHEDULE_JOB, reschedule
+from ...celery.messages import task_id_of
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models.jobs import BaseJob
@@ -91,7 +92,7 @@ class JobAction(Confirmation[BaseJob]):
 
     def respond(self, page: LinkedAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
         job = find_visible_job(page.admin_site, request, object_id)
-        if job is None:
+        if job is None or (self.form is CloneForm and task_id_of(job.meta)):
             raise Http404
         return self.confirm(page, request, job)
 
@@ -130,15 +131,26 @@ class JobAction(Confirmation[BaseJob]):
         return HttpResponseRedirect(admin_url(request, job._meta.model_name, "change", job_id))
 
 
-def actions_for_job(job: BaseJob, request: HttpRequest) -> Iterator[tuple[JobAction, str]]:
+def actions_for_job(
+    job: BaseJob, request: HttpRequest, *, is_suspended: bool = False
+) -> Iterator[tuple[JobAction, str]]:
     """Yield the actions that the user may take on a job now, with their URLs."""
     for action in ACTIONS:
+        if action.form is CloneForm and task_id_of(job.meta):
+            continue
+        # A wait keeps its deadline, so the job would only be suspended again.
+        if is_suspended and action.run in {_run_now, _reschedule}:
+            continue
         if job.status in action.statuses and action.is_allowed(request):
             yield action, admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
 
 
 def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = operations.redrive(user, [job.pk])
+    return redrive_result(job, operations.redrive(user, [job.pk]))
+
+
+def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
+    """Return the result of a job's redrive, or raise OperationError."""
     if done.conflicting:
         raise OperationError(_("An unfinished job has the same idempotency key."))
     if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:

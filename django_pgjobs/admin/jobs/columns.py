@@ -16,6 +16,8 @@ from django.utils.safestring import SafeString
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ...celery.display import summarize
+from ...celery.messages import read_call
 from ...definitions.arguments.encryption import encrypted_names
 from ...definitions.arguments.files import files_of
 from ...definitions.arguments.payloads import decode_stored
@@ -23,6 +25,7 @@ from ...definitions.attempts.progress import progress_of
 from ...exceptions import UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import duration
+from ...observability.steps import describe_wait
 from ...states import JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
@@ -64,10 +67,13 @@ def preview(payload: Any) -> str:
         )
     except UndecodablePayload:
         return str(payload)[:_PREVIEW]
-    text = " ".join(
-        f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
-        for name, value in shown.items()
-    )
+    if shown.keys() == {"envelope", "body"} and (call := read_call(shown)):
+        text = summarize(call)
+    else:
+        text = " ".join(
+            f"{name}=…" if name in hidden else f"{name}={_literal(value)}"
+            for name, value in shown.items()
+        )
     return text if len(text) <= _PREVIEW else f"{text[:_PREVIEW]}…"
 
 
@@ -165,11 +171,21 @@ def _obstacle(job: ActiveJob, facts: Facts) -> str:
     return facts.obstacles.get(job.pk, "")
 
 
+def _starts_in(job: ActiveJob, facts: Facts) -> str:
+    start = facts.waits[job.pk].deadline if job.pk in facts.waits else job.scheduled_at
+    return distance(start) if start else "–"
+
+
 def _delay(job: ActiveJob, facts: Facts) -> str:
+    if wait := facts.waits.get(job.pk):
+        return shorten(describe_wait(wait))
     attempt = facts.attempts.get(job.pk)
     if attempt is None:
         return _("scheduled for later")
     reason = attempt.error_message if facts.shows_payloads else None
+    if attempt.outcome == "snoozed" and attempt.error_class:
+        # The retry of a Celery task.
+        return shorten(error_text(attempt, shows_payloads=facts.shows_payloads))
     return ": ".join(filter(None, (str(attempt.get_outcome_display()), shorten(reason))))
 
 
@@ -197,7 +213,8 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
         case JobStatus.BLOCKED:
             return _("by %(gate)s") % {"gate": job.held_by}
     text = _("retries in %(time)s") if job.status == JobStatus.FAILED else _("starts in %(time)s")
-    return text % {"time": duration(job.scheduled_at - facts.now)}
+    wait = facts.waits.get(job.pk)
+    return describe_wait(wait) if wait else text % {"time": duration(job.scheduled_at - facts.now)}
 
 
 def state_badge(status: str) -> SafeString:
@@ -213,9 +230,7 @@ def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
 
 _ERROR: Final = Column(gettext_lazy("Error"), _error)
 _ATTEMPTS: Final = Column(gettext_lazy("Attempts"), _attempts, _RIGHT_2)
-_STARTS_IN: Final = Column(
-    gettext_lazy("Starts in"), lambda job, facts: distance(job.scheduled_at), _RIGHT
-)
+_STARTS_IN: Final = Column(gettext_lazy("Starts in"), _starts_in, _RIGHT)
 _WHY: Final = Column(gettext_lazy("Reason"), _delay)
 _ENQUEUED: Final = Column(
     gettext_lazy("Enqueued"), lambda job, facts: _ago(job.created_at), _RIGHT_2

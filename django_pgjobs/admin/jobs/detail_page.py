@@ -15,6 +15,8 @@ from django.utils.translation import gettext as _
 
 from ...administration.actors import may
 from ...administration.tenants import tenants_of
+from ...celery.display import as_text, readable_arguments
+from ...celery.messages import read_call, task_id_of
 from ...conf import get_settings
 from ...definitions.arguments.code import code_of
 from ...definitions.arguments.encryption import stored_arguments
@@ -26,6 +28,7 @@ from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models import ActiveJob, CompletedJob, JobAttempt, JobCursor, JobWorker
 from ...observability.diagnosis import diagnose_row
 from ...observability.obstacles import attempts_of
+from ...observability.steps import find_wait
 from ...observability.tracebacks import Frame, count_frames, own_frames
 from ...states import FINAL, JobStatus
 from ...store.monitoring.jobs import UsualTime, find_query
@@ -39,12 +42,13 @@ from ..common.usual_times import find_usual_times
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
+from ..steps.timeline import read_timeline, send_url
 from .actions import actions_for_job
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar
 from .counts import Count, count_jobs
 from .handler_state import read_handler_state
-from .headlines import headline_of
+from .headlines import headline_of, headline_of_wait, is_task_retry
 from .list_page import TITLES
 from .relatives import link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
@@ -125,6 +129,8 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     with read_only(connection):
         newest = list(_newest_attempts(job, shows_payloads=shows))
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
+        wait = find_wait(job)
+        steps = read_timeline(request, job, wait)
     attempts = newest[:ATTEMPTS_SHOWN][::-1]
     status, tenants = JobStatus(job.status), tenants_of(request.user)
     is_running = status == JobStatus.RUNNING
@@ -147,6 +153,8 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     reasons = [linked(reason) for reason in reasons]
     # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
+    events = list(_events_of(job, attempts, shows_payloads=shows))
+    events += [] if wait else _last_events(job, shows_payloads=shows)
     return page.render(
         request,
         "pgjobs/job.html",
@@ -155,8 +163,13 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         parents=[(TITLES[status], _list_of(request, job, status=status.value))],
         job=job,
         tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
-        headline=headline_of(job, attempts, usual, reasons, shows_payloads=shows),
-        acts=list(actions_for_job(job, request)),
+        headline=headline_of_wait(job, wait)
+        if wait
+        else headline_of(job, attempts, usual, reasons, shows_payloads=shows),
+        acts=list(actions_for_job(job, request, is_suspended=wait is not None)),
+        wait=wait,
+        steps=steps,
+        send_url=send_url(request, job, wait),
         fix=fix_for_job(job, request),
         bar=progress_bar(job) if isinstance(job, ActiveJob) else "",
         conditions=[replace(one, reasons=[*map(linked, one.reasons)]) for one in conditions],
@@ -166,7 +179,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         handler=read_handler_state(job)
         if shows and isinstance(job, ActiveJob) and is_running
         else None,
-        events=_link_workers(request, list(_events_of(job, attempts, shows_payloads=shows))),
+        events=_link_workers(request, events),
         shows_workers=tenants is None,
         has_older=len(newest) > ATTEMPTS_SHOWN,
         cursor=saved and saved.cursor,
@@ -236,7 +249,9 @@ def _events_of(
         color = "dead" if is_end else _COLORS.get(attempt.outcome, "failed")
         yield Event(
             attempt.started_at,
-            _("attempt %(attempt)d %(outcome)s") % known,
+            _("the task asked for a retry")
+            if is_task_retry(job, attempt)
+            else _("attempt %(attempt)d %(outcome)s") % known,
             color,
             error_text(attempt, shows_payloads=shows_payloads),
             attempt.duration,
@@ -246,7 +261,6 @@ def _events_of(
         )
     if job.generation > generation:
         yield Event(job.locked_at or job.scheduled_at, _("Redriven"))
-    yield from _last_events(job, shows_payloads=shows_payloads)
 
 
 def _last_events(job: ActiveJob | CompletedJob, *, shows_payloads: bool) -> Iterator[Event]:
@@ -308,6 +322,7 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     context: dict[str, Any] = {
         "tags": meta.get("tags", ()),
         "meta": meta.get("data") or {},
+        "task_id": task_id_of(meta),
     }
     if isinstance(job, CompletedJob):
         context["message"] = job.error_message
@@ -319,6 +334,13 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         return context | {"undecodable": str(error), "arguments": []}
     definition = registry.load(job.job_name)
     files = files_of(job.payload)
+    if context["task_id"]:
+        call = read_call(arguments)
+        shown = (readable_arguments(call) if call else arguments).items()
+        return context | {
+            "arguments": [(as_text(name), as_text(value)) for name, value in shown],
+            "files": list(files.items()),
+        }
     return context | {
         "arguments": [(name, text_of(value)) for name, value in arguments.items()],
         "files": list(files.items()),

@@ -10,11 +10,14 @@ from django.utils.formats import number_format
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
+from ...celery.messages import task_id_of
 from ...definitions.attempts.errors import NEEDS_NEWER_CODE
 from ...definitions.attempts.progress import progress_of
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob, JobAttempt
+from ...models.steps import JobStep
 from ...observability.durations import duration
+from ...observability.steps import describe_deadline, describe_wait
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime
 from ..common.columns import local_time
@@ -48,7 +51,8 @@ def headline_of(
     """
     now = datetime.now(job.created_at.tzinfo)
     if isinstance(job, CompletedJob):
-        return _dead(job, now) if job.status == JobStatus.DEAD else _finished(job, usual, now)
+        is_dead = job.status == JobStatus.DEAD
+        return _dead(job, attempts, now) if is_dead else _finished(job, usual, now)
     match job.status:
         case JobStatus.RUNNING:
             running = _running(job, usual, now, shows_payloads=shows_payloads)
@@ -59,10 +63,24 @@ def headline_of(
             text = _("Starts in %(time)s.")
             if attempts and attempts[-1].fingerprint == NEEDS_NEWER_CODE:
                 text = _("Its worker couldn't run it. It will be offered again in %(time)s.")
+            elif attempts and is_task_retry(job, attempts[-1]):
+                text = _("The task asked for a retry, which starts in %(time)s.")
             text %= {"time": duration(job.scheduled_at - now)}
             return Headline(text, [_at(job.scheduled_at)])
     state, time = job.get_status_display().capitalize(), duration(now - job.scheduled_at)
     return Headline(_("%(state)s for %(time)s.") % {"state": state, "time": time}, [*reasons[:1]])
+
+
+def headline_of_wait(job: ActiveJob | CompletedJob, wait: JobStep) -> Headline:
+    """Return the headline of a job that is suspended in a step."""
+    details = [describe_deadline(wait, datetime.now(job.created_at.tzinfo))]
+    details += [_at(wait.deadline)] if wait.deadline else []
+    return Headline(f"{describe_wait(wait)}.", details)
+
+
+def is_task_retry(job: ActiveJob | CompletedJob, attempt: JobAttempt) -> bool:
+    """Return whether a Celery task called ``retry()``, which doesn't count as an attempt."""
+    return attempt.outcome == "snoozed" and bool(attempt.error_class and task_id_of(job.meta))
 
 
 def _running(
@@ -104,13 +122,15 @@ def _retrying(job: ActiveJob, attempts: Sequence[JobAttempt], now: datetime) -> 
     return Headline(text, details)
 
 
-def _dead(job: CompletedJob, now: datetime) -> Headline:
+def _dead(job: CompletedJob, attempts: Sequence[JobAttempt], now: datetime) -> Headline:
     known = {
         "time": duration(now - job.completed_at),
         "attempt": job.attempt,
         "most": job.max_attempts,
     }
-    if job.attempt < job.max_attempts:
+    if any(is_task_retry(job, attempt) for attempt in attempts):
+        text = _("Dead for %(time)s: the task was retried and failed again.")
+    elif job.attempt < job.max_attempts:
         text = _("Dead for %(time)s, after attempt %(attempt)d of %(most)d.")
     else:
         text = ngettext(

@@ -70,6 +70,7 @@ _PAGE: Final = re.compile(r"/django_pgjobs/(activejob|completedjob|jobbatch)/([0
 _LOG_LINE: Final = re.compile(
     r"\bid=([0-9]{1,19}) (?:name=\S+ (?:attempt|for_s|stuck)=|fence_token=)"
 )
+_CELERY_LOG_LINE: Final = re.compile(r"\b[\w.]+\[([0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12})\]")
 _MENTION: Final = re.compile(
     r"(?:\bjob[ _]?id|\bjob|\bid|\bpk)[\"']?\s?[=:]?\s?[\"'#]?([0-9]{1,19})\b"
     r"|(?:#|Job: \S+ )([0-9]{1,19})\b",
@@ -158,6 +159,8 @@ def parse(text: str) -> Search:
         return _read_url(page, text)
     if logged := _LOG_LINE.findall(text):
         return Search({IDS: _ids_of(logged)})
+    if task := _CELERY_LOG_LINE.search(text):
+        return Search(terms=(Text(task[1]),), phrase=Text(text))
     mentioned = _ids_of([first or second for first, second in _MENTION.findall(text)])
     if error := _read_error(typed.strip()):
         return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)

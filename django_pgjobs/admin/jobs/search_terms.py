@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
@@ -23,6 +23,7 @@ from ...parsing import ParseError, parse_date, parse_datetime, parse_time
 from ...store.maintenance.partitions import CLOCK_SKEW
 from ..common.base import is_storable
 from ..common.columns import local_time
+from .search_tasks import has_task_argument, has_task_id
 
 #: The characters of an error that are compared. Its start is enough to identify it.
 _COMPARED: Final = 200
@@ -53,7 +54,7 @@ class Text:
             found |= Q(fingerprint=self.text)
         if shows_payloads:
             found |= Q(idempotency_key=self.text) | Q(meta__tags__contains=[self.text])
-            found |= _has_value("strict $.**", self.text)
+            found |= _has_value((), self.text) | has_task_id(self.text)
         return found | Error(self.text).condition(model, shows_payloads=shows_payloads)
 
     def __str__(self) -> str:
@@ -104,8 +105,11 @@ class Argument:
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
         found = Q(self.column) if self.column else Q(pk__in=[])
-        path = ".".join(["$", *map(json.dumps, self.name.split("."))])
-        return found | _has_value(path, self.value) if shows_payloads else found
+        if not shows_payloads:
+            return found
+        if self.name == "task_id":
+            found |= has_task_id(self.value)
+        return found | _has_value(self.name.split("."), self.value)
 
     def __str__(self) -> str:
         return _("the argument %(name)s with the value “%(value)s”") % {
@@ -136,7 +140,7 @@ class Time:
     length: timedelta
 
     def condition(self, model: type[Model], *, shows_payloads: bool) -> Q:
-        found = _has_value("strict $.**", self.text) if shows_payloads else Q()
+        found = _has_value((), self.text) if shows_payloads else Q()
         finished = ["completed_at"] if model is CompletedJob else []
         for column in ("created_at", "scheduled_at", "locked_at", *finished):
             found |= Q(**{f"{column}__gte": self.start, f"{column}__lt": self.start + self.length})
@@ -150,10 +154,12 @@ class Time:
         }
 
 
-def _has_value(path: str, text: str) -> Q:
-    """Return the condition that the payload has a value at ``path`` that ``text`` may mean."""
-    query = f"{path} ? ({' || '.join(dict.fromkeys(_tests(text, path)))})"
-    return Q(
+def _has_value(names: Sequence[str], text: str) -> Q:
+    """Return the condition that a value under ``names``, or anywhere, is what ``text`` means."""
+    path = ".".join(["$", *map(json.dumps, names)]) if names else "strict $.**"
+    values, starts = _values(text), list(_instants(text))
+    query = f"{path} ? ({' || '.join(dict.fromkeys(_tests(values, starts, path)))})"
+    return has_task_argument(names, values, starts) | Q(
         Func(
             F("payload"),
             Value(query),
@@ -164,17 +170,20 @@ def _has_value(path: str, text: str) -> Q:
     )
 
 
-def _tests(text: str, path: str) -> Iterator[str]:
-    """Yield the tests of an SQL/JSON filter. JSON's literals are valid there."""
+def _values(text: str) -> list[Any]:
+    """Return the JSON values that ``text`` may mean."""
     values = [form for form in stored_forms(text) if not isinstance(form, dict)]
-    numbers = [value for value in values if type(value) in {int, float}]
     if text.lower() in _CONSTANTS:
         values.append(_CONSTANTS[text.lower()])
     with suppress(ValueError):
         uuid = UUID(text)
         values += [str(uuid), str(uuid).upper(), uuid.hex, uuid.hex.upper()]
-    values += _dates(text)
-    starts = list(_instants(text))
+    return [*values, *_dates(text)]
+
+
+def _tests(values: list[Any], starts: list[str], path: str) -> Iterator[str]:
+    """Yield the tests of an SQL/JSON filter. JSON's literals are valid there."""
+    numbers = [value for value in values if type(value) in {int, float}]
     # The recursive path reaches the text inside {"$uuid": …} by itself.
     items = ["@"] if path.endswith("**") else ["@", *(f'@."${tag}"' for tag in _TAGS)]
     for item in items:

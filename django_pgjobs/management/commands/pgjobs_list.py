@@ -7,8 +7,11 @@ from heapq import merge
 from itertools import islice
 from typing import Any, Final
 
+from django.db.models.fields.json import KT
+from django.db.models.lookups import In
 from django.utils.text import Truncator
 
+from ...celery.messages import TASK_ID
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...observability.durations import local_time
@@ -17,6 +20,7 @@ from ...states import FINAL, JobStatus
 from ..arguments import add_job_filter_options, add_period_options, check_period, positive
 from ..job_facts import LARGE, add_status_option, facts_of, shown_status, time_of
 from ..names import check_queues, resolve_jobs
+from ..options import Many
 from ..output import add_json_option, as_json, write_table
 from ..shard_command import ShardCommand
 
@@ -37,6 +41,9 @@ class Command(ShardCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         add_status_option(parser, JobStatus)
         add_job_filter_options(parser)
+        parser.add_argument(
+            "--task-id", action=Many, metavar="ID", help="Only the Celery tasks with these ids."
+        )
         add_period_options(parser, "enqueued (if finished: finished)")
         parser.add_argument(
             "--limit", type=positive, default=50, help="Maximum number of jobs. Defaults to 50."
@@ -80,6 +87,8 @@ def _newest(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
         if any((status in FINAL) == (model is CompletedJob) for status in statuses):
             period = {f"{time}__gte": options["since"], f"{time}__lt": options["until"]}
             jobs = model.objects.filter(**wanted, **{k: v for k, v in period.items() if v})
+            if task_ids := options["task_id"]:
+                jobs = jobs.filter(In(KT(f"meta__{TASK_ID}"), task_ids))
             large = (field.name for field in model._meta.fields if field.name in LARGE)
             found.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
     newest = merge(*found, key=lambda job: job.pk, reverse=True)

@@ -2,17 +2,21 @@
 
 from __future__ import annotations
 
+import json
 from argparse import ArgumentParser
 from typing import Any
 
 from django.core.management.base import CommandError
 
 from ...administration.inspections import inspect_job
+from ...celery.display import readable_arguments
+from ...celery.messages import read_call, task_id_of
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
 from ...observability.schema import require_schema
+from ...observability.steps import describe_wait, find_wait, steps_of
 from ..arguments import add_ids_argument
 from ..job_facts import facts_of, shown_status
 from ..names import refuse_unknown_ids
@@ -61,19 +65,27 @@ class Command(ShardCommand):
         if errors:
             raise CommandError(" ".join(errors))
 
-    def _print(self, facts: dict[str, Any]) -> None:
-        attempts, log = facts.pop("attempts"), facts.pop("log", None)
-        stack = facts.pop("stack", None)
+    def _print_fields(self, facts: dict[str, Any]) -> None:
         for name, value in facts.items():
-            if value is not None:
+            # A Celery task's arguments are the readable part of its payload.
+            if value is not None and not (name == "payload" and "arguments" in facts):
                 text = shown_status(value) if name == "status" else _text_of(value)
                 self.stdout.write(f"{name}: {printable(text)}")
+
+    def _print_table(self, rows: list[dict[str, Any]]) -> None:
+        if rows:
+            self.stdout.write("")
+            titles = [name.upper() for name in rows[0]]
+            write_table(self.stdout, titles, (row.values() for row in rows))
+
+    def _print(self, facts: dict[str, Any]) -> None:
+        attempts, log = facts.pop("attempts"), facts.pop("log", None)
+        stack, steps = facts.pop("stack", None), facts.pop("steps", [])
+        self._print_fields(facts)
+        self._print_table(steps)
         logs = {f"log of claim {attempt['claim']}": attempt.pop("log") for attempt in attempts}
         tracebacks = [text for attempt in attempts if (text := attempt.pop("traceback"))]
-        if attempts:
-            self.stdout.write("")
-            titles = [name.upper() for name in attempts[0]]
-            write_table(self.stdout, titles, (attempt.values() for attempt in attempts))
+        self._print_table(attempts)
         for title, text in (logs | ({} if log in logs.values() else {"log": log})).items():
             if text:
                 self.stdout.write(f"\n{title}:\n{printable(text)}")
@@ -85,12 +97,29 @@ class Command(ShardCommand):
 
 def _facts_of_history(history: JobHistory) -> dict[str, Any]:
     facts = {} if history.job is None else facts_of(history.job) | _details_of(history.job)
+    facts |= {} if history.job is None else _facts_of_steps(history.job)
     return facts | {"attempts": [_facts_of_attempt(attempt) for attempt in history.attempts]}
 
 
 def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     names = ("payload", "result", "progress", "meta", "held_by", "error_class", "error_message")
-    return {name: getattr(job, name, None) for name in (*names, "log")}
+    details = {name: getattr(job, name, None) for name in (*names, "log")}
+    if (task_id := task_id_of(job.meta)) is None:
+        return details
+    call = read_call(job.payload)
+    readable = {"retries": call.retries, "arguments": readable_arguments(call)} if call else {}
+    return {"task_id": task_id, **readable, **details}
+
+
+def _facts_of_steps(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    wait = find_wait(job)
+    names = ("name", "kind", "started_at", "finished_at", "deadline", "timed_out", "result")
+    # Like the payload, an encrypted result stays encrypted.
+    steps = [
+        step | {"result": json.loads(step["result"] or "null")}
+        for step in steps_of(job).values(*names)
+    ]
+    return {"wait": wait and describe_wait(wait), "steps": steps}
 
 
 def _facts_of_attempt(attempt: JobAttempt) -> dict[str, Any]:

@@ -1,0 +1,50 @@
+"""A Celery task's arguments as the admin and the commands show them. Nothing is unpickled."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from typing import Any
+from uuid import UUID
+
+from .messages import TaskCall
+
+
+def summarize(call: TaskCall) -> str:
+    """Return the arguments on one line, as Celery logs them.
+
+    This respects a sender's ``argsrepr`` and ``kwargsrepr``, which exist to hide secrets.
+    """
+    args = call.args_repr or (repr(call.args) if call.args else "")
+    kwargs = call.kwargs_repr or (repr(call.kwargs) if call.kwargs else "")
+    return as_text(" ".join(part for part in (args, kwargs) if part not in {"", "()", "[]", "{}"}))
+
+
+def as_text(value: Any) -> str:
+    """Format a JSON value. Unlike a job's argument, it may have NaN or lone surrogates."""
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False, default=str)
+    return text.encode(errors="backslashreplace").decode()
+
+
+def readable_arguments(call: TaskCall) -> dict[str, Any]:
+    """Return each argument by name or position, or Celery's summary if the body isn't JSON."""
+    if call.args is not None and call.kwargs is not None:
+        positional = {f"args[{index}]": value for index, value in enumerate(call.args)}
+        with suppress(RecursionError):
+            return {name: _plain(value) for name, value in (positional | call.kwargs).items()}
+    return {"argsrepr": call.args_repr, "kwargsrepr": call.kwargs_repr}
+
+
+def _plain(value: Any) -> Any:
+    """Replace kombu's wrappers for dates, decimals and UUIDs by their text."""
+    match value:
+        case {"__type__": "uuid", "__value__": {"hex": str(digits)}}:
+            with suppress(ValueError):
+                return str(UUID(digits))
+        case {"__type__": "date" | "datetime" | "decimal" | "time", "__value__": str(text)}:
+            return text
+        case dict():
+            return {key: _plain(item) for key, item in value.items()}
+        case list():
+            return [_plain(item) for item in value]
+    return value
