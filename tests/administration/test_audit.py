@@ -32,7 +32,9 @@ from django_pgjobs.administration import (
 )
 from django_pgjobs.administration.audit import record
 from django_pgjobs.administration.filters import UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.administration.operations import steps
 from django_pgjobs.models import AuditEntry
+from django_pgjobs.models.steps import JobStep
 from tests import factories
 from tests.app.jobs import noop
 
@@ -59,6 +61,15 @@ def run_jobs_of_unresponsive_worker(actor):
     workers.run_jobs_of(actor, worker.pk)
 
 
+def redrive_from_step(actor):
+    """Act on a dead job that has finished one step."""
+    job, now = factories.dead_job(), factories.server_now()
+    JobStep.objects.create(
+        job_id=job.pk, tenant_id=0, name="pay", kind="step", position=1, claim=1, started_at=now
+    )
+    steps.redrive_from_step(actor, job.pk, "pay")
+
+
 #: A call to every function that changes something on behalf of an actor.
 ACTS = {
     "cancel": lambda who: operations.cancel(who, [factories.pending_job().pk]),
@@ -70,6 +81,8 @@ ACTS = {
     ),
     "force_stop": lambda who: operations.force_stop(who, factories.running_job().pk),
     "redrive": lambda who: operations.redrive(who, [factories.dead_job().pk]),
+    "redrive_from_step": redrive_from_step,
+    "send_message": lambda who: steps.send_message(who, factories.pending_job().pk, "decision"),
     "redrive_matching": lambda who: (
         factories.dead_job() and operations.redrive_matching(who, DEAD)
     ),

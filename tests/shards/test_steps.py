@@ -1,0 +1,87 @@
+"""Steps, messages and waits across shards and tenant moves."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import psycopg
+import pytest
+
+from django_pgjobs import JobContext
+from django_pgjobs.administration.tenant_moves import TenantMove
+from django_pgjobs.exceptions import OperationError
+from django_pgjobs.models.steps import JobMessage, JobStep
+from django_pgjobs.store.steps import insert_message
+from django_pgjobs.testing import advance, run_jobs
+from tests.fix_database import conninfo_of
+
+from .conftest import ABROAD, layout
+from .jobs import where
+
+pytestmark = pytest.mark.usefixtures("shards")
+
+
+@pytest.fixture
+def flow(declare):
+    @declare
+    def flow(context: JobContext) -> list:
+        first = context.step("first", lambda: context.database, atomic=True)
+        child = context.step("child", lambda: where.using(tenant=ABROAD).enqueue().id)
+        values = [context.receive(name).value for name in ("late", "early")]
+        return [first, *values, context.wait_for_job("wait", child).result, context.database]
+
+    return flow.using(tenant=ABROAD)
+
+
+def move_home(settings):
+    settings.PGJOBS = layout()
+    return TenantMove(None, ABROAD, source="eu", target="home", patience=timedelta(0))
+
+
+def test_a_suspended_job_moves_with_its_steps_and_messages(flow, settings):
+    job = flow.enqueue()
+    run_jobs()
+    assert job.send("early", 1)
+
+    move_home(settings).run()
+    assert job.send("late", 2)
+    run_jobs()
+
+    assert job.result == ["eu", 2, 1, "eu", "home"]
+    assert not JobStep.objects.using("eu").exists()
+    assert not JobMessage.objects.using("eu").exists()
+
+
+@pytest.mark.parametrize("is_on_hold", [False, True])
+def test_a_move_does_not_leave_an_uncommitted_message_behind(flow, settings, is_on_hold):
+    job = flow.enqueue()
+    move = move_home(settings)
+    if is_on_hold:
+        move.hold()
+
+    with psycopg.connect(conninfo_of("eu")) as sender:
+        assert insert_message(sender, job.id, "early", "1")
+        with pytest.raises(OperationError):
+            move.run()
+        if is_on_hold:
+            # For a message that is sent after the move has checked for senders.
+            assert move._try_transfer() is None
+    move.run()
+
+    assert JobMessage.objects.using("home").count() == 1
+
+
+def test_a_job_waits_for_a_job_on_another_shard(declare):
+    child = where.using(tenant=ABROAD, delay=30).enqueue()
+
+    @declare
+    def parent(context: JobContext) -> str:
+        return context.wait_for_job("wait", child.id).result
+
+    job = parent.enqueue()
+    assert len(run_jobs()) == 1
+    for _ in range(2):
+        advance(30)
+        run_jobs()
+
+    assert job.result == "eu"

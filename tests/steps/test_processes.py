@@ -1,0 +1,68 @@
+"""Workflows in all three pools of a real worker."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+
+import pytest
+
+from django_pgjobs.store.steps import find_recipient, insert_message, resume_jobs
+from tests.fix_workers import running_processes, wait_until
+from tests.own_server import insert_job
+from tests.security.test_roles import granted, limit_to_tenants, site  # noqa: F401 - fixtures
+
+from . import flows
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+WAITING = """
+SELECT count(*) FROM jobs_active AS job JOIN pgjobs_steps AS step ON step.job_id = job.id
+WHERE job.status = 'retryable' AND step.name = 'decision'
+"""
+
+
+def run_flows(processes, sender) -> None:
+    """Run a workflow in each pool, and send its message while it is suspended."""
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [flows.__name__]})
+    handlers = (flows.in_thread, flows.in_process, flows.in_loop)
+    ids = [insert_job(processes.connection, handler) for handler in handlers]
+    worker = processes.worker("--process-concurrency", "1")
+    wait_until(lambda: processes.value(WAITING) == len(ids), "the jobs wait for a message")
+
+    for job_id in ids:
+        assert find_recipient(sender, job_id)
+        assert insert_message(sender, job_id, "decision", '"yes"')
+        assert resume_jobs(sender, [(job_id, "decision")]) in (["default"], [])
+    processes.wait_until_empty()
+
+    results = processes.value(
+        "SELECT array_agg(result) FROM jobs_completed WHERE id = ANY (%s)", ids
+    )
+    assert results == [["yes", False, "result"]] * len(ids), worker.output()
+    assert processes.value("SELECT count(*) FROM jobs_completed") == 2 * len(ids)
+
+
+def test_workflows_run_in_every_pool(processes, connection):
+    run_flows(processes, connection)
+
+
+@pytest.mark.thorough
+def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):  # noqa: F811
+    limit_to_tenants(granted, "producer", "worker", "maintenance", "reader")
+    with (
+        closing(granted.connect("producer")) as producer,
+        closing(granted.connect("reader")) as reader,
+        closing(granted.superuser()) as superuser,
+        running_processes(tmp_path, granted.url_as("maintenance"), superuser) as processes,
+    ):
+        superuser.autocommit = True
+        processes.maintenance()
+        processes.environment["DATABASE_URL"] = granted.url_as("worker")
+        producer.execute("SET app.tenant_id = '0'")
+        run_flows(processes, producer)
+
+        producer.execute("SET app.tenant_id = '7'")
+        assert insert_message(producer, insert_job(superuser, flows.in_thread), "a", "1") is None
+        for table in ("pgjobs_steps", "pgjobs_messages"):
+            assert reader.execute(f"SELECT job_id FROM {table}").fetchall() == []
