@@ -17,7 +17,7 @@ from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
 from ..store.gates.names import BREAKER, PAUSE
 from .durations import local_time
-from .holds import explain_job_pause, find_hold, span
+from .holds import Hold, explain_job_pause, find_hold, span
 from .obstacles import (
     Snapshot,
     describe_workers,
@@ -32,6 +32,7 @@ from .obstacles import (
     find_unknown,
     take_snapshot,
 )
+from .steps import explain_wait, find_wait
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
@@ -151,9 +152,13 @@ def _check(
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
         return [], None
     time = [*find_expiry(snapshot, job)]
-    if job.status in WAITING:
-        time += _explain_waiting(snapshot, job)
     held, next_id = _find_blocker(snapshot, job)
+    if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
+        hold = explain_wait(job, wait, snapshot.now)
+        time += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
+        next_id = hold.job_id
+    elif job.status in WAITING:
+        time += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
     breakers = list(find_breakers(snapshot, job)) if is_pending else None
     if (job.held_by or "").startswith(BREAKER):
@@ -212,8 +217,11 @@ def _find_blocker(snapshot: Snapshot, job: ActiveJob) -> tuple[list[str], int | 
         return [], None
     hold = find_hold(snapshot.connection, job, snapshot.now)
     reasons = [hold.in_words(is_short=snapshot.is_limited), *find_ahead(snapshot, job)]
-    reasons += [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
-    return reasons, hold.job_id
+    return [*reasons, *_find_lack_of_maintenance(snapshot, hold)], hold.job_id
+
+
+def _find_lack_of_maintenance(snapshot: Snapshot, hold: Hold) -> list[str]:
+    return [str(_NO_MAINTENANCE)] if hold.is_over and snapshot.vitals.leader_id is None else []
 
 
 def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:

@@ -92,6 +92,7 @@ def operator(client_of):
         "redrive_job",
         "reschedule_job",
         "clone_job",
+        "message_job",
         "pause_queue",
         "pause_schedule",
         "run_schedule",

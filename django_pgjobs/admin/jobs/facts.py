@@ -15,7 +15,9 @@ from django.utils.translation import gettext as _
 
 from ...conf import get_settings
 from ...models import ActiveJob, CompletedJob, JobWorker, QueueConfig
+from ...models.steps import JobStep
 from ...observability.obstacles import attempts_of
+from ...observability.steps import find_waits
 from ...states import JobStatus
 from ...store.monitoring.jobs import UsualTime, list_caps
 from ..common.usual_times import find_usual_times
@@ -41,6 +43,7 @@ class Facts:
         attempts: The last unsuccessful attempt by job id, annotated with ``end_of_traceback``.
         usual: Typical run times by job name.
         obstacles: Why a pending job isn't being claimed, by job id.
+        waits: The step that a suspended job is waiting in, by job id.
         unresponsive: The ids of workers that have missed two heartbeats.
         queues: The names of the queues that have settings.
     """
@@ -51,6 +54,7 @@ class Facts:
     attempts: Mapping[int, Any] = field(default_factory=dict)
     usual: Mapping[str, UsualTime] = field(default_factory=dict)
     obstacles: Mapping[int, str] = field(default_factory=dict)
+    waits: Mapping[int, JobStep] = field(default_factory=dict)
     unresponsive: frozenset[str] = frozenset()
     queues: Sequence[str] = ()
 
@@ -74,6 +78,7 @@ def read_facts(
         obstacles=_find_obstacles(
             pending, [one for one in workers if not one.is_unresponsive], queues
         ),
+        waits=find_waits(jobs),
         unresponsive=frozenset(one.pk for one in workers if one.is_unresponsive),
         queues=[queue.pk for queue in queues],
     )

@@ -21,6 +21,7 @@ from ..confirmations.bulk_moves import MOVE
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
 from ..job_names.pages import NAME_PAGES
 from ..overview.page import overview_title
+from ..steps.actions import STEP_ACTIONS
 from .actions import ACTIONS
 from .detail_page import show_job
 from .list_page import show_jobs
@@ -62,7 +63,7 @@ class JobAdmin(ReadOnlyAdmin):
                 self._guarded(action.view),
                 name=f"{self._url_prefix}_act-{action.name}",
             )
-            for action in ACTIONS
+            for action in (*ACTIONS, *STEP_ACTIONS)
         ]
         return [*actions, *super().get_urls()]
 

@@ -7,7 +7,7 @@
 -- These are the jobs that hold a limit's permits, a group's first job, a parent, or a batch's first members.
 --
 -- Returns one row per gate and job; see Blocker for the columns.
--- Index   jobs_active_pkey, jobs_active_batch
+-- Index   jobs_active_pkey, jobs_active_batch, pgjobs_steps_pkey
 SELECT asked.gate,
     job.id,
     job.job_name,
@@ -15,7 +15,11 @@ SELECT asked.gate,
     job.status::text AS status,
     job.held_by,
     job.locked_by,
-    coalesce(statement_timestamp() - job.started_at > coalesce(queue_config.target, %(target)s::interval) / 2, false) AS has_lingered
+    coalesce(
+        statement_timestamp() - greatest(job.started_at, steps.finished_at)
+            > coalesce(queue_config.target, %(target)s::interval) / 2,
+        false
+    ) AND NOT (job.status = 'retryable' AND steps.is_waiting) AS has_lingered
 FROM unnest(%(gates)s::text[]) AS asked (gate)
 CROSS JOIN LATERAL (
     SELECT CASE WHEN asked.gate ~ '^(job|batch) [0-9]+$' THEN split_part(asked.gate, ' ', 2)::bigint END AS id
@@ -52,9 +56,16 @@ CROSS JOIN LATERAL (
         jobs_active.status,
         jobs_active.held_by,
         jobs_active.locked_by,
-        jobs_active.started_at
+        jobs_active.started_at,
+        jobs_active.claims
     FROM jobs_active
     WHERE jobs_active.id = found.job_id
     LIMIT 1
 ) AS job
+CROSS JOIN LATERAL (
+    SELECT max(step.finished_at) AS finished_at,
+        coalesce(bool_or(step.finished_at IS NULL AND step.claim = job.claims), false) AS is_waiting
+    FROM pgjobs_steps AS step
+    WHERE step.job_id = job.id
+) AS steps
 LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name

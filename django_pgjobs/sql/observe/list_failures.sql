@@ -6,7 +6,7 @@
 -- target  interval     the target of a queue that sets none
 --
 -- Returns one row per error and job name; see Failures for the columns.
--- Index   job_attempts_fingerprint, jobs_completed_job, in every partition, and jobs_active_pkey
+-- Index   job_attempts_fingerprint, jobs_completed_job, in every partition, jobs_active_pkey and pgjobs_steps_pkey
 
 -- Loose index scan: from each fingerprint to the next.
 WITH RECURSIVE kinds AS (
@@ -51,9 +51,17 @@ grouped AS MATERIALIZED (
     ) AS attempt
     -- A job counts for the error of its latest failure only.
     LEFT JOIN LATERAL (
-        SELECT jobs_active.id, jobs_active.tenant_id, jobs_active.started_at, jobs_active.queue_name
+        SELECT jobs_active.id,
+            jobs_active.tenant_id,
+            greatest(jobs_active.started_at, steps.finished_at) AS started_at,
+            jobs_active.queue_name
         FROM jobs_active
+        -- Attempts count from the latest finished step.
+        CROSS JOIN LATERAL (
+            SELECT max(step.finished_at) AS finished_at FROM pgjobs_steps AS step WHERE step.job_id = jobs_active.id
+        ) AS steps
         WHERE jobs_active.id = attempt.job_id
+            AND attempt.finished_at >= coalesce(steps.finished_at, '-infinity')
             AND jobs_active.generation = attempt.generation
             AND jobs_active.attempt - (jobs_active.status = 'running')::integer = attempt.attempt
             AND jobs_active.status <> 'retryable'

@@ -35,7 +35,8 @@ class Blocker:
     """An unfinished job that keeps ``gate`` closed.
 
     Attributes:
-        has_lingered: it first started more than half of its queue's target ago.
+        has_lingered: it first started, or finished its latest step, more than half of its queue's
+            target ago, and it is not waiting in a step.
     """
 
     gate: str

@@ -1,0 +1,1 @@
+"""The steps on the page of a job, and the actions on them."""

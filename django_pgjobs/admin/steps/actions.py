@@ -1,0 +1,118 @@
+"""Send a message to a job, and redrive it from a step."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import Any, Final
+
+from django import forms
+from django.http import HttpRequest, HttpResponse, QueryDict
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration.actors import User
+from ...administration.operations import REDRIVE_JOB
+from ...administration.operations.steps import MESSAGE_JOB, redrive_from_step, send_message
+from ...definitions.arguments.typed_text import read_argument
+from ...exceptions import OperationError
+from ...models.jobs import BaseJob
+from ...parsing import ParseError
+from ...states import FINAL, JobStatus
+from ..common.base import LinkedAdmin
+from ..confirmations.base import reason_field
+from ..jobs.actions import JobAction, Result, redrive_result
+
+
+class MessageForm(forms.Form):
+    """Asks for the name and the value of a message."""
+
+    step = forms.CharField(label=gettext_lazy("Name"), strip=False)
+    value = forms.CharField(
+        label=gettext_lazy("Value"),
+        help_text=gettext_lazy("Text or JSON: yes is a string, true a boolean and 7 a number."),
+        required=False,
+        widget=forms.Textarea(attrs={"rows": 3, "cols": 60}),
+    )
+    reason = reason_field(required=False)
+
+    def clean_value(self) -> Any:
+        """Parse the value like an argument without a type. An empty one is None."""
+        text = self.cleaned_data["value"]
+        try:
+            return read_argument(send_message, "value", text) if text else None
+        except ParseError as error:
+            raise forms.ValidationError(error.translated) from None
+
+
+class StepForm(forms.Form):
+    """Shows the step that the user has chosen."""
+
+    step = forms.CharField(
+        label=gettext_lazy("Step"), strip=False, widget=forms.TextInput(attrs={"readonly": True})
+    )
+    reason = reason_field(required=False)
+
+
+@dataclass(frozen=True, kw_only=True)
+class StepAction(JobAction):
+    """An action whose form starts with the step that ``?step=`` names."""
+
+    step: str = ""
+
+    def confirm(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
+        action = replace(self, step=request.GET.get("step", ""))
+        return JobAction.confirm(action, page, request, job)
+
+    def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
+        return self.form(data, initial={"step": self.step})
+
+
+def _send(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
+    if not send_message(user, job.pk, data["step"], data["value"], reason=data["reason"]):
+        raise OperationError(
+            _(
+                "The message was not sent. The job has finished, already has a message with this "
+                "name, or its wait has timed out."
+            )
+        )
+    return Result(_("The message was sent."), job.pk)
+
+
+def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
+    return redrive_result(
+        job, redrive_from_step(user, job.pk, data["step"], reason=data["reason"])
+    )
+
+
+SEND: Final = StepAction(
+    name="send",
+    label=gettext_lazy("Send message"),
+    permission=MESSAGE_JOB,
+    statuses=frozenset(JobStatus) - FINAL,
+    run=_send,
+    form=MessageForm,
+    paragraphs=(
+        gettext_lazy(
+            "A job accepts only one message with each name, so you can't change it afterward."
+        ),
+    ),
+)
+
+REDRIVE_FROM: Final = StepAction(
+    name="redrive-from",
+    label=gettext_lazy("Redrive from this step"),
+    permission=REDRIVE_JOB,
+    statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
+    run=_redrive,
+    form=StepForm,
+    paragraphs=(
+        gettext_lazy(
+            "This step and all later ones run again, including atomic ones. What they have "
+            "already done is not undone. Waits among them start over."
+        ),
+        gettext_lazy("To continue after the last finished step instead, use Redrive."),
+    ),
+    is_dangerous=True,
+)
+
+STEP_ACTIONS: Final = (SEND, REDRIVE_FROM)

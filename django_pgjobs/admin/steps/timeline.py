@@ -1,0 +1,127 @@
+"""The table of a job's steps, and of the messages that it has not received."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Any, Final
+
+from django.db.models import Case, F, Func, IntegerField, TextField, Value, When
+from django.db.models.lookups import GreaterThan
+from django.http import HttpRequest
+from django.utils.text import Truncator
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...definitions.arguments.typed_text import text_of
+from ...definitions.steps.values import Owner
+from ...exceptions import EncryptionKeyMissing, UndecodablePayload
+from ...models.jobs import BaseJob
+from ...models.steps import JobMessage, JobStep
+from ...observability.steps import steps_of
+from ..common.base import may_see_payloads
+from ..common.links import admin_url
+from .actions import REDRIVE_FROM, SEND, StepAction
+
+#: A job can have a thousand large values. Read those up to this size, and show their beginnings.
+_BYTES_READ: Final = 10_000
+_CHARACTERS_SHOWN: Final = 300
+
+_MESSAGES_SHOWN: Final = 100
+
+_KINDS: Final = {
+    "step": "",
+    "sleep": gettext_lazy("sleep"),
+    "receive": gettext_lazy("message"),
+    "job": gettext_lazy("job #%(id)s"),
+    "batch": gettext_lazy("batch #%(id)s"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """A step or a message.
+
+    Attributes:
+        color: The state whose color to use.
+        value: Empty if there is none, or the user may not see payloads.
+        redrive_url: Empty if the user can't redrive the job from here.
+    """
+
+    at: datetime
+    name: str
+    kind: str
+    state: str
+    color: str
+    value: str
+    took: timedelta | None = None
+    redrive_url: str = ""
+
+
+def read_timeline(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> list[Row]:
+    """Return a job's steps in order, then its unread messages. ``wait`` is the current one."""
+    shows = may_see_payloads(request)
+    rows, received = [], []
+    for step in steps_of(job).defer("result").annotate(stored=_stored("result", shows=shows)):
+        state, color = _state_of(step, wait)
+        kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
+        value = _text_of(job, step.name, step.stored)
+        took = step.finished_at - step.started_at if step.finished_at else None
+        url = action_url(request, job, REDRIVE_FROM, step.name)
+        rows.append(Row(step.started_at, step.name, kind, state, color, value, took, url))
+        received += [step.name] if step.kind == "receive" and step.finished_at else []
+    unread = (
+        JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
+        .exclude(name__in=received)
+        .annotate(stored=_stored("payload", shows=shows))
+        .order_by("sent_at")
+        .values_list("sent_at", "name", "stored")
+    )
+    return rows + [
+        Row(at, name, _("message"), _("unread"), "pending", _text_of(job, name, stored))
+        for at, name, stored in unread[:_MESSAGES_SHOWN]
+    ]
+
+
+def action_url(request: HttpRequest, job: BaseJob, action: StepAction, step: str = "") -> str:
+    """Return the URL of an action on a step, or "" if the user can't take it now."""
+    if job.status not in action.statuses or not action.is_allowed(request):
+        return ""
+    query = {"step": step} if step else {}
+    return admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk, **query)
+
+
+def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
+    """Return the URL that sends a job a message, named after the one that it is waiting for."""
+    return action_url(request, job, SEND, wait.name if wait and wait.kind == "receive" else "")
+
+
+def _stored(column: str, *, shows: bool) -> Any:
+    """Select a value: null without the permission, and empty if it is too large."""
+    if not shows:
+        return Value(None, TextField())
+    size = Func(column, function="octet_length", output_field=IntegerField())
+    is_large = When(GreaterThan(size, _BYTES_READ), then=Value(""))
+    return Case(is_large, default=F(column), output_field=TextField())
+
+
+def _state_of(step: JobStep, wait: JobStep | None) -> tuple[str, str]:
+    if step.timed_out:
+        return _("timed out"), "failed"
+    if step.finished_at:
+        return _("finished"), "completed"
+    if wait and wait.name == step.name:
+        return _("waiting"), "retryable"
+    return _("unfinished"), "cancelled"
+
+
+def _text_of(job: BaseJob, name: str, stored: str | None) -> str:
+    if stored is None:
+        return ""
+    if not stored:
+        return _("Too large to show here. Use manage.py pgjobs_show.")
+    try:
+        value = Owner(job.pk, job.tenant_id).read(name, stored)
+    except (EncryptionKeyMissing, UndecodablePayload) as error:
+        return str(error)
+    return "" if value is None else Truncator(text_of(value)).chars(_CHARACTERS_SHOWN)
