@@ -12,6 +12,7 @@ from pathlib import Path
 
 from tests.chaos.faults import schedule
 from tests.chaos.run import run_chaos, run_kills
+from tests.chaos.steps import run_step_kills
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -22,6 +23,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--show", action="store_true", help="print the faults and do nothing")
     parser.add_argument("--kill", type=int, metavar="JOBS", help="only kill workers")
     parser.add_argument("--gated", action="store_true", help="with --kill: limits and groups")
+    parser.add_argument("--steps", action="store_true", help="with --kill: five-step workflows")
     parser.add_argument("--flood", action="store_true", help="as many jobs as can be done")
     parser.add_argument(
         "--upgrade-from", default="", metavar="REVISION", help="with a rolling upgrade"
@@ -39,7 +41,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # Exit through the cleanup that stops the child processes.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
     folder = Path(tempfile.mkdtemp(prefix="pgjobs-chaos-"))
-    if options.kill:
+    if options.kill and options.steps:
+        print(f"{options.kill} workflows, a kill every second for up to {options.seconds} s")
+        verdict = run_step_kills(folder, workflows=options.kill, kills=options.seconds)
+    elif options.kill:
         print(f"{options.kill} jobs, a kill every second for {options.seconds} s")
         verdict = run_kills(folder, jobs=options.kill, kills=options.seconds, gated=options.gated)
     else:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from datetime import timedelta
+from importlib import import_module
 
 from django.apps import AppConfig
 from django.conf import settings
@@ -22,6 +23,8 @@ class ChaosConfig(AppConfig):
         from .mutants import apply_mutant
 
         maintainer.TERM = timedelta(seconds=3)
+        if settings.CHAOS_STEPS:
+            import_module("tests.chaos.workflows")
         if settings.CHAOS_MUTANT:
             apply_mutant(settings.CHAOS_MUTANT)
 

@@ -183,22 +183,28 @@ def run_kills(folder: Path, *, jobs: int, kills: int, gated: bool = False) -> Ve
         enqueued = [job_id for (job_id,) in rows]
         made.revive()
         wait_until(lambda: read_ledger(made.ledger).events, "the first job runs")
-        began, clock = monotonic(), Event()
-        for number in range(1, kills + 1):
-            while (wait := began + number - monotonic()) > 0:
-                clock.wait(min(wait, 0.1))
-            victim = wait_until(partial(_victim, made, number), "a worker may be killed")
-            victim.running.kill()
-            made.start(victim)
-            if not (left := _unfinished(made)):
-                break
-        killing = monotonic() - began
-        _drain(made)
+        began = monotonic()
+        killed = kill_workers(made, kills)
+        drain(made)
         verdict = judge_kills(made, enqueued)
-        verdict.figures["kills"] = f"{number} in {killing:.0f} s, with {left} jobs left then"
+        verdict.figures["kills"] = killed
         verdict.figures["seconds in all"] = round(monotonic() - began, 1)
-        _leave(made, verdict)
+        leave(made, verdict)
         return verdict
+
+
+def kill_workers(made: Site, kills: int) -> str:
+    """Kill a worker every second, until no job is left at the latest. Return a summary."""
+    began, clock = monotonic(), Event()
+    for number in range(1, kills + 1):
+        while (wait := began + number - monotonic()) > 0:
+            clock.wait(min(wait, 0.1))
+        victim = wait_until(partial(_victim, made, number), "a worker may be killed")
+        victim.running.kill()
+        made.start(victim)
+        if not (left := _unfinished(made)):
+            break
+    return f"{number} in {monotonic() - began:.0f} s, with {left} jobs left then"
 
 
 def _check_out(revision: str, folder: Path) -> Path:
@@ -247,13 +253,13 @@ def _end(
 ) -> Verdict:
     """Wait until every job has finished, and check."""
     began = monotonic()
-    _drain(made)
+    drain(made)
     seconds = monotonic() - began
     verdict = judge(made, cancelled=cancelled, touched=touched)
     verdict.figures["processes"] = sum(1 for _ in made.processes())
     verdict.figures["seconds to drain"] = round(seconds, 1)
     _rest(made, verdict)
-    _leave(made, verdict)
+    leave(made, verdict)
     return verdict
 
 
@@ -269,7 +275,7 @@ def _rage(made: Site, chaos: Chaos, faults: Sequence[Fault], seconds: float) -> 
         clock.wait(0.1)
 
 
-def _drain(made: Site) -> None:
+def drain(made: Site) -> None:
     """Run fresh workers until every job has finished. Some jobs kill their worker."""
     with made.connect() as connection:
         connection.execute(END_SCHEDULES)
@@ -297,7 +303,7 @@ def _rest(made: Site, verdict: Verdict) -> None:
             verdict.problems.append(f"{place.name} used {used:.2f} s in {REST:.0f} s of rest")
 
 
-def _leave(made: Site, verdict: Verdict) -> None:
+def leave(made: Site, verdict: Verdict) -> None:
     """Stop everything, and check that no process is left, not even children of killed ones."""
     made.stop("worker", "maintenance")
     deadline, clock = monotonic() + SURVIVE, Event()

@@ -42,6 +42,9 @@ PGJOBS = {
 #: The mutant of this process, if any; see tests.chaos.mutants.
 CHAOS_MUTANT = os.environ.get("PGJOBS_CHAOS_MUTANT", "")
 
+#: Whether to declare the jobs with durable steps, which older revisions cannot import.
+CHAOS_STEPS = "PGJOBS_CHAOS_STEPS" in os.environ
+
 # Each record starts with a marker, to distinguish it from the lines of a traceback. Lines about
 # single jobs are left out.
 LOGGING = {

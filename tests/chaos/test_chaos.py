@@ -7,6 +7,7 @@ import pytest
 from tests.chaos.acts import ACTS
 from tests.chaos.faults import KINDS, PAUSE, UPGRADE, schedule
 from tests.chaos.run import run_chaos, run_kills, run_zombies
+from tests.chaos.steps import run_step_kills
 
 SECONDS = 10.0
 
@@ -38,6 +39,15 @@ def test_killed_workers_lose_nothing(tmp_path, jobs, gated):
     print(verdict.figures)
     assert verdict.problems == []
     assert verdict.figures["attempts that did not succeed"]["lost"] > 0
+
+
+@pytest.mark.thorough
+def test_killed_workers_apply_each_atomic_step_once(tmp_path):
+    verdict = run_step_kills(tmp_path, workflows=200, kills=3, milliseconds=100)
+
+    print(verdict.figures)
+    assert verdict.problems == []
+    assert verdict.figures["attempts lost"] > 0
 
 
 def test_a_seed_gives_the_same_faults():

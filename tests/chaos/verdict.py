@@ -94,10 +94,15 @@ def judge(
         _judge_rows(verdict, connection, ledger)
         if verdict.problems:
             _keep_tables(connection, site.folder)
+    judge_logs(verdict, site)
+    return verdict
+
+
+def judge_logs(verdict: Verdict, site: Site) -> None:
+    """Check the logs and exit codes of all processes, and the server's log."""
     for process in site.processes():
         _judge_process(verdict, process)
     _judge_server(verdict, site)
-    return verdict
 
 
 def judge_kills(site: Site, enqueued: list[int]) -> Verdict:
@@ -126,9 +131,7 @@ def judge_kills(site: Site, enqueued: list[int]) -> Verdict:
             verdict.problems.append(f"a gate let through too many: {row}")
         if verdict.problems:
             _keep_tables(connection, site.folder)
-    for process in site.processes():
-        _judge_process(verdict, process)
-    _judge_server(verdict, site)
+    judge_logs(verdict, site)
     return verdict
 
 
