@@ -1,0 +1,162 @@
+"""Send the workflows, kill workers until all have ended, and compare the ledger with the plan."""
+
+from __future__ import annotations
+
+import os
+import signal
+import subprocess
+import sys
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from threading import Event
+from time import monotonic
+from typing import Any
+
+import psycopg
+
+from tests.fix_workers import ROOT
+
+#: The steps of a workflow: two in a chain, a header of six, its body, and one more.
+STEPS, HEADER, BODY = range(10), range(2, 8), 8
+
+#: Give up if no task has run for this many seconds.
+_PATIENCE = 120
+
+#: A worker may run this many tasks before it is killed, so that a slow machine makes progress too.
+_SPARED = 20
+
+
+@dataclass(frozen=True)
+class Report:
+    """What happened. A run is the workflow, the step and its result."""
+
+    runs: list[tuple[int, ...]]
+    planned: set[tuple[int, ...]]
+    kills: int
+    seconds: float
+    lost_attempts: int
+    dead_jobs: int
+
+    @property
+    def missing(self) -> set[tuple[int, ...]]:
+        return self.planned - set(self.runs)
+
+    @property
+    def wrong(self) -> set[tuple[int, ...]]:
+        return set(self.runs) - self.planned
+
+
+class Fleet:
+    """The running workers, and how many tasks each has run."""
+
+    def __init__(self, launcher: subprocess.Popen[str], size: int) -> None:
+        self._launcher = launcher
+        self._runs = {self._start(): 0 for _ in range(size)}
+        self.kills = 0
+
+    def _start(self) -> int:
+        print(file=self._launcher.stdin, flush=True)
+        return int(self._launcher.stdout.readline())
+
+    def note_runs(self, lines: list[list[str]]) -> tuple[int, int] | None:
+        """Count lines of the ledger; return a busy worker and the process that runs its tasks."""
+        busy = {}
+        for line in lines:
+            pids = [int(word) for word in line[3:]]
+            for worker in self._runs.keys() & pids:
+                self._runs[worker] += 1
+                busy[worker] = pids[0]
+        oldest = next((w for w in self._runs if w in busy and self._runs[w] >= _SPARED), None)
+        return None if oldest is None else (oldest, busy[oldest])
+
+    def kill(self, worker: int, runner: int) -> None:
+        """Kill a worker in the middle of its tasks, and start another."""
+        for pid in {worker, runner}:
+            with suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGKILL)
+        del self._runs[worker]
+        self._runs[self._start()] = 0
+        self.kills += 1
+
+
+def plan(workflow: int) -> set[tuple[int, ...]]:
+    """Return the runs of a workflow."""
+    header = {step: workflow + 1 + step for step in HEADER}
+    body = sum(header.values()) + BODY
+    values = {0: workflow, 1: workflow + 1, **header, BODY: body, BODY + 1: body + BODY + 1}
+    return {(workflow, step, value) for step, value in values.items()}
+
+
+def run_kills(
+    url: str,
+    folder: Path,
+    *,
+    tasks: int,
+    workers: int,
+    pool: str = "prefork",
+    most_kills: int = sys.maxsize,
+) -> Report:
+    """Run the tasks in a migrated database. Each second, kill a worker that is running some."""
+    ledger, workflows = folder / "ledger", tasks // len(STEPS)
+    ledger.touch()
+    environment = {
+        **os.environ,
+        "DATABASE_URL": url,
+        "DJANGO_SETTINGS_MODULE": "tests.celery.kills.settings",
+        "KILLS_LEDGER": str(ledger),
+        "KILLS_POOL": pool,
+        # Otherwise each new worker would compile its modules again.
+        "PYTHONDONTWRITEBYTECODE": "",
+    }
+    with ExitStack() as stack:
+        log = stack.enter_context((folder / "log").open("a"))
+        connection = stack.enter_context(psycopg.connect(url, autocommit=True))
+
+        def start(*command: str, **streams: Any) -> subprocess.Popen[str]:
+            process = subprocess.Popen(
+                [sys.executable, "-m", *command],
+                cwd=ROOT,
+                env=environment,
+                text=True,
+                start_new_session=True,
+                **{"stdout": log, "stderr": log, **streams},
+            )
+            stack.enter_context(process)
+            stack.callback(_kill_group, process)
+            return process
+
+        def count(source: str) -> int:
+            return connection.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
+
+        launcher = start(f"{__package__}.launcher", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        start("django", "pgjobs_maintain")
+        producer = start(f"{__package__}.tasks", str(workflows))
+        assert producer.wait() == 0, (folder / "log").read_text()
+        fleet = Fleet(launcher, workers)
+        lines = stack.enter_context(ledger.open())
+        began = due = last_run = monotonic()
+        while count("(SELECT FROM jobs_active LIMIT 1) AS job"):
+            Event().wait(0.05)
+            new = [line.split() for line in lines.readlines()]
+            last_run = monotonic() if new else last_run
+            if monotonic() - last_run > _PATIENCE:
+                break
+            victim = fleet.note_runs(new)
+            if victim and fleet.kills < most_kills and monotonic() >= due:
+                fleet.kill(*victim)
+                due = max(due + 1, monotonic() + 0.5)
+        return Report(
+            runs=[tuple(map(int, line.split()[:3])) for line in ledger.read_text().splitlines()],
+            planned={run for workflow in range(workflows) for run in plan(workflow)},
+            kills=fleet.kills,
+            seconds=monotonic() - began,
+            lost_attempts=count("job_attempts WHERE outcome = 'lost'"),
+            dead_jobs=count("jobs_completed WHERE status <> 'completed'"),
+        )
+
+
+def _kill_group(process: subprocess.Popen[str]) -> None:
+    if process.returncode is None:
+        with suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)
