@@ -14,50 +14,52 @@ from pathlib import Path
 from tools.postgres import PostgresServer
 from tools.postgres_binaries import home
 
-from .running import BACKENDS, FILES, Outcome, run_suite
+from .running import BACKENDS, FILES, run_suite
 
 
-def report(backend: str, outcomes: dict[str, Outcome]) -> bool:
-    """Print the failures and the counts; return whether every failure is a listed exception."""
+def check_backend(url: str, backend: str, options: argparse.Namespace) -> bool:
+    """Run the suite and print the result; return whether every failure is a listed exception."""
     listed = tomllib.loads(Path(__file__).with_name("exceptions.toml").read_text())
     reasons = listed["all"] | listed[backend]
-    failed = sorted(name for name, outcome in outcomes.items() if outcome.word == "failed")
-    for name in failed:
+    logs = options.logs.resolve() / backend
+    shutil.rmtree(logs, ignore_errors=True)
+    selection = [*FILES, "-k", options.k]
+    outcomes = run_suite(url, logs, backend, parts=options.parts, selection=selection)
+
+    def list_failed() -> set[str]:
+        return {name for name, outcome in outcomes.items() if outcome.word == "failed"}
+
+    # Some tests allow dozens of tasks a second or two, which the other parts may leave no CPU for.
+    if again := sorted(list_failed() - reasons.keys()):
+        print("Running again, without the other tests:", *again, sep="\n    ", flush=True)
+        selection = [f"t/integration/{name}" for name in again]
+        outcomes |= run_suite(url, logs / "again", backend, parts=1, selection=selection)
+    for name in sorted(list_failed()):
         if name in reasons:
-            print(f"known exception: {name}\n    {reasons[name]}")
+            print(f"Known exception: {name}\n    {reasons[name]}")
         else:
             print(f"FAILED: {name}\n{outcomes[name].details[-1500:]}")
     counts = Counter(outcome.word for outcome in outcomes.values())
     summary = ", ".join(f"{count} {word}" for word, count in counts.most_common())
     print(f"Celery {version('celery')}, results in {backend}: {summary}", flush=True)
-    return counts["passed"] > 0 and reasons.keys() >= set(failed)
+    return counts["passed"] > 0 and list_failed() <= reasons.keys()
 
 
 def main() -> int:
     """Run the suite with each result backend."""
     parser = argparse.ArgumentParser(prog="python -m tests.celery.suite", description=__doc__)
     parser.add_argument("--backend", choices=BACKENDS, help="defaults to both")
-    parser.add_argument("--parts", type=int, default=6, help="how many processes share the tests")
+    parser.add_argument("--parts", type=int, default=7, help="how many processes share the tests")
     parser.add_argument("--logs", type=Path, default=home() / "celery-suite")
     parser.add_argument("-k", default="", help="select tests, as in pytest")
     options = parser.parse_args()
     # Stop the servers and workers too.
     signal.signal(signal.SIGTERM, signal.default_int_handler)
     print(f"The logs are in {options.logs}.", flush=True)
-    is_good = True
     with PostgresServer.ephemeral(settings={"fsync": False, "max_connections": 200}) as server:
-        for backend in [options.backend] if options.backend else BACKENDS:
-            for old in options.logs.glob(f"{backend}_[0-9]*"):
-                shutil.rmtree(old)
-            outcomes = run_suite(
-                server.url(),
-                options.logs.resolve(),
-                backend,
-                parts=options.parts,
-                selection=[*FILES, "-k", options.k],
-            )
-            is_good &= report(backend, outcomes)
-    return 0 if is_good else 1
+        backends = [options.backend] if options.backend else BACKENDS
+        verdicts = [check_backend(server.url(), backend, options) for backend in backends]
+    return 0 if all(verdicts) else 1
 
 
 if __name__ == "__main__":

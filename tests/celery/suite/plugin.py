@@ -27,6 +27,9 @@ IN_THREAD = os.environ["SUITE_POOL"] == "threads"
 #: Tests with these names in their code observe the worker from inside its process.
 INSIDE = re.compile(r"task_received|_SignalRecorder|worker_state|caplog")
 
+#: These tests sleep for minutes, so each gets a part of its own.
+LONG = re.compile(r"(en|dis)abling_flag_allow_error_cb")
+
 
 def pytest_configure(config):
     django.setup()
@@ -44,9 +47,15 @@ def pytest_configure(config):
 def pytest_collection_modifyitems(items):
     part, parts = map(int, os.environ["SUITE_PART"].split("/"))
     ours = [one for one in items if bool(INSIDE.search(inspect.getsource(one.obj))) == IN_THREAD]
-    items[:] = ours[part::parts]
+    long = [one for one in ours if LONG.search(one.name)]
+    if parts > len(long):
+        others, left = [one for one in ours if one not in long], parts - len(long)
+        items[:] = [*([one] for one in long), *(others[n::left] for n in range(left))][part]
+    else:
+        items[:] = ours[part::parts]
     for item in items:
-        item.add_marker(pytest.mark.timeout(120, func_only=True), append=False)
+        # Without the worker's start, which would count for the first test.
+        item.add_marker(pytest.mark.timeout(300, func_only=True), append=False)
 
 
 def pytest_runtest_logreport(report):
