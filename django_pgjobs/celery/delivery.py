@@ -19,7 +19,7 @@ from os import getpid
 from time import monotonic
 from typing import Any, Final, NoReturn
 
-from billiard.einfo import ExceptionInfo
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery import Task, signals
 from celery.app.task import Context
 from celery.exceptions import Ignore, Reject, Retry, TaskRevokedError

@@ -16,7 +16,7 @@ from ..shards import ask_each
 from ..states import JobStatus
 from ..store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
 from . import internals
-from .messages import STAMPS, TASK_ID, hash_stamps
+from .messages import STAMPS, TASK_ID, hash_stamps, task_id_of
 
 #: How many jobs to cancel in one transaction.
 _BATCH: Final = 1_000
@@ -75,7 +75,7 @@ def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
     if terminate:
         for job_id, _ in running:
             operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
-    return [meta[TASK_ID] for _, meta in running]
+    return [task_id for _, meta in running if (task_id := task_id_of(meta))]
 
 
 def purge(queue: str) -> int:

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from billiard.einfo import ExceptionInfo
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
 from celery.exceptions import WorkerLostError
 
 from ..definitions.arguments.encryption import stored_arguments

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from functools import partial
 from queue import Empty
 from typing import Any
 
@@ -43,7 +44,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             self._answer(message)
         elif "task" in message["headers"]:
             for queue in self._route(exchange, routing_key) if exchange else [routing_key]:
-                self._send(Outgoing(queue, message, self._options))
+                call_blocking(partial(self._send, Outgoing(queue, message, self._options)))
         elif not self._is_event(exchange):
             raise EnqueueError(
                 "The django-pgjobs transport only carries Celery tasks with task_protocol = 2, "
@@ -51,7 +52,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             )
 
     def _send(self, outgoing: Outgoing) -> None:
-        call_blocking(lambda: hold_retry(outgoing) or outgoing.send())
+        if not hold_retry(outgoing):
+            outgoing.send()
 
     def _is_event(self, exchange: str) -> bool:
         app = find_app()

@@ -19,6 +19,7 @@ from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.observability.lateness import _is_missing
 from django_pgjobs.testing import run_jobs
 from tests.admin.conftest import client_of, url, viewer  # noqa: F401
 from tests.management.calls import answer, run
@@ -160,6 +161,10 @@ def test_encrypted_arguments_are_shown_only_on_the_tasks_page(mail, admin, setti
 
     assert "jane" not in json.dumps([job.payload, job.meta]) + admin.get(url("activejob")).text
     assert page_of(admin, job).context["arguments"] == [("args[0]", "jane")]
+
+
+def test_a_task_that_this_process_has_not_imported_is_not_called_missing(mail):
+    assert not _is_missing("mail.send_digest", [])
 
 
 def test_a_task_is_erased_by_text(mail):
