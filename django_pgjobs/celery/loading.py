@@ -35,8 +35,9 @@ def set_up_django() -> None:
 
 
 def add_scheme() -> None:
-    """Let kombu accept ``pgjobs://`` as a broker URL, if the project has imported it."""
-    if sys.modules.get("kombu") is not None:
+    """Let kombu accept ``pgjobs://`` as a broker URL, if the project uses Celery."""
+    # A project that names its app may not have imported it yet.
+    if sys.modules.get("kombu") is not None or (get_settings().celery_app and find_spec("kombu")):
         import_module("kombu.transport").TRANSPORT_ALIASES[SCHEME] = TRANSPORT
 
 
