@@ -14,6 +14,7 @@ from django_pgjobs import Limit, get_job, models, operations
 from django_pgjobs.administration.bulk import work_on
 from django_pgjobs.exceptions import InvalidHandler, OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
+from django_pgjobs.models.steps import JobStep
 from django_pgjobs.operations import Pace, Person, UnfinishedFilter, UnsuccessfulFilter
 from django_pgjobs.testing import run_jobs
 from tests import factories
@@ -32,6 +33,14 @@ def pending():
 
 def dead():
     return factories.dead_job().id
+
+
+def dead_with_step():
+    job_id, now = dead(), factories.server_now()
+    JobStep.objects.create(
+        job_id=job_id, tenant_id=0, name="pay", kind="step", position=1, claim=1, started_at=now
+    )
+    return job_id
 
 
 def paused_queue():
@@ -75,6 +84,8 @@ CHANGES = {
     "cancel": lambda: ((pending(),), {}),
     "force_stop": lambda: ((factories.running_job().id,), {}),
     "redrive": lambda: ((dead(),), {}),
+    "redrive_from_step": lambda: ((dead_with_step(), "pay"), {}),
+    "send_message": lambda: ((pending(), "decision"), {}),
     "reschedule": lambda: ((pending(),), {"delay": HOUR}),
     "prioritize": lambda: ((pending(), 5), {}),
     "clone": lambda: ((factories.dead_job(job_name="pay", payload={}).id,), {}),

@@ -16,6 +16,8 @@ FOR_HANDLERS = {
     *("is_cancelled", "is_stopping", "time_left", "progress"),
     *("cursor", "acursor", "save_cursor", "asave_cursor"),
     *("slot", "batch", "parents", "aparents"),
+    *("step", "sleep", "receive", "wait_for_job", "wait_for_batch"),
+    *("astep", "asleep", "areceive", "await_for_job", "await_for_batch"),
 }
 
 

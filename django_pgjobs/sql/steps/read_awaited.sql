@@ -6,8 +6,9 @@
 --
 -- A batch includes the existing jobs that held the keys of its members, and the outcomes saved for deleted members.
 --
--- Returns one row. `is_known`: the job or batch exists. `is_finished`. `is_circular`: it can't finish before the waiting
--- job does, being that job or in its group. `outcomes`: if finished, a JSON array of [id, name, status, result, error].
+-- Returns one row. `is_known`: the job or batch exists. `is_finished`. `is_circular`: it can't finish before the
+-- waiting job does, being that job or in its group. `outcomes`: if finished, a JSON array of
+-- [id, name, status, result, error].
 -- Index   jobs_active_pkey, jobs_active_batch; jobs_completed_pkey and jobs_completed_batch, in every partition
 WITH batch AS MATERIALIZED (
     SELECT job_batches.id,

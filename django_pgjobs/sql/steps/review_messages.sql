@@ -46,7 +46,11 @@ reviewed AS (
     UPDATE pgjobs_messages
     SET is_new = false
     WHERE pgjobs_messages.ctid = ANY (
-            ARRAY(SELECT found.ctid FROM found WHERE found.is_awaited IS NOT TRUE EXCEPT SELECT orphans.ctid FROM orphans)
+            ARRAY(
+                SELECT found.ctid FROM found WHERE found.is_awaited IS NOT TRUE
+                EXCEPT
+                SELECT orphans.ctid FROM orphans
+            )
         )
 )
 SELECT found.job_id,
