@@ -13,7 +13,7 @@ from typing import Final
 from django.conf import settings
 from django.core.exceptions import ValidationError
 from django.core.mail import EmailMessage
-from django.db.models import OuterRef, Subquery, Sum
+from django.db.models import F, OuterRef, Subquery, Sum
 from django.db.models.functions import Coalesce
 from django.template.defaultfilters import pluralize
 from django.template.loader import render_to_string
@@ -23,7 +23,7 @@ from django_pgjobs import Breaker, Cancel, ChunkedJob, JobContext, Snooze, job
 from django_pgjobs.celery import with_delay
 
 from .carriers import NotDeliverable, book
-from .models import Export, Import, Merchant, Order, OrderLine, Product
+from .models import Customer, Export, Import, Merchant, Order, OrderLine, Product, Refund
 
 logger = logging.getLogger(__name__)
 
@@ -91,6 +91,37 @@ def track_parcel(*, order_id: int) -> None:
     order = Order.objects.get(pk=order_id)
     if timezone.now() < order.placed_at + timedelta(days=2):
         raise Snooze(timedelta(minutes=15))
+
+
+@job(max_attempts=5)
+def refund_order(context: JobContext, *, order_id: int) -> str:
+    """Ask the merchant to approve a refund, wait up to three days, and pay it as store credit."""
+    order = Order.objects.select_related("customer", "merchant", "refund").get(pk=order_id)
+    refund = order.refund
+
+    def ask() -> None:
+        body = f"Approve or reject it at {refund.get_absolute_url()}"
+        EmailMessage(f"{refund} needs a decision", body, to=[order.merchant.email]).send()
+
+    def settle() -> str:
+        if not decision.arrived:
+            refund.status = Refund.Status.EXPIRED
+        elif decision.value is True:
+            refund.status = Refund.Status.PAID
+            # Adding is safe only because an atomic step takes effect exactly once.
+            Customer.objects.filter(pk=order.customer_id).update(credit=F("credit") + order.total)
+        else:
+            refund.status = Refund.Status.REJECTED
+        refund.save(update_fields=["status"])
+        return str(refund.status)
+
+    context.step("ask merchant", ask)
+    decision = context.receive("decision", timeout=timedelta(days=3))
+    status = context.step("settle", settle, atomic=True)
+    context.step(
+        "tell customer", EmailMessage(f"{refund}: {status}", to=[order.customer.email]).send
+    )
+    return status
 
 
 @job(cron="0 6 * * *", timezone="Europe/Berlin")

@@ -1,4 +1,4 @@
-"""Models for merchants, products, customers, orders, imports and exports."""
+"""Models for merchants, products, customers, orders, refunds, imports and exports."""
 
 from __future__ import annotations
 
@@ -46,6 +46,7 @@ class Customer(models.Model):
 
     name = models.CharField(max_length=100)
     email = models.EmailField(unique=True)
+    credit = models.DecimalField(max_digits=10, decimal_places=2, default=0, editable=False)
 
     class Meta:
         ordering = ("name",)
@@ -97,6 +98,27 @@ class OrderLine(models.Model):
     def total(self) -> Decimal:
         """The total price of the line."""
         return self.quantity * self.unit_price
+
+
+class Refund(models.Model):
+    """A customer's request to get the price of an order back. A job sees it through."""
+
+    class Status(models.TextChoices):
+        REQUESTED = "requested"
+        PAID = "paid"
+        REJECTED = "rejected"
+        EXPIRED = "expired"
+
+    order = models.OneToOneField(Order, models.CASCADE, primary_key=True)
+    status = models.CharField(max_length=10, choices=Status, default=Status.REQUESTED)
+    decided_by = models.CharField(max_length=150, blank=True)
+    job_id = models.BigIntegerField(default=0, editable=False)
+
+    def __str__(self) -> str:
+        return f"Refund of order {self.pk}"
+
+    def get_absolute_url(self) -> str:
+        return reverse("refund", args=[self.pk])
 
 
 class Import(models.Model):

@@ -39,7 +39,7 @@ from .jobs import (
     send_receipt,
     track_parcel,
 )
-from .models import Export, Merchant, Order, Product
+from .models import Export, Merchant, Order, Product, Refund
 from .uploads import read_products
 
 
@@ -259,3 +259,77 @@ class PageTests(ShopTestCase):
         self.client.post(f"/orders/{order.pk}/track/")
 
         assert_enqueued(track_parcel.using(delay=timedelta(minutes=1)), order_id=order.pk)
+
+
+class RefundTests(ShopTestCase):
+    """A refund waits for a person, and is paid once."""
+
+    def setUp(self):
+        order = self.order()
+        run_jobs()
+        mail.outbox.clear()
+        for _double_click in range(2):
+            self.client.post(f"/orders/{order.pk}/refund/")
+        self.refund = Refund.objects.get()
+        self.client.force_login(User.objects.create_superuser("bea"))
+
+    def decide(self, button: str) -> int:
+        return self.client.post(self.refund.get_absolute_url(), {button: ""}).status_code
+
+    def outcome(self) -> tuple[str, int]:
+        refund = Refund.objects.get()
+        return refund.status, int(refund.order.customer.credit)
+
+    def test_an_approved_refund_is_paid(self):
+        run_jobs()
+        self.assertContains(self.client.get(self.refund.get_absolute_url()), "Approve")
+
+        self.decide("approve")
+        run_jobs()
+
+        self.assertEqual(self.outcome(), ("paid", 10))
+        self.assertEqual(
+            self.subjects(), [f"{self.refund} needs a decision", f"{self.refund}: paid"]
+        )
+
+    def test_the_first_decision_counts_even_before_the_job_has_started(self):
+        self.decide("reject")
+        self.decide("approve")
+        run_jobs()
+
+        self.assertEqual(self.outcome(), ("rejected", 0))
+
+    def test_a_refund_expires_without_a_decision(self):
+        run_jobs()
+
+        advance(timedelta(days=3, minutes=1))
+        run_jobs()
+        self.decide("approve")
+
+        self.assertEqual(self.outcome(), ("expired", 0))
+
+    def test_a_retry_does_not_pay_again(self):
+        run_jobs()
+        self.decide("approve")
+        with patch.object(EmailMessage, "send", side_effect=ConnectionError):
+            run_jobs(raise_errors=False)
+
+        advance(timedelta(hours=1))
+        run_jobs()
+
+        self.assertEqual(self.outcome(), ("paid", 10))
+        self.assertIn(f"{self.refund}: paid", self.subjects())
+
+    def test_a_decision_needs_a_permission(self):
+        self.client.force_login(User.objects.create_user("ann"))
+
+        self.decide("approve")
+        run_jobs()
+
+        self.assertEqual(self.outcome(), ("requested", 0))
+
+    def test_a_decision_about_a_cancelled_job_is_not_saved(self):
+        get_job(self.refund.job_id).cancel()
+
+        self.assertEqual(self.decide("approve"), 409)
+        self.assertEqual(Refund.objects.get().decided_by, "")
