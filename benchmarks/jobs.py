@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from datetime import timedelta
+from functools import partial
 from time import sleep
 
 from django.db import transaction
@@ -9,6 +11,7 @@ from django.db import transaction
 from django_pgjobs import Cancel, JobContext, Limit, job
 
 from .models import Order
+from .peers.adapters.driving import STEPS
 from .peers.probe import note_start
 
 
@@ -113,3 +116,17 @@ def limited_by_key(*, key: int) -> None:
 def hold_limit(context: JobContext) -> None:
     """Occupy a limit until the worker stops."""
     hold.definition.function(context)
+
+
+@job
+def workflow(context: JobContext, *, is_atomic: bool) -> None:
+    """Run steps that return a number."""
+    for number in range(STEPS):
+        context.step(f"step {number}", partial(int, number), atomic=is_atomic)
+
+
+@job
+def sleeper(context: JobContext) -> None:
+    """Run a step, then sleep until after the benchmark."""
+    context.step("step", int)
+    context.sleep("sleep", timedelta(days=30))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 
@@ -125,4 +125,30 @@ PEERS: Final = (
         left="SELECT count(*) FROM dj_queue_jobs WHERE finished_at IS NULL",
         settings="sync jobs, 4 threads, interval 0.1 s, LISTEN",
     ),
+)
+
+_STEPS: Final = replace(OURS[0], adapter="pgjobs_steps", jobs=20_000)
+_ABSURD: Final = Peer(
+    name="absurd-sdk",
+    adapter="absurd_steps",
+    requirements=("absurd-sdk", "django-absurd"),
+    left="SELECT count(*) FROM absurd.t_default WHERE state <> 'completed'",
+    settings="10 threads that share one client",
+    jobs=10_000,
+)
+
+#: For the ``steps`` benchmark, in which a job is a workflow. Ratios are to the first.
+WORKFLOW_PEERS: Final = (
+    _STEPS,
+    replace(_STEPS, settings="the same, atomic steps", variables={"BENCHMARK_ATOMIC": "1"}),
+    Peer(
+        name="dbos",
+        adapter="dbos_steps",
+        requirements=("dbos",),
+        left="SELECT count(*) FROM dbos.workflow_status WHERE status <> 'SUCCESS'",
+        settings="20 threads, pool of 20, polling every 20 ms",
+        jobs=2_500,
+    ),
+    _ABSURD,
+    replace(_ABSURD, settings="10 clients, batch 10", variables={"BENCHMARK_CLIENTS": "1"}),
 )

@@ -15,12 +15,16 @@ import asyncio
 import os
 import sys
 import time
+from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from random import Random
 from typing import Protocol
 
 #: Seconds between jobs sent to an idle worker. Random, so that they don't align with polling.
 _PAUSE = (0.2, 0.6)
+
+#: The number of steps in a workflow.
+STEPS = 5
 
 #: Jobs enqueued before the rate counts.
 _WARM_UP = 20
@@ -84,6 +88,15 @@ def drive(adapter: Adapter) -> None:
                 print(_single(adapter, float(seconds)), flush=True)
         case ["send", count]:
             _send(adapter, int(count))
+
+
+def drive_workflows(fill: Callable[[int], None], work: Callable[[], None]) -> None:
+    """Run ``fill COUNT``, which also creates the tables, or ``work``."""
+    match sys.argv[1:]:
+        case ["fill", count]:
+            fill(int(count))
+        case ["work"]:
+            work()
 
 
 async def drive_async(adapter: AsyncAdapter) -> None:
