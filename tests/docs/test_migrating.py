@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import sys
+from functools import partial
 from smtplib import SMTPException
 from types import ModuleType, SimpleNamespace
 
+import celery
 import pytest
 
 from django_pgjobs.testing import advance, run_jobs
@@ -35,6 +37,9 @@ def shop(declare, monkeypatch):
 
     models = SimpleNamespace(Order=SimpleNamespace(objects=SimpleNamespace(get=get)))
     monkeypatch.setitem(sys.modules, "migrated.models", models)
+    # A real shared task would be added to every Celery app that later tests create.
+    app = celery.Celery(set_as_current=False, fixups=[])
+    monkeypatch.setattr(celery, "shared_task", partial(app.task, shared=False, lazy=False))
     page = DOCS / "guide" / "celery.md"
     tasks, jobs = [block.code for block in blocks_of(page) if block.language == "python"]
     for name, code in [("jobs", jobs), ("tasks", tasks)]:
@@ -43,9 +48,7 @@ def shop(declare, monkeypatch):
         monkeypatch.setitem(sys.modules, module.__name__, module)
         exec(code, vars(module))  # noqa: S102 - our own page
         setattr(package, name, module)
-    yield package
-    task = package.tasks.send_receipt
-    task.app.tasks.unregister(task.name)
+    return package
 
 
 @pytest.mark.parametrize(

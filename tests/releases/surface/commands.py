@@ -42,8 +42,9 @@ EXAMPLES = {
     "pgjobs_erase": ["--tag customer", "--tag customer --dry-run"],
 }
 
-#: Commands that need django-celery-beat or several databases, and the dataclass that they print.
+#: Commands that need Celery or several databases, and the dataclass that they print.
 DATACLASSES = {
+    "pgjobs_celery_report": ("tasks[].", "celery.differences.TaskReport"),
     "pgjobs_import_beat": ("[].", "celery.periodic_tasks.ImportedTask"),
     "pgjobs_move_tenant": ("", "administration.tenant_moves.Moved"),
 }

@@ -1,0 +1,139 @@
+"""What behaves differently when an app's Celery tasks run as jobs. No broker is contacted."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any, Final
+
+from ..conf import get_settings
+from ..definitions.definition import queue_problems
+from ..definitions.pools import THREADS
+from ..definitions.registry import registry
+from ..exceptions import InvalidHandler
+from . import internals
+from .definitions import definition_of, pool_of
+from .options import PRIORITY_ADVICE, TransportOptions
+from .sending import MAX_ATTEMPTS
+
+#: What each kind of difference means, and what to do about it.
+EXPLANATIONS: Final = {
+    "unsupported": "This doesn't work without a broker, or not as a job. Change it first.",
+    "transaction": "delay() joins the open transaction, and a rollback discards the task. To "
+    "send it regardless, list it in broker_transport_options['immediate_tasks'].",
+    "rate_limit": "The rate limit applies to all workers together. To keep today's rate, "
+    "multiply it by the number of your Celery workers.",
+    "redelivery": "If its child process or worker is killed, the task runs again, up to "
+    f"{MAX_ATTEMPTS} times in all, even without reject_on_worker_lost.",
+    "shutdown": "A worker that is stopping waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
+    "Celery waits indefinitely. Set it above the run time of your longest task.",
+    "time_limit": "Time limits aren't enforced in threads. Use worker_pool = 'prefork'.",
+    "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
+    "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
+    "search them. Use the JSON serializer without compression.",
+    "pool": "Tasks run in threads instead of greenlets. Choose their number with --concurrency.",
+    "events": "No events are sent, so Flower and event-based exporters see nothing. Use the "
+    "admin and the Prometheus metrics.",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Difference:
+    """A key of EXPLANATIONS, and the option or value that causes it."""
+
+    kind: str
+    cause: str = ""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskReport:
+    """The differences of one task. ``queue`` is None if it depends on the arguments."""
+
+    name: str
+    queue: str | None
+    differences: list[Difference]
+
+
+def compare_tasks(app: Any) -> list[TaskReport]:
+    """Return a report for each of an app's own tasks. Raises ImproperlyConfigured."""
+    options = TransportOptions.parse(app.conf.broker_transport_options)
+    reports = []
+    for name in sorted(name for name in app.tasks if not name.startswith("celery.")):
+        task, queue = app.tasks[name], _queue_of(app.tasks[name])
+        obstacles = [Difference("unsupported", cause) for cause in _obstacles_of(task, queue)]
+        reports.append(TaskReport(name, queue, [*obstacles, *_compare_task(task, options)]))
+    return reports
+
+
+def _queue_of(task: Any) -> str | None:
+    try:
+        return internals.queue_of(task)
+    except Exception:
+        # A project's router may need the arguments of a call.
+        return None
+
+
+def _obstacles_of(task: Any, queue: str | None) -> Iterator[str]:
+    try:
+        definition_of(task)
+    except InvalidHandler as error:
+        yield str(error)
+    if (known := registry.find(task.name)) is not None and not known.is_foreign:
+        yield "a job has the same name"
+    if queue is not None and queue_problems(queue):
+        yield f"the queue name {queue!r}"
+    if task.Strategy != "celery.worker.strategy:default":
+        yield "a custom Strategy"
+
+
+def _compare_task(task: Any, options: TransportOptions) -> Iterator[Difference]:
+    conf = task.app.conf
+    if not options.is_immediate(task.name):
+        yield Difference("transaction")
+    if task.rate_limit and not conf.worker_disable_rate_limits:
+        yield Difference("rate_limit", str(task.rate_limit))
+    if task.acks_late:
+        yield Difference("redelivery", "acks_late")
+    yield from _compare_time_limit(task)
+    if task.priority and options.priorities is None:
+        yield Difference("priority", str(task.priority))
+    compression = getattr(task, "compression", None) or conf.task_compression
+    if compression or task.serializer != "json":
+        yield Difference("opaque_arguments", str(compression or task.serializer))
+
+
+def _compare_time_limit(task: Any) -> Iterator[Difference]:
+    conf = task.app.conf
+    hard = task.time_limit or conf.task_time_limit
+    if limit := hard or task.soft_time_limit or conf.task_soft_time_limit:
+        if pool_of(task.app) == THREADS:
+            yield Difference("time_limit", f"{limit} s")
+        if float(limit) > get_settings().shutdown_timeout.total_seconds():
+            yield Difference("shutdown", f"may run for {limit} s")
+
+
+def compare_app(app: Any) -> Iterator[Difference]:
+    """Yield the differences that come from an app's settings, and apply to all its tasks."""
+    conf = app.conf
+    yield from (Difference("unsupported", cause) for cause in _unsupported_settings(app))
+    yield Difference("shutdown", f"{get_settings().shutdown_timeout.total_seconds():g} s")
+    is_redis = str(conf.broker_url).startswith(("redis", "sentinel"))
+    if is_redis and TransportOptions.parse(conf.broker_transport_options).priorities is None:
+        yield Difference("priority", "Redis")
+    if conf.worker_pool in {"gevent", "eventlet"}:
+        yield Difference("pool", conf.worker_pool)
+    if conf.worker_send_task_events or conf.task_send_sent_event:
+        yield Difference("events")
+
+
+def _unsupported_settings(app: Any) -> Iterator[str]:
+    conf = app.conf
+    if str(conf.result_backend).startswith("rpc"):
+        yield "the rpc:// result backend"
+    if conf.task_protocol == 1:
+        yield "task_protocol = 1"
+    if app.steps["worker"] or app.steps["consumer"]:
+        yield "bootsteps"
+    for queue in app.amqp.queues.values():
+        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic"}:
+            yield f"the {queue.exchange.type} exchange {queue.exchange.name!r}"

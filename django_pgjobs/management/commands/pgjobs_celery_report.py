@@ -1,0 +1,80 @@
+"""``manage.py pgjobs_celery_report``: say what will change when Celery tasks run as jobs."""
+
+from __future__ import annotations
+
+from argparse import ArgumentParser
+from dataclasses import asdict
+from importlib.util import find_spec
+from textwrap import fill
+from typing import TYPE_CHECKING, Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import CommandError
+
+from ...conf import get_settings
+from ..output import add_json_option, as_json, one_line, write_table
+from ..shard_command import PrintingCommand
+
+if TYPE_CHECKING:
+    from ...celery.differences import Difference
+
+
+class Command(PrintingCommand):
+    help = "Report, task by task, what behaves differently when Celery tasks run as jobs."
+
+    # The report is for a project that may not pass them yet.
+    requires_system_checks: Any = []  # noqa: RUF012
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        parser.add_argument(
+            "--app",
+            "-A",
+            help="The Celery app, as for the celery command. Defaults to PGJOBS['CELERY_APP'], "
+            "or else to the app that the project imports.",
+        )
+        add_json_option(parser)
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        if find_spec("celery") is None:
+            raise CommandError("There is nothing to report: Celery is not installed.")
+        from ...celery.differences import EXPLANATIONS, compare_app, compare_tasks  # noqa: PLC0415
+
+        try:
+            app = _load_app(options["app"] or get_settings().celery_app)
+            tasks, general = compare_tasks(app), list(compare_app(app))
+        except ImproperlyConfigured as error:
+            raise CommandError(str(error)) from None
+        kinds = {one.kind for task in tasks for one in task.differences}
+        kinds |= {one.kind for one in general}
+        explained = {kind: text for kind, text in EXPLANATIONS.items() if kind in kinds}
+        if options["json"]:
+            found = {"tasks": [*map(asdict, tasks)], "all_tasks": [*map(asdict, general)]}
+            self.stdout.write(as_json(found | {"explanations": explained}))
+            return
+        rows = [(task.name, task.queue, _describe(task.differences)) for task in tasks]
+        write_table(self.stdout, ("TASK", "QUEUE", "DIFFERENCES"), rows)
+        self.stdout.write(f"\nAll tasks: {one_line(_describe(general))}\n\n")
+        for kind, text in explained.items():
+            self.stdout.write(fill(f"{kind}: {text}", width=100, subsequent_indent="    "))
+
+
+def _load_app(name: str | None) -> Any:
+    from celery.app.utils import find_app  # noqa: PLC0415
+
+    from ...celery import internals, loading  # noqa: PLC0415
+
+    try:
+        app = find_app(name) if name else loading.find_app()
+    except (AttributeError, ImportError, ValueError) as error:
+        raise CommandError(f"Could not load the Celery app {name!r}: {error}") from None
+    # Celery creates an app named "default" if it is asked for one before the project has any.
+    app = app or next((one for one in internals.list_apps() if one.main != "default"), None)
+    if not hasattr(app, "send_task"):
+        raise CommandError("No Celery app was found. Name it with --app, such as shop.celery.")
+    internals.import_tasks(app)
+    return app
+
+
+def _describe(differences: list[Difference]) -> str | None:
+    texts = (f"{one.kind} ({one.cause})" if one.cause else one.kind for one in differences)
+    return ", ".join(texts) or None
