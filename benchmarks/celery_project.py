@@ -1,0 +1,47 @@
+"""The Celery app of the ``celery`` benchmark. The environment chooses its broker."""
+
+from __future__ import annotations
+
+import os
+from functools import cache
+from time import monotonic
+from typing import Any
+
+from celery import Celery
+from django.db import connection
+
+#: The variable with the path of the file in which each task records when it ended.
+ENDS = "BENCHMARK_ENDS"
+
+
+def make_app(broker: str, *, acks_late: bool) -> Any:
+    """Return an app that is tuned for short tasks. An empty ``broker`` is our transport."""
+    app = Celery("benchmarks", broker=broker or None, set_as_current=False)
+    app.conf.update(
+        broker_transport=None if broker else "django_pgjobs.celery:Transport",
+        task_acks_late=acks_late,
+        task_ignore_result=True,
+        worker_prefetch_multiplier=64,
+        # Otherwise Celery reconnects to the database for each task.
+        CELERY_DB_REUSE_MAX=1_000_000,
+    )
+    app.task(name="work", shared=False)(work)
+    return app
+
+
+def work(*, queries: int) -> None:
+    """Run some queries, and record the time."""
+    for _ in range(queries):
+        with connection.cursor() as cursor:
+            cursor.execute("SELECT 1")
+    os.write(_open_ends(), f"{monotonic():019.6f}\n".encode())
+
+
+@cache
+def _open_ends() -> int:
+    return os.open(os.environ[ENDS], os.O_WRONLY | os.O_APPEND)
+
+
+app = make_app(
+    os.environ.get("BENCHMARK_BROKER", ""), acks_late="BENCHMARK_ACKS_LATE" in os.environ
+)

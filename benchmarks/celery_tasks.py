@@ -1,0 +1,121 @@
+"""``celery``: the same unedited task on our worker, and on Celery's prefork pool with Redis."""
+
+from __future__ import annotations
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from statistics import median
+from tempfile import TemporaryDirectory
+from time import monotonic, sleep
+from typing import Any, Final
+
+from django.db import connection, transaction
+
+from tools.machine import LOOPBACK, accepts_connections, free_port
+
+from .context import Context
+from .database import our_database
+from .processes import python, running
+from .turns import ratio_of, take_turns
+
+_APP: Final = "benchmarks.celery_project"
+_CHILDREN: Final = 2
+
+#: The length of a line that a task writes.
+_LINE: Final = 20
+
+#: The number of queries in the task, and whether it has acks_late.
+_CASES: Final = {"empty": (0, False), "empty, acks_late": (0, True), "one query": (1, False)}
+
+
+def run(context: Context) -> None:
+    """Measure, print and record tasks/s, the two workers in turns."""
+    if shutil.which("redis-server") is None:
+        print("celery: left out, there is no redis-server")
+        return
+    tasks = context.pick(1_000, 100)
+    with our_database(context.server_url, "celery"), _redis() as url:
+        for case, (queries, acks_late) in _CASES.items():
+            with ExitStack() as stack:
+                ways = {
+                    name: stack.enter_context(_worker(broker, tasks, queries, acks_late=acks_late))
+                    for name, broker in (("Celery", url), ("pgjobs", ""))
+                }
+                rates = take_turns(ways, context.pick(5, 2))
+            row = {"task": case, **{name: median(values) for name, values in rates.items()}}
+            context.report.add("celery", row | ratio_of(rates["pgjobs"], rates["Celery"]))
+    context.report.print_table(
+        "celery",
+        f"celery: tasks/s of one worker with {_CHILDREN} child processes",
+        ["task", "Celery", "pgjobs", "ratio", "margin"],
+    )
+
+
+@contextmanager
+def _redis() -> Iterator[str]:
+    """Run Redis without persistence, its fastest setting."""
+    port = free_port()
+    command = ["redis-server", "--bind", LOOPBACK, "--port", str(port), "--save", ""]
+    with running(command, output=subprocess.DEVNULL):
+        _wait_until(lambda: accepts_connections(port))
+        yield f"redis://{LOOPBACK}:{port}"
+
+
+@contextmanager
+def _worker(
+    broker: str, tasks: int, queries: int, *, acks_late: bool
+) -> Iterator[Callable[[], float]]:
+    """Start a worker; yield a function that lets it drain a backlog and returns its tasks/s."""
+    from .celery_project import ENDS, make_app  # noqa: PLC0415
+
+    task = make_app(broker, acks_late=acks_late).tasks["work"]
+    tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat")
+    command = (
+        python("-m", "celery", "--quiet", "-A", _APP, "worker", f"-c{_CHILDREN}", *tuning)
+        if broker
+        else python("-m", "django", "pgjobs_worker", f"--process-concurrency={_CHILDREN}")
+    )
+    with TemporaryDirectory() as folder:
+        (ends := Path(folder) / "ends").touch()
+        environment = {
+            ENDS: str(ends),
+            "BENCHMARK_BROKER": broker,
+            "BENCHMARK_PGJOBS": json.dumps({} if broker else {"CELERY_APP": f"{_APP}.app"}),
+            "C_FORCE_ROOT": "1",
+        } | ({"BENCHMARK_ACKS_LATE": "1"} if acks_late else {})
+        with running(command, environment=environment) as worker:
+            task.delay(queries=queries)
+            _wait_until(lambda: ends.stat().st_size)
+            yield lambda: _turn(worker, lambda: task.delay(queries=queries), tasks, ends)
+
+
+def _turn(worker: subprocess.Popen[str], send: Callable[[], Any], tasks: int, ends: Path) -> float:
+    """Send tasks while the worker is suspended, and time them from the first to the last."""
+    worker.send_signal(signal.SIGSTOP)
+    os.truncate(ends, 0)
+    with transaction.atomic():
+        for _ in range(tasks):
+            send()
+    with connection.cursor() as cursor:
+        # Autovacuum would do this, but in the other worker's turn.
+        cursor.execute("VACUUM ANALYZE jobs_active")
+    worker.send_signal(signal.SIGCONT)
+    _wait_until(lambda: ends.stat().st_size >= tasks * _LINE)
+    # Let it write its last outcomes before it is suspended again.
+    sleep(0.1)
+    times = [float(line) for line in ends.read_text().split()]
+    return (len(times) - 1) / (max(times) - min(times))
+
+
+def _wait_until(condition: Callable[[], Any]) -> None:
+    until = monotonic() + 120
+    while not condition():
+        if monotonic() > until:
+            raise TimeoutError("A process did not start, or did not finish its turn.")
+        sleep(0.05)
