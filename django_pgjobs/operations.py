@@ -4,7 +4,6 @@ Each function takes the acting ``user`` as an optional keyword. That user needs 
 as in the admin, or ``PermissionRequired`` is raised. If they are limited to some tenants, other
 tenants' jobs are treated as if they didn't exist. Without a user, everything is allowed. Invalid
 input raises ``OperationError``.
-
 Every change is recorded in the audit log, with its ``reason``, and joins the caller's transaction
 if one is open. ``jobs`` is one id, handle or job model instance, or an iterable of them.
 """
