@@ -28,7 +28,6 @@ class Command(PrintingCommand):
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
             "--app",
-            "-A",
             help="The Celery app, as for the celery command. Defaults to PGJOBS['CELERY_APP'], "
             "or else to the app that the project imports.",
         )
