@@ -36,9 +36,34 @@ class Mutant(NamedTuple):
 BULK = "admin/test_bulk.py::test_"
 DIRECT = "admin/test_direct_actions.py::test_"
 NAMES = "admin/test_job_names.py::test_"
+STEPS = "admin/test_steps.py::test_"
 TENANTS = "admin/test_tenants.py::test_"
 
 MUTANTS = {
+    "values of steps without the permission to view payloads": Mutant(
+        "admin/steps/timeline.py",
+        "shows = may_see_payloads(request)",
+        "shows = True",
+        STEPS + "values_need_the_payload_permission",
+    ),
+    "links to actions on steps without their permissions": Mutant(
+        "admin/steps/timeline.py",
+        " or not action.is_allowed(request):",
+        ":",
+        STEPS + "the_actions_need_their_permissions",
+    ),
+    "the page that sends a message without its permission": Mutant(
+        "admin/steps/actions.py",
+        "permission=MESSAGE_JOB,",
+        'permission="django_pgjobs.view_activejob",',
+        STEPS + "the_actions_need_their_permissions",
+    ),
+    "the page that redrives from a step without its permission": Mutant(
+        "admin/steps/actions.py",
+        "permission=REDRIVE_JOB,",
+        'permission="django_pgjobs.view_activejob",',
+        STEPS + "the_actions_need_their_permissions",
+    ),
     "figures of job names that cover other tenants": Mutant(
         "admin/job_names/pages.py",
         "tenants_of(request.user) is None and not any(",

@@ -112,6 +112,8 @@ class Night:
             "confirm drain": "jobworker/drain/?id=jobs-1:4401:a1b2",
             "confirm priority": f"activejob/{pending}/priority/",
             "confirm force stop": f"activejob/{self.jobs['running']}/force-stop/",
+            "confirm send": f"activejob/{self.jobs['retryable']}/send/?step=decision",
+            "confirm redrive from": f"completedjob/{self.jobs['dead']}/redrive-from/?step=pay",
             "progress": f"auditentry/{BulkAct.objects.latest('pk').pk}/change/",
             "health": "databasestate/",
             "log": "auditentry/",

@@ -70,3 +70,21 @@ UPDATE jobs_active SET batch_id = id WHERE id - {finished} BETWEEN 56 AND 59;
 INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants)
 SELECT {finished} + job, {finished} + parent, false, 'success'
 FROM (VALUES (57, 56), (58, 56), (59, 57), (59, 58)) AS chain (job, parent);
+
+-- A snoozed job is waiting for a message, and a dead one has timed out waiting for it.
+INSERT INTO pgjobs_steps (job_id, tenant_id, claim, position, name, kind, started_at, finished_at, deadline, timed_out, result)
+SELECT id, tenant_id, claims, position, name, kind, created_at, CASE WHEN is_over THEN created_at + took END,
+    CASE WHEN kind = 'receive' THEN scheduled_at END, is_over AND kind = 'receive', CASE WHEN is_over THEN result END
+FROM (
+        SELECT id, tenant_id, claims, created_at, scheduled_at, 3 AS reached FROM jobs_active WHERE id = {finished} + 54
+        UNION ALL
+        SELECT id, tenant_id, claims, created_at, scheduled_at, 5 FROM jobs_completed WHERE id = 199
+    ) AS job,
+    (
+        VALUES (1, 'open case', 'step', interval '40 ms', '{{"url": "https://bank.example/' || repeat('cases/', 20) || '"}}'),
+            (2, 'cooling-off period', 'sleep', '1 min', 'null'),
+            (3, 'decision', 'receive', '3 min', 'null'),
+            (4, 'pay', 'step', '2 s', '"PAY-1042"')
+    ) AS step (position, name, kind, took, result),
+    LATERAL (SELECT position < reached AS is_over) AS progress
+WHERE position <= reached;
