@@ -10,7 +10,7 @@ from time import sleep
 
 from django.db import connection
 
-from django_pgjobs import Cancel, Limit, Snooze, job
+from django_pgjobs import Cancel, JobContext, Limit, Snooze, job
 from tests.combinations import ledger
 from tests.combinations.client import Client
 from tests.combinations.plan import DEBOUNCE, LIMITS, SPAWNED, Call, Request, Spec, draw_kinds
@@ -82,6 +82,11 @@ def _spawn(context):
     client.send(Request((call,)), name=f"job{context.id}/{context.claims}")
 
 
+def _add_effect(context):
+    with connection.cursor() as cursor:
+        cursor.execute("INSERT INTO effects VALUES (%s, %s)", [context.tenant_id, context.id])
+
+
 def _work(context):
     """Do the work of one job; return the error to end it with, or None."""
     arguments = context.arguments
@@ -93,8 +98,7 @@ def _work(context):
     if arguments["hold"] and _hold(context, arguments["hold"]):
         ending = arguments["hold"]
     if connection.in_atomic_block:
-        with connection.cursor() as cursor:
-            cursor.execute("INSERT INTO effects VALUES (%s, %s)", [context.tenant_id, context.id])
+        _add_effect(context)
     elif arguments["spawns"] and context.batch:
         _spawn(context)
     # Long enough for jobs that wrongly run together to overlap in the ledger.
@@ -105,6 +109,25 @@ def _work(context):
 
 def handle(context, *, label, key, account, endings, hold, spawns, reads_parents):
     _start(context)
+    if error := _work(context):
+        raise error
+    return label
+
+
+def handle_steps(context, *, label, key, account, endings, hold, spawns, reads_parents):
+    _start(context)
+    try:
+        # All steps precede the failures, so they don't add attempts.
+        context.step("effect", lambda: _add_effect(context), atomic=True)
+        _note("stepped", context)
+        if key % 2:
+            context.sleep("sleep", timedelta(seconds=0.1))
+        else:
+            context.receive("message", timeout=timedelta(seconds=0.1))
+    except BaseException as error:
+        # Only a suspension is not an Exception.
+        _note("end", context, ending="fail" if isinstance(error, Exception) else "snooze")
+        raise
     if error := _work(context):
         raise error
     return label
@@ -127,6 +150,13 @@ def hook(context, *, label):
     _note("end", context, ending="return")
 
 
+def _handler_of(kind):
+    if kind.mode == "chunk":
+        return handle_chunk
+    has_steps = kind.has_steps and not kind.mode and hasattr(JobContext, "step")
+    return handle_steps if has_steps else handle
+
+
 def _declare(kind):
     return job(
         name=kind.name,
@@ -137,7 +167,7 @@ def _declare(kind):
         atomic=kind.mode == "atomic",
         chunk=3 if kind.mode == "chunk" else None,
         **UNIQUENESS[kind.uniqueness],
-    )(handle_chunk if kind.mode == "chunk" else handle)
+    )(_handler_of(kind))
 
 
 JOBS = {kind.name: _declare(kind) for kind in [SPAWNED, *draw_kinds(os.environ[ledger.SEED])]}

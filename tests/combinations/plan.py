@@ -78,6 +78,8 @@ class Kind:
     is_grouped: bool = False
     has_hook: bool = False
     has_retention: bool = False
+    #: The handler begins with durable steps, unless it has a mode or the revision has none.
+    has_steps: bool = False
 
 
 @dataclass(frozen=True)
@@ -165,6 +167,7 @@ def draw_kinds(seed):
             is_grouped=random.random() < 0.4,
             has_hook=random.random() < 0.5,
             has_retention=random.random() < 0.5,
+            has_steps=number % 2 == 0,
         )
         for number in range(100)
     ]

@@ -85,6 +85,14 @@ def atomic_job_takes_effect_once(history):
             yield (life,)
 
 
+def atomic_step_takes_effect_once(history):
+    """An atomic step takes effect exactly once, through retries, waits, kills and redrives."""
+    for job, (*_, life) in history.jobs.items():
+        effects = len(history.events("effect", job=job))
+        if effects > 1 or (history.events("stepped", job=job) and not effects):
+            yield (life,)
+
+
 def job_does_not_start_early(history):
     """The delay is the earliest start. A replaced job keeps its time, and a debounced one runs
     after the debounce period of its last enqueue."""
