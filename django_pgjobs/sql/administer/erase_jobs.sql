@@ -10,11 +10,13 @@
 -- Index   jobs_completed_pkey, in every partition
 WITH found AS MATERIALIZED (
     SELECT job.id,
-        job.completed_at
+        job.completed_at,
+        job.batch_id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_completed.id,
-            jobs_completed.completed_at
+            jobs_completed.completed_at,
+            jobs_completed.batch_id
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
         LIMIT 1
@@ -78,9 +80,8 @@ waits AS (
     SET result = NULL
     WHERE step.awaited_id = ANY (
             %(ids)s::bigint[] || ARRAY(
-                SELECT jobs_completed.batch_id
-                FROM jobs_completed
-                WHERE jobs_completed.id = ANY (%(ids)s::bigint[])
+                SELECT found.batch_id
+                FROM found
                 UNION
                 SELECT job_batches.id
                 FROM job_batches
