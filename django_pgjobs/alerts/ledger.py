@@ -46,6 +46,7 @@ class Incident:
     Attributes:
         alert: what was sent, without its detail; None until then.
         symptoms: the keys of the problems that it has caused.
+        sequels: the keys of the problems that continue it, and so get no alert of their own.
     """
 
     started_at: datetime
@@ -53,6 +54,7 @@ class Incident:
     is_relapse: bool = False
     alert: Alert | None = None
     symptoms: list[str] = field(default_factory=list)
+    sequels: list[str] = field(default_factory=list)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -95,6 +97,10 @@ class Ledger:
         """
         causes = {_hashed(problem.key): problem for problem in problems}
         present = {*causes, *map(_hashed, ongoing)}
+        for one in self.incidents.values():
+            if one.alert and (sequels := present.intersection(one.sequels)):
+                one.seen_at = now
+                causes = {key: causes[key] for key in causes if key not in sequels}
         self.recovered = {
             key: at for key, at in self.recovered.items() if now - at < _RELAPSE_WITHIN * interval
         }
@@ -124,6 +130,7 @@ class Ledger:
             if is_recent and not incident.alert:
                 incident = self.incidents[key] = self.incidents.pop(symptom)
         incident.symptoms = sorted({*incident.symptoms, *symptoms})
+        incident.sequels = sorted(map(_hashed, problem.sequels))
 
     def _is_due(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> bool:
         if problem.kind is Kind.UNRESPONSIVE_WORKER:

@@ -127,11 +127,14 @@ class Symptoms:
         """The keys of everything that is still wrong, including symptoms and muted errors.
 
         A job that has failed stays in it until it succeeds, even between two streaks of failures.
+        So does a queue with pending jobs and no workers, even before they are late.
         """
         failing = [one for one in self.backlog.failures if one.jobs and one.streak]
         errors: list[DeadJobs | Failures] = [*self.dead, *failing]
+        unserved = [one for one in self.queues if one.pending and not one.workers]
         return frozenset(problem.key for problem in self._every_problem) | {
-            key_of("error", one.job_name, one.fingerprint or "") for one in errors
+            *(key_of("error", one.job_name, one.fingerprint or "") for one in errors),
+            *(key_of("queue", one.queue_name) for one in unserved),
         }
 
     @cached_property
@@ -146,10 +149,11 @@ class Symptoms:
                 dead_jobs_problem(one, latest.get((one.job_name, one.fingerprint or "")))
                 for one in dead
             ),
-            *map(unrunnable_jobs_problem, self.refused),
+            # A schedule comes before its jobs: moving them wouldn't stop it from adding more.
             *map(missing_job_problem, backlog.missing),
+            *map(unrunnable_jobs_problem, self.refused),
             *problems_of_maintenance(self.vitals),
-            *map(unresponsive_worker_problem, self.silent),
+            *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *problems_of_breakers(self.breakers, self.held, backlog.failures),
             *problems_of_partitions(self.strays),

@@ -93,6 +93,7 @@ class Problem:
         key: its identity within a shard, the same while it lasts. Defaults to ``kind``.
         cause: the key of the problem that would explain this one.
         consequences: the problems that this one explains.
+        sequels: the keys of the problems that it turns into unless it is fixed.
         job_id: the job to look at, if any.
         message: the error's message, which may contain private data and is not in ``str()``.
         private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
@@ -112,6 +113,7 @@ class Problem:
     job_id: int | None = None
     message: str = ""
     private: tuple[str, ...] = ()
+    sequels: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)

@@ -15,6 +15,7 @@ from ..conf import get_settings
 from ..store.breakers import BreakerState
 from ..store.maintenance.database_state import DatabaseState, ServerState
 from ..store.monitoring.gates import HeldJobs
+from ..store.monitoring.queues import QueueState
 from ..store.monitoring.stuck import Failures
 from ..store.monitoring.workers import UnresponsiveWorker, Vitals
 from ..store.schedules import LateSchedule
@@ -54,7 +55,9 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
         )
 
 
-def unresponsive_worker_problem(worker: UnresponsiveWorker) -> Problem:
+def unresponsive_worker_problem(
+    worker: UnresponsiveWorker, queues: Sequence[QueueState]
+) -> Problem:
     text = ngettext(
         "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s job in flight.",
         "Worker %(pid)s on %(host)s is unresponsive with %(jobs)s jobs in flight.",
@@ -62,12 +65,16 @@ def unresponsive_worker_problem(worker: UnresponsiveWorker) -> Problem:
     )
     values = {"pid": worker.pid, "host": worker.hostname, "jobs": grouped(worker.running)}
     again = _("Its leases expire in %(time)s. Its jobs are then retried automatically.")
+    unserved = [one.queue_name for one in queues if one.running and not one.workers]
+    start = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
     return describe(
         text % values,
         again % {"time": duration(worker.lease_left)}
         if worker.lease_left
         else _("Its jobs will be retried automatically."),
+        start % {"queues": ", ".join(f"'{name}'" for name in unserved)} if unserved else "",
         kind=Kind.UNRESPONSIVE_WORKER,
+        sequels=(Kind.NO_WORKERS, *(key_of("queue", one) for one in unserved)) if unserved else (),
         key=key_of("worker", worker.worker_id),
         # Without maintenance, nothing recovers the jobs once their leases have expired.
         cause="" if worker.lease_left else Kind.MAINTENANCE,

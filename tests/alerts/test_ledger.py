@@ -42,6 +42,15 @@ def test_an_unresponsive_worker_is_reported_at_once():
     assert play((1, [worker]), (9, [])) == [(0, "begin", "worker"), (6, "end", "worker")]
 
 
+def test_a_problem_and_its_sequel_are_one_incident():
+    none = Problem("none", kind=Kind.NO_WORKERS)
+    worker = Problem("worker", kind=Kind.UNRESPONSIVE_WORKER, sequels=(none.key,))
+
+    sent = play((2, [worker]), (1, []), (50, [none]), (9, []), (4, [none]))
+
+    assert sent == [(0, "begin", "worker"), (58, "end", "worker"), (65, "begin", "none")]
+
+
 def test_a_problem_that_keeps_coming_back_does_not_flap():
     sent = play(*[(5, [LATE]), (30, [])] * 20, (100, []))
 

@@ -71,6 +71,29 @@ def test_pending_jobs_without_a_worker(connection):
     assert "manage.py pgjobs_worker" in problem.detail
 
 
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_an_unresponsive_worker_says_whether_its_queue_has_another(running, is_alone):
+    factories.running_job(locked_by="w")
+    running.execute("UPDATE job_workers SET worker_id = 'other', queues = '{mail}'")
+    add_worker(running)
+    running.execute(
+        "UPDATE job_workers SET heartbeat_at = %s WHERE worker_id = 'w'", [ago(hours=1)]
+    )
+    if not is_alone:
+        running.execute("UPDATE job_workers SET queues = '{default}'")
+
+    (problem,) = problems_of(running)
+
+    assert ("manage.py pgjobs_worker" in problem.detail) == is_alone
+    assert problem.sequels == (("no_workers", "queue:default") if is_alone else ())
+
+
+def test_a_queue_without_workers_has_not_recovered_even_if_it_is_not_late(running):
+    factories.pending_job(queue_name="email")
+
+    assert "queue:email" in read_health(running, get_settings()).ongoing
+
+
 def test_a_queue_that_no_worker_serves(running):
     for tenant in (1, 1, 2):
         factories.pending_job(queue_name="email", tenant_id=tenant, scheduled_at=ago(minutes=2))

@@ -376,8 +376,10 @@ class TestASchedule:
 
         (problem,) = problems_of(site)
         assert tree_of(site) == [("unknown_job", ["unknown_job"])]
-        assert "pgjobs_move --job other.digest" in problem.detail
-        assert "send_sms" not in problem.detail
+        assert problem.subject == "schedule"
+        for one in (problem, *problem.consequences):
+            assert "pgjobs_move --job other.digest" in one.detail
+            assert "send_sms" not in one.detail
 
 
 def test_missing_maintenance_comes_before_its_effects(connection):
