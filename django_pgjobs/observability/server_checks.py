@@ -62,12 +62,13 @@ def _check_vacuum(state: ServerState) -> Check:
         _("Vacuum held back"),
         held % {"count": grouped(oldest)} if oldest else _("no"),
         _("over 1,000,000 transactions behind, or a transaction is idle for 10 min"),
-        tuple(_holder(found) for found in state.open if _is_too_old(found)),
+        tuple(_holder(found) for found in state.open if _is_too_old(found, state.age)),
     )
 
 
-def _is_too_old(found: OpenTransaction) -> bool:
-    is_abandoned = found.is_idle and age_of(found.since) > LONGEST_IDLE
+def _is_too_old(found: OpenTransaction, checked_ago: timedelta) -> bool:
+    # Its age at the time of the check, because it may have ended since.
+    is_abandoned = found.is_idle and age_of(found.since) - checked_ago > LONGEST_IDLE
     return found.transactions > OLD_HORIZON or is_abandoned
 
 

@@ -130,6 +130,8 @@ def test_a_transaction_left_open_is_reported(processes, says, fix, connect, monk
     monkeypatch.setattr(server_checks, "LONGEST_IDLE", timedelta(seconds=1))
     forgetful = connect(autocommit=False)
     forgetful.execute("CREATE TEMPORARY TABLE report ()")
+    idle = "SELECT now() - state_change > interval '1 s' FROM pg_stat_activity WHERE pid = %s"
+    wait_until(lambda: processes.value(idle, forgetful.info.backend_pid), "it has been idle")
     # Maintenance does so once a minute.
     Inspector().run_once(processes.connection, batch_size=1)
     says("idle transaction", "vacuum")

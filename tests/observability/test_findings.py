@@ -57,6 +57,13 @@ def test_a_healthy_database_has_none():
     assert findings_of(replace(HEALTHY, open=[recent])) == []
 
 
+def test_a_transaction_does_not_age_after_the_check_that_saw_it():
+    idle = transaction("session", is_idle=True, begun=10, hours=11 / 60)
+
+    assert findings_of(replace(HEALTHY, open=[idle], age=timedelta(minutes=2))) == []
+    assert findings_of(replace(HEALTHY, open=[idle], age=timedelta(0))) != []
+
+
 @pytest.mark.parametrize(
     ("found", "sql"),
     [
