@@ -21,11 +21,13 @@ SECONDS ?= 45
 JOBS ?= 100000
 # How many events `make brokers` sends to each.
 EVENTS ?= 10000
+# For how long the calm site of `make incidents` runs.
+MINUTES ?= 30
 
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills incidents combinations brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -85,6 +87,11 @@ chaos: $(READY) ## break everything at once: make chaos SECONDS=45 SEED=1
 
 kills: $(READY) ## kill a worker every second: make kills JOBS=100000 SECONDS=60
 	$(BIN)/python -m tests.chaos --kill $(JOBS) --seconds $(SECONDS)
+
+# They mostly wait, so there are more at once than CPUs.
+incidents: $(READY) ## play incidents from alert to recovery, and a calm site: make incidents MINUTES=30
+	PGJOBS_CALM_MINUTES=$(MINUTES) $(PYTEST) -m "" --timeout 0 $(PYTEST_OPTIONS) -n 5 \
+	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/test_paused_queue.py
 
 combinations: $(READY) ## check job options in random combinations: make combinations SEED="1 2"
 	$(BIN)/python -m tests.combinations --seed $(SEED)
