@@ -1,0 +1,1 @@
+"""Incidents played with real processes, from the first symptom to the recovery email."""

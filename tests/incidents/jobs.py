@@ -1,0 +1,81 @@
+"""The jobs of the incidents. Release 2.0 is the broken one."""
+
+from __future__ import annotations
+
+import os
+import threading
+import time
+from datetime import timedelta
+from urllib.request import urlopen
+
+from django_pgjobs import Breaker, JobContext, Limit, job
+from django_pgjobs.conf import get_settings
+from django_pgjobs.observability import server_checks
+
+# The only threshold that is shortened without a setting. It is ten minutes.
+if "INCIDENT_LONGEST_IDLE" in os.environ:
+    server_checks.LONGEST_IDLE = timedelta(seconds=int(os.environ["INCIDENT_LONGEST_IDLE"]))
+
+IS_BROKEN = get_settings().release == "2.0"
+
+
+@job
+def send_mail(*, seconds: float = 0) -> None:
+    time.sleep(seconds)
+
+
+@job
+def invoice(*, is_affected: bool = True) -> None:
+    if IS_BROKEN and is_affected:
+        raise KeyError("vat_rate")
+
+
+@job(max_attempts=25)
+def sync() -> None:
+    if IS_BROKEN:
+        raise KeyError("vat_rate")
+
+
+@job(breaker="partner", max_attempts=10)
+def post_webhook(*, port: int) -> None:
+    urlopen(f"http://127.0.0.1:{port}/", b'{"text": ""}', timeout=10).close()
+
+
+@job(breaker=Breaker("keyed", by="host"))
+def call(*, host: str) -> None:
+    pass
+
+
+@job
+def render() -> None:
+    threading.Event().wait()
+
+
+@job(timeout=timedelta(hours=1))
+def transcode(context: JobContext) -> None:
+    if context.claims == 1:
+        threading.Event().wait()
+
+
+@job(limits=[Limit("printer", concurrency=1)])
+def print_label(*, hangs: bool = False) -> None:
+    if hangs:
+        threading.Event().wait()
+
+
+@job(limits=[Limit("geocoder", per_hour=5)])
+def geocode() -> None:
+    pass
+
+
+@job(cron="0 6 * * *")
+def daily_report() -> None:
+    pass
+
+
+@job(
+    name=os.environ.get("INCIDENT_NAME", "send_digest"),
+    former_names=os.environ.get("INCIDENT_FORMER_NAMES", "").split(),
+)
+def digest() -> None:
+    pass
