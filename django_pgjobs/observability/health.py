@@ -36,7 +36,7 @@ from ..store.monitoring.workers import (
 from ..store.pauses import JobPauseState, read_job_pauses
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
-from .causes import fold
+from .causes import capped, fold
 from .job_problems import (
     dead_jobs_problem,
     late_tenant_jobs,
@@ -66,10 +66,8 @@ from .site_problems import (
 )
 from .stuck_problems import blocked_problem, cancelled_dependents_problem, missing_job_problem
 
-#: The most rows to report of each kind: late schedules, error groups, unresponsive workers.
-LATE_AT_MOST: Final = 10
-GROUPS_AT_MOST: Final = 10
-UNRESPONSIVE_AT_MOST: Final = 10
+#: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
+READ_AT_MOST: Final = 1_000
 
 #: The most rows to count in a default partition.
 STRAYS_AT_MOST: Final = 1_000
@@ -119,6 +117,11 @@ class Symptoms:
 
     @cached_property
     def problems(self) -> list[Problem]:
+        """The causes to show. Where a kind has too many, one problem counts the others."""
+        return capped(self.causes)
+
+    @cached_property
+    def causes(self) -> list[Problem]:
         """The causes, with their symptoms as consequences, errors first; empty if all is well."""
         return fold(self._every_problem)
 
@@ -246,7 +249,7 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 and count_default_rows(connection, table=table, limit=STRAYS_AT_MOST)
                 for table in PARTITIONED
             },
-            late=list_late_schedules(connection, late_after=ON_TIME, limit=LATE_AT_MOST),
+            late=list_late_schedules(connection, late_after=ON_TIME, limit=READ_AT_MOST),
             # There can be many per-key breakers, so leave out the closed ones.
             breakers=[
                 breaker
@@ -260,12 +263,12 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 fingerprint=NEEDS_NEWER_CODE,
                 within=REFUSED_WITHIN,
                 most=COUNT_AT_MOST,
-                limit=GROUPS_AT_MOST,
+                limit=READ_AT_MOST,
             ),
             silent=list_unresponsive_workers(
                 connection,
                 unresponsive_after=settings.unresponsive_after,
-                limit=UNRESPONSIVE_AT_MOST,
+                limit=READ_AT_MOST,
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
@@ -298,7 +301,7 @@ def read_problems_of_tenants(
         if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
             late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
-    return [*late, *stuck, *map(dead_jobs_problem, dead)]
+    return capped([*late, *stuck, *map(dead_jobs_problem, dead)])
 
 
 def read_queue_states(
@@ -336,8 +339,7 @@ def _read_dead_jobs(
 
 
 def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
-    unmuted = [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
-    return unmuted[:GROUPS_AT_MOST]
+    return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
 
 
 def _problem_as_dict(problem: Problem) -> dict[str, Any]:
