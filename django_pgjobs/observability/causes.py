@@ -5,8 +5,18 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
+from typing import Final
 
-from .problems import Kind, Problem
+from django.utils.translation import ngettext
+
+from .findings import grouped
+from .problems import Kind, Problem, key_of
+
+#: The first part of the key of a problem that stands for several.
+MORE: Final = "more"
+
+#: One bad deploy can cause hundreds of each of these.
+_NUMEROUS: Final = (Kind.DEAD_JOBS, Kind.UNKNOWN_JOB, Kind.UNRESPONSIVE_WORKER, Kind.LATE_SCHEDULE)
 
 
 def fold(problems: Iterable[Problem]) -> list[Problem]:
@@ -26,6 +36,34 @@ def fold(problems: Iterable[Problem]) -> list[Problem]:
         else:
             symptoms[root.key].append(problem)
     return sorted((_with(root, symptoms[root.key]) for root in roots), key=rank)
+
+
+def capped(problems: Iterable[Problem], most: int = 10) -> list[Problem]:
+    """Keep ``most`` problems of each numerous kind, followed by one that counts the others."""
+    kept = list(problems)
+    for kind in _NUMEROUS:
+        positions = [at for at, one in enumerate(kept) if one.kind is kind][most:]
+        if positions:
+            others = [kept.pop(at) for at in reversed(positions)][::-1]
+            kept.insert(positions[0], _summary(others, most))
+    return kept
+
+
+def _summary(others: list[Problem], named: int) -> Problem:
+    text = ngettext(
+        "And %(count)s more problem of this kind.",
+        "And %(count)s more problems of this kind.",
+        len(others),
+    )
+    texts = [one.text for one in others[:named]] + ["…"] * (len(others) > named)
+    return Problem(
+        text % {"count": grouped(len(others))},
+        " ".join(texts),
+        subject=others[0].subject,
+        is_error=any(one.is_error for one in others),
+        kind=others[0].kind,
+        key=key_of(MORE, others[0].kind),
+    )
 
 
 def rank(problem: Problem) -> tuple[bool, int]:

@@ -22,6 +22,7 @@ from ...administration.operations import (
 from ...administration.rescheduling import RESCHEDULE_JOB
 from ...administration.workers import MANAGE_WORKER
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
+from ...observability.causes import MORE
 from ...observability.health import DEAD_WITHIN
 from ...observability.problems import Problem, Subject
 from ...states import JobStatus
@@ -98,7 +99,7 @@ def is_visible(problem: Problem, request: HttpRequest) -> bool:
 
 def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     """Return the button that fixes a problem or, failing that, shows its subject."""
-    link = _link(problem, request)
+    link = None if problem.key.startswith(f"{MORE}:") else _link(problem, request)
     if link is None:
         return None
     name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
