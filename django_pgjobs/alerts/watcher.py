@@ -36,6 +36,7 @@ from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from .alert import Alert
 from .channels import channels_of, request
 from .couriers import Courier, start_call
+from .coverage import ongoing_keys, problems_to_alert
 from .ledger import Ledger
 
 logger = logging.getLogger("django_pgjobs.alerts")
@@ -130,7 +131,7 @@ class Watcher:
         else:
             self._ledger = Ledger.from_json(lease.state)
             symptoms = read_symptoms(connection, self._settings)
-            self._note(self._ledger, self._trusted(symptoms), symptoms.ongoing, lease.now)
+            self._note(self._ledger, self._trusted(symptoms), ongoing_keys(symptoms), lease.now)
             if symptoms.vitals.leader_id is not None:
                 self._send_heartbeat()
         self._check_at = monotonic() + pause.total_seconds()
@@ -139,9 +140,10 @@ class Watcher:
 
     def _trusted(self, symptoms: Symptoms) -> list[Problem]:
         """Return the problems, except for workers that an outage has kept from their heartbeat."""
+        problems = problems_to_alert(symptoms)
         if monotonic() >= self._reconnected_at:
-            return symptoms.problems
-        return [one for one in symptoms.problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
+            return problems
+        return [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
 
     def _save(self, term: timedelta) -> bool:
         if self._ledger is None:

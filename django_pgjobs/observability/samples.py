@@ -215,9 +215,9 @@ def read_samples_from(
 
 def _samples_of_health(health: Health) -> Iterator[Sample]:
     vitals, epochs = health.vitals, health.epochs
-    errors = sum(problem.is_error for problem in health.problems)
+    errors = sum(problem.is_error for problem in health.causes)
     yield "pgjobs_problems", ("error",), errors
-    yield "pgjobs_problems", ("warning",), len(health.problems) - errors
+    yield "pgjobs_problems", ("warning",), len(health.causes) - errors
     # Schedules of different tenants, for example, share their labels.
     for labels in dict.fromkeys(map(_labels_of_problem, health.problems)):
         yield "pgjobs_problem", labels, 1
