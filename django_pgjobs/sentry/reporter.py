@@ -6,7 +6,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from functools import partial
 from importlib import import_module
 from typing import Any, Final
 
@@ -68,7 +67,7 @@ class Reporter:
             scope = stack.enter_context(_sdk.isolation_scope())
             _describe(scope, first)
             if is_private:
-                scope.add_event_processor(partial(_protect, contexts))
+                scope.add_event_processor(_protect)
             with _transaction(first, headers if isinstance(headers, dict) else {}) as span:
                 for context in contexts:
                     if context.claims == 1:
@@ -165,14 +164,14 @@ def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
         yield span
 
 
-def _protect(contexts: Sequence[JobContext], event: Any, hint: Any) -> Any:
+def _protect(event: Any, hint: Any) -> Any:
     """Scrub an event. Drop it if that fails, because some versions would send it as it is."""
     with capture_internal_exceptions():
         has_stack = event.keys() & {"exception", "stacktrace", "threads", "type"}
         if _sdk.get_client().options["attach_stacktrace"] and not has_stack:
             # The SDK would add it after the processors, with its variables.
             event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
-        scrub(event, [context.arguments for context in contexts])
+        scrub(event)
         return event
     return None
 

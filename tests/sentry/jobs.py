@@ -26,7 +26,7 @@ def _pay(iban):
     local = iban[::-1]
     logger.error("paying %s", iban, extra={"account": {"iban": iban}})
     sentry_sdk.capture_message(f"paying {iban.lower()}")
-    raise ValueError(f"{iban!r} has {len(local)} characters")
+    raise ValueError(f"{iban[:12]!r}... is not {local}")
 
 
 def _declare(pool):

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
 from datetime import timedelta
-from decimal import Decimal
 
 import pytest
 
@@ -15,38 +13,24 @@ from django_pgjobs.sentry.check_ins import config_of, slug_of
 from django_pgjobs.sentry.scrubbing import scrub
 
 
-@dataclass
-class Card:
-    number: str
+def test_no_free_text_is_left():
+    text = {"data": {"secret": "secret"}, "description": "secret", "message": "secret"}
+    event = {
+        "exception": {"values": [{"type": "ValueError", "value": "secret"}]},
+        "message": "secret",
+        "fingerprint": ["secret"],
+        "tags": {"job.name": "pay", "own": "secret"},
+        "contexts": {"own": text, "job": {"id": 7}},
+        "breadcrumbs": {"values": [{"level": "info", **text}]},
+        "spans": [{"op": "db", "description": "secret", "data": text, "tags": text}],
+        **dict.fromkeys(("logentry", "extra", "user", "request"), text),
+    }
 
+    scrub(event)
 
-@pytest.mark.parametrize(
-    ("value", "text", "expected"),
-    [
-        ({"to": ["a b@x.de"]}, "GET /?to=a+b%40x.de", "GET /?to=[Filtered]"),
-        (Card("4111"), "card 4111", "card [Filtered]"),
-        (123, "cvc 123 of 51234", "cvc [Filtered] of 51234"),
-        (Decimal("9.50"), "paid 9.50", "paid [Filtered]"),
-        ("Jürgen\nM", '{"name": "J\\u00fcrgen\\nM"}', '{"name": "[Filtered]"}'),
-        (b"secret", "got b'secret'", "got b'[Filtered]'"),
-        ("", "nothing", "nothing"),
-    ],
-)
-def test_arguments_are_replaced_in_every_form(value, text, expected):
-    event = {"message": text, "spans": [{"description": text}], "contexts": {"own": {"a": text}}}
-
-    scrub(event, [{"value": value}])
-
-    assert event["message"] == event["spans"][0]["description"] == expected
-    assert event["contexts"]["own"] == {"a": expected}
-
-
-def test_an_object_that_shows_an_argument_is_replaced():
-    event = {"extra": {"card": Card("4111"), "count": 2}}
-
-    scrub(event, [{"number": "4111"}])
-
-    assert event["extra"] == {"card": "Card(number=[Filtered])", "count": 2}
+    assert "secret" not in str(event)
+    assert event["exception"]["values"][0]["type"] == "ValueError"
+    assert (event["tags"], event["contexts"]) == ({"job.name": "pay"}, {"job": {"id": 7}})
 
 
 def test_long_names_get_distinct_slugs():

@@ -79,7 +79,7 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
         assert '"vars"' not in json.dumps(of_job(f"pay.{pool}"))
     assert (len(of_job("chunked")), len(of_job("report"))) == (2, 0)
     everything = json.dumps(events).upper()
-    assert [word for word in (IBAN, IBAN[::-1], "CUSTOMER-A") if word in everything] == []
+    assert [word for word in (IBAN[:12], IBAN[::-1], "CUSTOMER-A") if word in everything] == []
     begun, ended = sent("check_in")
     assert (begun["status"], ended["status"]) == ("in_progress", "ok")
     assert begun["check_in_id"] == ended["check_in_id"]
