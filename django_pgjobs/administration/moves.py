@@ -11,14 +11,15 @@ from typing import Final, Self
 from django.db import transaction
 from django.utils.translation import gettext_noop
 
+from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..definitions.definition import JobDefinition, queue_problems
 from ..exceptions import OperationError
-from ..models import ActiveJob
+from ..models import ActiveJob, JobAttempt
 from ..producer.after_commit import unblock_after_commit
 from ..producer.waking import wake_queues
 from ..shards import shard_for
 from ..states import JobStatus
-from ..store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs
+from ..store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs
 from ..store.execute import JobId
 from ..store.gates.names import GROUP
 from .actors import Actor, require
@@ -74,7 +75,8 @@ def move(
     """Give jobs that are not running another ``queue``, another ``job`` name, or both.
 
     They keep their id, time, priority, attempts, group, batch and dependencies. Quotas don't
-    apply, because no job is added.
+    apply, because no job is added. A job that a worker postponed because it couldn't run it
+    becomes due.
 
     Raises:
         PermissionRequired: the actor may not move jobs.
@@ -109,6 +111,23 @@ def iter_moves(
     check_destination(queue, job)
     batches = find_batches(actor, wanted)
     return (move(actor, ids, queue=queue, job=job, reason=reason) for ids in batches)
+
+
+def foresee_refusals(
+    actor: Actor, wanted: UnfinishedFilter, *, queue: str | None = None, job: str | None = None
+) -> Iterator[tuple[JobId, str]]:
+    """Yield the matching jobs that ``move`` would refuse, with the reason. Changes nothing."""
+    target = check_destination(queue, job)
+    for ids in find_batches(actor, wanted):
+        waiting = ActiveJob.objects.using(connection().alias).filter(pk__in=ids, locked_at=None)
+        found = list(waiting.order_by("pk"))
+        refused = dict.fromkeys(_on_other_shard(found, queue), OTHER_SHARD)
+        if target:
+            renamed = [
+                one for one in found if one.job_name != target.name and one.pk not in refused
+            ]
+            refused |= plan_renames(renamed, target, is_trial=True)[1]
+        yield from refused.items()
 
 
 def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition | None:
@@ -153,6 +172,7 @@ def _move(
                 | ({"refused": Counter(refused.values())} if refused else {}),
             )
         _wake(moved.values(), queue)
+        _offer_again(moved.values())
         # Unblocking skips a row while it is locked.
         unblock_after_commit(gate for job in found if (gate := _gate_of(job)))
     return [FoundForMove(job.pk, job.pk in moved, refused.get(job.pk, "")) for job in found]
@@ -191,6 +211,20 @@ def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
 def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
     due = (job for job in moved if job.status in {JobStatus.PENDING, JobStatus.BLOCKED})
     wake_queues(connection(), Counter(queue or job.queue_name for job in due))
+
+
+def _offer_again(moved: Iterable[ActiveJob]) -> None:
+    """End the delay of the jobs that a worker couldn't run under their old name or queue."""
+    claims = {job.pk: job.claims for job in moved if job.status == JobStatus.RETRYABLE}
+    refusals = JobAttempt.objects.using(connection().alias).filter(
+        job_id__in=claims, fingerprint=NEEDS_NEWER_CODE
+    )
+    ids = [
+        JobId(pk) for pk, claim in refusals.values_list("job_id", "claim") if claims[pk] == claim
+    ]
+    if ids:
+        due = reschedule_jobs(connection(), ids, at=None, delay=None)
+        wake_queues(connection(), Counter(job.queue_name for job in due if job.queue_name))
 
 
 def _gate_of(job: ActiveJob) -> str | None:

@@ -12,7 +12,7 @@ from django.utils.translation import gettext_noop
 from ..conf import get_settings
 from ..definitions.arguments.dict_order import order_in, with_order
 from ..definitions.arguments.encryption import encrypted_names, stored_arguments, upcast_arguments
-from ..definitions.arguments.files import read_files
+from ..definitions.arguments.files import files_of, read_files
 from ..definitions.arguments.payloads import encode, encode_value
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
@@ -45,7 +45,7 @@ class _Refused(Exception):
 
 
 def plan_renames(
-    jobs: Sequence[ActiveJob], target: JobDefinition
+    jobs: Sequence[ActiveJob], target: JobDefinition, *, is_trial: bool = False
 ) -> tuple[list[RenamedJob], dict[JobId, str]]:
     """Return the new rows of the locked jobs that can be renamed, and the others' reasons."""
     places = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
@@ -54,7 +54,7 @@ def plan_renames(
     rows, refused = [], {}
     for job in jobs:
         try:
-            rows.append(_renamed(job, target, shares_key=job.pk in sharing))
+            rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
     taken = _taken_keys(rows, target)
@@ -66,7 +66,9 @@ def plan_renames(
     return [row for row in rows if row.id not in refused], refused
 
 
-def _renamed(job: ActiveJob, target: JobDefinition, *, shares_key: bool) -> RenamedJob:
+def _renamed(
+    job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
+) -> RenamedJob:
     has_parents = (job.held_by or "").startswith((JOB, BATCH))
     if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
         raise _Refused(SHARED_KEY)
@@ -81,7 +83,11 @@ def _renamed(job: ActiveJob, target: JobDefinition, *, shares_key: bool) -> Rena
             # It came from the old job's unique_by, not from the caller.
             key = None
         options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
-        row = new_job(target, options, target.bind((), arguments))
+        bound = target.bind((), arguments)
+        if is_trial and files_of(job.payload):
+            # Building the row would write its large arguments to the storage.
+            return RenamedJob(JobId(job.pk), job.tenant_id, "", None, key)
+        row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
     if row.group_key not in {None, job.group_key}:

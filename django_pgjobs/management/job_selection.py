@@ -87,7 +87,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
         totals = {one: count_matching(None, one) for one in self._make_filters(options)}
         total = sum(totals.values())
         if options["dry_run"]:
-            self.write({"matching": total}, [f"would {self.verb}: {total}"], options)
+            self.report_dry_run(totals, options)
             return
         if total and self.needs_confirmation(options):
             self._ask_about(total)
@@ -181,6 +181,11 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
     def write(self, data: Any, lines: Iterable[str], options: dict[str, Any]) -> None:
         """Print ``lines``, or with ``--json`` print ``data``."""
         write_result(self.stdout, data, lines, options)
+
+    def report_dry_run(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
+        """Print what the action would do, given the number of jobs that match each filter."""
+        total = sum(totals.values())
+        self.write({"matching": total}, [f"would {self.verb}: {total}"], options)
 
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
         """Return whether to ask ``question``. By default: for a filter, at a terminal."""

@@ -97,6 +97,7 @@ class _Names:
 def resolve_job(name: str) -> str:
     """Return the full name of a job, or raise CommandError if it is unknown or ambiguous."""
     names = _Names("job_name", registry.names)
+    name = name if name in names else name.strip(", ")
     full = _find_job(name, names)
     if full is None and names.is_complete:
         raise CommandError(_explain_job(name, names.known))

@@ -15,6 +15,7 @@ from django.utils.translation import ngettext
 
 from ..administration.actors import shown
 from ..conf import get_settings
+from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..exceptions import UnknownJob
 from ..models import ActiveJob, Breaker, CompletedJob, JobAttempt, JobWorker, QueueConfig
 from ..store.execute import Executor
@@ -75,6 +76,11 @@ def take_snapshot(
     attempts = attempts_of([job]).defer("traceback", "log").order_by("-claim")
     declared = Breaker.objects.filter(keyed_by=None)
     with read_only(connection):
+        last = attempts.first()
+        is_moved = last and (last.job_name, last.queue_name) != (job.job_name, job.queue_name)
+        if last and is_moved and last.fingerprint == NEEDS_NEWER_CODE:
+            # That a worker couldn't run it before the move says nothing about it now.
+            last = None
         now = read_clock(connection).now
         return Snapshot(
             connection=connection,
@@ -89,7 +95,7 @@ def take_snapshot(
             cap=next(iter(list_caps(connection, [job.tenant_id])), None),
             locker=find_locker(connection, job.pk),
             ahead=count_ahead(connection, job.pk, limit=COUNT_AT_MOST),
-            last_attempt=attempts.first(),
+            last_attempt=last,
             shows_errors=shows_errors,
             is_limited=is_limited,
         )

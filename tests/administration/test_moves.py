@@ -16,6 +16,7 @@ from django_pgjobs.administration import bulk, moves, renaming
 from django_pgjobs.administration.operations import redrives
 from django_pgjobs.administration.system_actors import SystemActor
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, QueueConfig
@@ -237,6 +238,9 @@ def test_encrypted_arguments_stay_encrypted(declare, settings):
     job = pay.using(tenant=7).enqueue(1, iban="AT61")
     registry.remove(pay.definition)
 
+    trial = command("--all", "--to-job", "plain,", "--dry-run")
+    assert trial["refused"] == [[job.id, renaming.UNENCRYPTED]]
+    assert command("--all", "--to-job", "new", "--to-queue", "b,", "--dry-run")["refused"] == []
     assert operations.move(job, job=plain).refused == [(job.id, renaming.UNENCRYPTED)]
     assert operations.move(job, job=new).moved == [job.id]
     assert "AT61" not in str(row(job).payload)
@@ -278,3 +282,30 @@ def test_a_sleeping_worker_of_the_new_queue_is_woken(processes):
     operations.move(job, queue="default")
 
     processes.wait_for_status(job.id, "completed")
+
+
+@pytest.mark.parametrize("destination", [{"job": noop}, {"queue": "b"}])
+def test_a_job_that_was_postponed_as_unknown_is_due_after_its_move(destination):
+    unknown, snoozed = (
+        factories.waiting_job(
+            "retryable", due_in=timedelta(hours=1), job_name="old", payload={}, claims=claims
+        )
+        for claims in (1, 2)
+    )
+    for job in (unknown, snoozed):
+        factories.JobAttemptFactory(
+            job_id=job.pk,
+            claim=1,
+            job_name="old",
+            outcome="released",
+            fingerprint=NEEDS_NEWER_CODE,
+            error_class="django_pgjobs.exceptions.UnknownJob",
+            error_message="No job named 'old'",
+        )
+
+    operations.move([unknown, snoozed], **destination)
+
+    assert (row(unknown).status, row(snoozed).status) == ("pending", "retryable")
+    out = StringIO()
+    call_command("pgjobs_why", str(unknown.pk), stdout=out)
+    assert "No job named" not in out.getvalue()

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from argparse import ArgumentParser
 from collections import defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from django.core.management.base import CommandError
 
 from ...administration.filters import UnfinishedFilter
-from ...administration.moves import JobMove, check_destination, iter_moves, move
+from ...administration.moves import JobMove, check_destination, foresee_refusals, iter_moves, move
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options
 from ..job_facts import add_status_option
@@ -37,11 +37,11 @@ class Command(MatchingCommand[UnfinishedFilter, JobMove]):
         queue, job = options["to_queue"], options["to_job"]
         if queue is None and job is None:
             raise CommandError("Specify where to move the jobs: --to-queue, --to-job or both.")
-        job = job and resolve_job(job)
+        queue, job = queue and queue.strip(", "), job and resolve_job(job)
         check_destination(queue, job)
         for name, known in find_unknown_queues([queue] if queue else []).items():
             self.warn(explain_queue(name, known))
-        return super().prepare(options) | {"to_job": job}
+        return super().prepare(options) | {"to_queue": queue, "to_job": job}
 
     def handle(self, *args: Any, **options: Any) -> None:
         self._refused = 0
@@ -67,13 +67,20 @@ class Command(MatchingCommand[UnfinishedFilter, JobMove]):
     def report(self, results: list[JobMove], options: dict[str, Any]) -> None:
         done = JobMove.sum(results)
         self._refused = len(done.refused)
-        by_reason = defaultdict(list)
-        for job_id, reason in done.refused:
-            by_reason[reason].append(job_id)
-        lines = [f"moved: {len(done.moved)}"]
-        lines += [
-            f"refused: {len(ids)} ({list_ids(ids)}). {why}" for why, ids in by_reason.items()
-        ]
+        lines = [f"moved: {len(done.moved)}", *_lines_of("refused", done.refused)]
         if done.skipped:
             lines.append(f"skipped (already there, running or finished): {len(done.skipped)}")
         self.write(done, lines, options)
+
+    def report_dry_run(self, totals: dict[UnfinishedFilter, int], options: dict[str, Any]) -> None:
+        total, to = sum(totals.values()), self.action_options(options)
+        refused = [one for wanted in totals for one in foresee_refusals(self.actor, wanted, **to)]
+        lines = [f"would move: {total - len(refused)}", *_lines_of("would refuse", refused)]
+        self.write({"matching": total, "refused": refused}, lines, options)
+
+
+def _lines_of(label: str, refused: Iterable[tuple[int, str]]) -> list[str]:
+    by_reason = defaultdict(list)
+    for job_id, reason in refused:
+        by_reason[reason].append(job_id)
+    return [f"{label}: {len(ids)} ({list_ids(ids)}). {why}" for why, ids in by_reason.items()]
