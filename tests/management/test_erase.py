@@ -90,3 +90,26 @@ def test_a_value_with_a_comma_is_not_split_on_a_guess():
         with pytest.raises(CommandError, match="repeat --argument"):
             answer("pgjobs_erase", "--argument", value)
     assert ActiveJob.objects.count() == 2
+
+
+@pytest.mark.parametrize("mode", [[], ["--dry-run"]])
+@pytest.mark.parametrize(
+    ("option", "named"),
+    [
+        ("--argument=Employee=13", "'employee'"),
+        ("--tag=User:13", "'user:13'"),
+        ("--tag=x", "case"),
+    ],
+)
+def test_an_erasure_that_finds_nothing_names_the_likely_cause(declare, option, named, mode):
+    @declare(name="slip")
+    def slip(employee):
+        pass
+
+    slip.using(tags=["user:13"]).enqueue(13)
+    warnings = io.StringIO()
+
+    answer("pgjobs_erase", option, *mode, stderr=warnings)
+
+    assert named in warnings.getvalue()
+    assert ActiveJob.objects.exists()

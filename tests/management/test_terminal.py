@@ -197,3 +197,15 @@ def test_the_stack_of_a_running_job_is_shown(processes, tmp_path):
     (tmp_path / "gate").touch()
 
     assert "wait_for_gate" in text.partition("stack:")[2]
+
+
+@pytest.mark.parametrize("end", [pytest.param(b"\n", marks=thorough), b"\x04"])
+def test_erasure_prompts_for_texts_and_can_still_ask(terminal, end):
+    factories.pending_job(payload={"to": "jane@example.com"})
+    erasure = terminal("pgjobs_erase", "--text", "-")
+
+    erasure.expect("one per line")
+    os.write(erasure.descriptor, b"Jane Doe\njane@example.com\n" + end)
+
+    assert erasure.answer("yes") == 0
+    assert not ActiveJob.objects.exists()

@@ -7,15 +7,18 @@ import sys
 from argparse import ArgumentParser, ArgumentTypeError
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
+from itertools import takewhile
 from typing import Any, Final
 
 from django.core.management.base import CommandError
 
 from ...administration.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
+from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.schema import require_schema
 from ...parsing import parse_list
+from ...suggestions import nearest
 from ..interaction import add_no_input_option, showing_progress
 from ..options import Many
 from ..output import add_json_option, write_result
@@ -24,6 +27,12 @@ from ..shell_user import shell_user
 
 #: An id or an email address, unlike the parts of a name or a postal address.
 _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
+
+_NOTHING: Final = (
+    "Nothing matched. Tags, argument names and most argument values are case-sensitive: compare "
+    "them with a job in pgjobs_show, or try --text, which ignores case. The jobs may also be "
+    "erased already, or past the retention period."
+)
 
 
 class Command(ShardCommand):
@@ -58,7 +67,7 @@ class Command(ShardCommand):
         add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
-        texts = [one for text in options["text"] for one in _read_texts(text)]
+        texts = [one for text in options["text"] for one in self._read_texts(text)]
         arguments = [pair for given in options["argument"] for pair in given.items()]
         persons = [
             *(Person(tag=tag) for tag in options["tag"]),
@@ -66,7 +75,18 @@ class Command(ShardCommand):
             *(Person(text=text) for text in texts),
         ]
         with showing_progress(self.stderr, "Nothing was changed."):
+            for doubt in _find_misspellings(persons):
+                self.warn(doubt)
             return options | {"persons": _split_lists(persons or [Person()])}
+
+    def _read_texts(self, text: str) -> list[str]:
+        if text != "-":
+            return [text.strip()]
+        lines: Iterator[str] = map(str.strip, iter(sys.stdin.readline, ""))
+        if sys.stdin.isatty():
+            self.stderr.write("Texts to erase, one per line. End with an empty line:", str)
+            lines = takewhile(bool, lines)
+        return list(filter(None, lines)) or [""]
 
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
@@ -74,6 +94,8 @@ class Command(ShardCommand):
         if options["dry_run"] or self.is_interactive(options):
             with showing_progress(self.stderr, "Nothing was changed."):
                 total = count(*persons)
+            if not total:
+                self.warn(_NOTHING)
             if options["dry_run"]:
                 write_result(self.stdout, {"matching": total}, [f"would erase: {total}"], options)
                 return
@@ -81,6 +103,8 @@ class Command(ShardCommand):
         with showing_progress(self.stderr, "The erasure is incomplete. Run the command again."):
             done = erase(shell_user(), *persons, reason=options["reason"])
         write_result(self.stdout, done, _lines_of(done), options)
+        if done == Erasure() and not self.is_interactive(options):
+            self.warn(_NOTHING)
         if done.unreadable:
             raise CommandError(
                 f"{len(done.unreadable)} jobs and schedules, such as {done.unreadable[0]}, can't "
@@ -94,12 +118,18 @@ class Command(ShardCommand):
             )
 
 
-def _read_texts(text: str) -> list[str]:
-    if text != "-":
-        return [text.strip()]
-    # At a terminal, Enter ends the input.
-    lines = [sys.stdin.readline()] if sys.stdin.isatty() else list(sys.stdin)
-    return [line.strip() for line in lines if line.strip()] or [""]
+def _find_misspellings(persons: list[Person]) -> Iterator[str]:
+    """Yield a warning for each likely mistake, which the matches of other options would hide."""
+    known = {name for job in registry for name in job.signature.parameters}
+    for person in persons:
+        for name in person.arguments.keys() - known:
+            if close := nearest(name, known):
+                yield f"No job declares the argument {name!r}. Did you mean {close!r}?"
+        if (tag := person.tag) and tag != tag.lower() and not count(person):
+            kind, colon, value = tag.partition(":")
+            others = dict.fromkeys([kind.lower() + colon + value, tag.lower()])
+            if close := next((one for one in others if count(Person(tag=one))), None):
+                yield f"No job has the tag {tag!r}. Did you mean {close!r}?"
 
 
 def _split_lists(persons: list[Person]) -> list[Person]:
