@@ -15,6 +15,7 @@ from ..store.monitoring.errors import DeadJobs, RefusedJobs
 from ..store.monitoring.queues import QueueState, QueueWait
 from ..store.monitoring.stuck import Failures
 from ..store.monitoring.workers import Vitals
+from ..suggestions import nearest
 from .durations import duration
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, key_of
@@ -50,7 +51,12 @@ def problems_of_queues(
         return
     for queue, age in unpaused:
         if not queue.workers and age > min(UNSERVED_AFTER, queue.target):
-            yield _draining_queue(queue, age) if queue.draining else _unserved_queue(queue, age)
+            close = nearest(queue.queue_name, [one.queue_name for one in queues if one.workers])
+            yield (
+                _draining_queue(queue, age)
+                if queue.draining
+                else _unserved_queue(queue, age, close)
+            )
             continue
         wait = queue.oldest_ungated_age if queue.queue_name in gated else age
         if wait is not None and wait > queue.target:
@@ -95,7 +101,7 @@ def _paused_queue(queue: QueueState, age: timedelta) -> Problem:
     )
 
 
-def _unserved_queue(queue: QueueState, age: timedelta) -> Problem:
+def _unserved_queue(queue: QueueState, age: timedelta, close: str | None) -> Problem:
     text = ngettext(
         "Queue '%(queue)s' has no workers, and %(jobs)s job is pending.",
         "Queue '%(queue)s' has no workers, and %(jobs)s jobs are pending.",
@@ -105,6 +111,7 @@ def _unserved_queue(queue: QueueState, age: timedelta) -> Problem:
         queue,
         age,
         text % {"queue": queue.queue_name, "jobs": counted(queue.pending)},
+        _("Did you mean %(name)s?") % {"name": repr(close)} if close else "",
         _("Start a worker with --queues %(queue)s, or without --queues to serve all queues.")
         % {"queue": queue.queue_name},
         _("If the name is a mistake: manage.py pgjobs_move --queue %(queue)s --to-queue NAME")

@@ -9,6 +9,8 @@ import pytest
 from django.db import connection
 
 from django_pgjobs.admin.common import keysets, timeouts
+from django_pgjobs.admin.jobs.search import parse
+from django_pgjobs.models import CompletedJob
 from tests import factories
 
 from .conftest import url
@@ -226,3 +228,22 @@ def test_any_text_gives_jobs_or_an_explanation(operator):
         text = chance.choice(["", " "]).join(one[: chance.choice([3, 9, 999])] for one in chosen)
         context = search(operator, text).context
         assert context["rows"] or context["problem"] or context["notes"], text
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "3 payroll.jobs.tax jobs are dead: KeyError.",
+        "[Django] 1 payroll.jobs.tax job is dead: KeyError. Since 09:15 (2 min).",
+        "10,000+ payroll.jobs.tax jobs are waiting for a worker that can run them.",
+        "Queue 'emial' has no workers, and 2 jobs are pending.",
+    ],
+)
+def test_the_text_of_an_alert_finds_its_jobs(text):
+    error = {"error_class": "builtins.KeyError"}
+    job = factories.dead_job(job_name="payroll.jobs.tax", queue_name="emial", **error)
+    factories.dead_job(**error)
+
+    found = parse(text).narrow(CompletedJob.objects.all(), shows_payloads=False)
+
+    assert [one.pk for one in found] == [job.pk]

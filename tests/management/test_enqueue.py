@@ -32,6 +32,7 @@ def enqueue(*arguments, **options):
     "arguments",
     [
         ["order=7", "code=007=", "day=2027-01-31"],
+        ["order=7,", "code=007=", "day=2027-01-31,"],
         ['{"order": "7", "code": "007=", "day": "2027-01-31"}'],
         [" {'order': 7}", "code=007=", '{"day": {"$date": "2027-01-31"}}'],
     ],
@@ -85,3 +86,12 @@ def test_a_mistake_is_named_and_nothing_is_enqueued(line, named):
 
     assert not ActiveJob.objects.exists()
     assert not AuditEntry.objects.exists()
+
+
+@pytest.mark.parametrize("text", ["order=7\n\ncode=a b,\n", '{"order": 7,\n"code": "a b,"}'])
+def test_arguments_are_read_from_standard_input(monkeypatch, text):
+    monkeypatch.setattr("sys.stdin", StringIO(text))
+
+    enqueue("invoice,", "-")
+
+    assert ActiveJob.objects.get().payload == {"order": 7, "code": "a b,"}

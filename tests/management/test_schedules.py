@@ -164,9 +164,10 @@ def test_schedules_are_paused_and_resumed(tell):
 def test_schedules_are_run(tell):
     factories.CronScheduleFactory(name="nightly", overlap="skip")
 
-    tell("nightly", "--run")
+    lines = tell("nightly", "--run")
 
     assert ActiveJob.objects.get().meta == {"schedule": "nightly"}
+    assert f"  enqueued: {ActiveJob.objects.get().pk}" in lines
     with pytest.raises(CommandError, match="is unfinished"):
         tell("nightly", "--run")
 

@@ -76,6 +76,12 @@ _MENTION: Final = re.compile(
     re.I,
 )
 _EXCEPTION: Final = re.compile(r"(?<!\S)(?:\w+\.)*([A-Z][A-Z0-9_]*[a-z]\w*): ")
+#: The English texts of problems and alerts.
+_DEAD_JOBS: Final = re.compile(r"\d\+? (\S+) jobs? (?:is|are) dead(?:: (\w+)(?:\.|$))?")
+_JOBS_OF_NAME: Final = re.compile(r"\d\+? (\w+\.\S+) jobs? (?:is|are|has|have|keeps?) ")
+_QUEUE: Final = re.compile(
+    r"(?:Queue|(?:Jobs in|workers for) queue) '([^\s']+)' (?:is paused,|has no|have been|are )"
+)
 _TIME: Final = (
     r"(?:\d{4}-\d\d-\d\d|\d\d?\.\d\d?\.\d{4}|\d\d?/\d\d?/\d{4}"
     r"|[a-z]{3,9}\.? \d\d?, \d{4}|\d\d? [a-z]{3,9} \d{4}|today|yesterday)"
@@ -161,7 +167,7 @@ def parse(text: str) -> Search:
     mentioned = _ids_of([first or second for first, second in _MENTION.findall(text)])
     if error := _read_error(typed.strip()):
         return Search(terms=(error,), by_id=Search({IDS: mentioned}) if mentioned else None)
-    return _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned)
+    return _read_problem(text) or _read_terms(_WITHOUT_COLON.sub(r"\1:", text), mentioned)
 
 
 def read_id(text: str) -> int:
@@ -219,6 +225,17 @@ def _read_error(text: str) -> Error | None:
         return None
     # Without the module, because a traceback doesn't always print the one that is stored.
     return Error(end[found.start(1) :])
+
+
+def _read_problem(text: str) -> Search | None:
+    """Return the search for the jobs that the text of a problem or an alert is about."""
+    if dead := _DEAD_JOBS.search(text):
+        columns = {"job_name": dead[1], "status": JobStatus.DEAD.value}
+        return Search(columns, (Error(dead[2]),) if dead[2] else ())
+    for column, pattern in (("job_name", _JOBS_OF_NAME), ("queue_name", _QUEUE)):
+        if found := pattern.search(text):
+            return Search({column: found[1]})
+    return None
 
 
 def _word_of(name: str) -> str:

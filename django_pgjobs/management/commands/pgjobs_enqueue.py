@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import re
+import sys
 from argparse import ArgumentParser
+from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Final
 
 from django.core.management.base import CommandError
@@ -36,7 +39,8 @@ class Command(DatabaseCommand):
             "arguments",
             nargs="*",
             metavar="NAME=VALUE",
-            help="An argument, read by its annotation, or a JSON object of arguments.",
+            help="An argument, read by its annotation, or a JSON object of arguments. Use - to "
+            "read them from standard input, which keeps them out of the process list.",
         )
         parser.add_argument("--tenant", type=tenant, help="Defaults to no tenant.")
         parser.add_argument("--queue", help="Defaults to the job's queue.")
@@ -55,7 +59,8 @@ class Command(DatabaseCommand):
 
     def handle(self, *args: Any, **options: Any) -> None:
         definition = load_job(resolve_job(options["job"]))
-        arguments = _read_all(definition, options["arguments"])
+        items = [one for item in options["arguments"] for one in _expand(item)]
+        arguments = _read_all(definition, items)
         queues = [] if options["queue"] is None else [options["queue"]]
         for name, known in find_unknown_queues(queues).items():
             self.warn(explain_queue(name, known))
@@ -66,6 +71,27 @@ class Command(DatabaseCommand):
         line = f"enqueued: {made.id}" if made.created else f"already enqueued: {made.id}"
         data = {"id": made.id, "job": definition.name, "created": made.created}
         write_result(self.stdout, data, [line], options)
+
+
+def _expand(item: Any) -> list[Any]:
+    """Replace ``-`` with standard input: a JSON object, or one ``name=value`` per line."""
+    if item != "-":
+        return [item]
+    if sys.stdin.isatty():
+        sys.stderr.write("Arguments, one NAME=VALUE per line. End with Ctrl-D:\n")
+    text = sys.stdin.read()
+    if not text.strip():
+        raise CommandError("Standard input has no arguments.")
+    return [text] if text.lstrip().startswith("{") else list(filter(str.strip, text.splitlines()))
+
+
+def _read_value(function: Callable[..., Any], name: str, text: str) -> Any:
+    """Read an argument. A trailing comma is a separator, unless the value is text."""
+    if text.endswith(","):
+        with suppress(ParseError):
+            if type(value := read_argument(function, name, text[:-1])) is not str:
+                return value
+    return read_argument(function, name, text)
 
 
 def _read_all(definition: JobDefinition, given: list[Any]) -> dict[str, Any]:
@@ -86,7 +112,7 @@ def _read(definition: JobDefinition, item: Any) -> dict[str, Any]:
     function = definition.schema or definition.function
     if isinstance(item, str) and (pair := _PAIR.fullmatch(item)):
         try:
-            return {pair[1]: read_argument(function, *pair.groups())}
+            return {pair[1]: _read_value(function, *pair.groups())}
         except ParseError as error:
             raise CommandError(f"Invalid argument {pair[1]}: {error}") from None
     if isinstance(item, str) and item.lstrip().startswith("{"):

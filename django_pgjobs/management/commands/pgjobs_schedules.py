@@ -93,11 +93,14 @@ class Command(ShardCommand):
         if chosen and not options["name"]:
             raise CommandError("--pause, --resume and --run require at least one schedule name.")
         schedules = self._find(_with_full_names(options))
+        facts = []
         for schedule in schedules:
+            enqueued = {}
             for action in chosen:
-                action(shell_user(), schedule.pk)
+                result = action(shell_user(), schedule.pk)
+                enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
-        facts = [_facts_of(schedule, options["next"]) for schedule in schedules]
+            facts.append(_facts_of(schedule, options["next"]) | enqueued)
         write_result(self.stdout, facts, chain.from_iterable(map(_lines_of, facts)), options)
 
     def _warn_of_unused(self, options: dict[str, Any]) -> None:
@@ -193,6 +196,8 @@ def _next_times(expression: str, timezone: str | None, count: int) -> list[dict[
 def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
     whose = f" of tenant {facts['tenant']}" if facts["tenant"] else ""
     yield f"{facts['name']}{whose}: {facts['job']} at {facts['cron']} ({facts['timezone']})"
+    if "enqueued" in facts:
+        yield f"  enqueued: {facts['enqueued']}"
     if facts["removed"]:
         yield "  removed from code"
     elif facts["paused"]:
