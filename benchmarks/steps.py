@@ -13,6 +13,7 @@ from time import perf_counter, sleep
 from typing import Any, Final
 
 import psycopg
+from django.core.management import call_command
 
 from .context import Context
 from .database import database, our_database
@@ -31,11 +32,18 @@ _SLEEPER: Final = {"jobs_active": "id", "pgjobs_steps": "job_id", "job_cursors":
 
 #: Copies have ids far above the sequence, which ``time_sliced`` uses to count finished jobs.
 _COPY: Final = """
-INSERT INTO {table} OVERRIDING SYSTEM VALUE
-SELECT copy.*
-FROM {table} AS original, generate_series(1, %(copies)s::integer) AS number,
-    jsonb_populate_record(original, jsonb_build_object('{id}', 1000000000 + number)) AS copy
-WHERE original.{id} = %(job)s
+INSERT INTO {table} ({columns}) OVERRIDING SYSTEM VALUE
+SELECT {columns} FROM (
+    SELECT copy.*
+    FROM {table} AS original, generate_series(1, %(copies)s::integer) AS number,
+        jsonb_populate_record(original, jsonb_build_object('{id}', 1000000000 + number)) AS copy
+    WHERE original.{id} = %(job)s
+) AS copies
+"""
+
+_COLUMNS: Final = """
+SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute
+WHERE attrelid = %s::regclass AND attnum > 0 AND NOT attisdropped AND attgenerated = ''
 """
 
 
@@ -118,6 +126,8 @@ def run_sleepers(context: Context) -> None:
             ways = {}
             for name, count in zip(rates, (0, sleepers), strict=True):
                 url = stack.enter_context(our_database(context.server_url, f"sleepers_{count}"))
+                # A worker that is suspended while it adds partitions would block our queries.
+                call_command("pgjobs_maintain", "--once", verbosity=0)
                 # Maintenance is suspended with its worker, so each side pays for its own.
                 child = stack.enter_context(worker("--maintain"))
                 ways[name] = stack.enter_context(time_sliced(child, url))
@@ -148,7 +158,8 @@ def _add_sleepers(
         sleep(0.005)
     child.send_signal(signal.SIGSTOP)
     for table, column in _SLEEPER.items():
-        statement = _COPY.format(table=table, id=column).encode()
+        ((columns,),) = connection.execute(_COLUMNS, [table])
+        statement = _COPY.format(table=table, id=column, columns=columns).encode()
         connection.execute(statement, {"copies": copies, "job": job})
         connection.execute(f"VACUUM ANALYZE {table}".encode())
     connection.execute("CHECKPOINT")

@@ -134,7 +134,7 @@ _ABSURD: Final = Peer(
     requirements=("absurd-sdk", "django-absurd"),
     left="SELECT count(*) FROM absurd.t_default WHERE state <> 'completed'",
     settings="10 threads that share one client",
-    jobs=10_000,
+    jobs=16_000,
 )
 
 #: For the ``steps`` benchmark, in which a job is a workflow. Ratios are to the first.
@@ -147,7 +147,7 @@ WORKFLOW_PEERS: Final = (
         requirements=("dbos",),
         left="SELECT count(*) FROM dbos.workflow_status WHERE status <> 'SUCCESS'",
         settings="20 threads, pool of 20, polling every 20 ms",
-        jobs=2_500,
+        jobs=4_000,
     ),
     _ABSURD,
     replace(_ABSURD, settings="10 clients, batch 10", variables={"BENCHMARK_CLIENTS": "1"}),
