@@ -10,13 +10,11 @@
 -- Index   jobs_completed_pkey, in every partition
 WITH found AS MATERIALIZED (
     SELECT job.id,
-        job.completed_at,
-        job.batch_id
+        job.completed_at
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_completed.id,
-            jobs_completed.completed_at,
-            jobs_completed.batch_id
+            jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
         LIMIT 1
@@ -35,7 +33,8 @@ jobs AS (
     WHERE jobs_completed.id = ANY (ARRAY(SELECT found.id FROM found))
         AND jobs_completed.id = found.id
         AND jobs_completed.completed_at = found.completed_at
-    RETURNING jobs_completed.id
+    RETURNING jobs_completed.id,
+        jobs_completed.batch_id
 ),
 keys AS (
     DELETE FROM job_keys
@@ -80,8 +79,8 @@ waits AS (
     SET result = NULL
     WHERE step.awaited_id = ANY (
             %(ids)s::bigint[] || ARRAY(
-                SELECT found.batch_id
-                FROM found
+                SELECT jobs.batch_id
+                FROM jobs
                 UNION
                 SELECT job_batches.id
                 FROM job_batches
