@@ -27,8 +27,7 @@ MINUTES ?= 30
 export DJANGO_SETTINGS_MODULE ?= tests.settings
 
 .DEFAULT_GOAL := help
-.PHONY: celery-suite celery-kills
-.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations incidents brokers bench docs reference messages containers audit sbom grants format matrix clean
+.PHONY: help demo serve test lint types mypy pyright migrations pytest thorough explore budgets mutants browser chaos kills combinations incidents celery-suite celery-kills brokers bench docs reference messages containers audit sbom grants format matrix clean
 
 help: ## show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "make %-12s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
