@@ -106,12 +106,17 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
         case StorageUnavailable():
             log(logging.WARNING, "%s The job is requeued. id=%s", error, job_id)
             return _postponed(attempt, class_path(error), str(error))
+    return _failed(definition, attempt, error)
+
+
+def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:
     if isinstance(error, TypeError):
         mismatch = definition.find_argument_error(attempt.context.arguments)
         if mismatch is not None:
             # The arguments don't match the handler's signature, so none of its code has run.
             ending = for_newer_code(attempt, class_path(mismatch), str(mismatch))
             return replace(ending, has_started=False)
+    job_id, fence_token = attempt.key
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
     return Ending(
         id=job_id,
