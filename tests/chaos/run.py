@@ -204,6 +204,8 @@ def kill_workers(made: Site, kills: int) -> str:
         made.start(victim)
         if not (left := _unfinished(made)):
             break
+        if number % 15 == 0:
+            print(f"  after {number} kills: {left} jobs left", flush=True)
     return f"{number} in {monotonic() - began:.0f} s, with {left} jobs left then"
 
 
