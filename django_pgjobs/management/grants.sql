@@ -17,7 +17,7 @@ GRANT SELECT, INSERT (group_id, size, expires_at), UPDATE (size, returned, expir
 GRANT SELECT, INSERT, UPDATE (is_success, result, expires_at), DELETE ON pgjobs_celery_results TO :"producer";
 GRANT INSERT ON pgjobs_gate_changes TO :"producer";
 GRANT SELECT (job_id), INSERT ON pgjobs_messages TO :"producer";
-GRANT SELECT (job_id, finished_at, claim, name) ON pgjobs_steps TO :"producer";
+GRANT SELECT (job_id, finished_at, deadline, claim, name, kind) ON pgjobs_steps TO :"producer";
 GRANT SELECT (queue_name, priority_aging) ON queue_config TO :"producer";
 GRANT SELECT (tenant_id, max_enqueue_per_minute) ON tenant_config TO :"producer";
 GRANT SELECT (tenant_id) ON tenant_holds TO :"producer";

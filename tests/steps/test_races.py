@@ -16,6 +16,7 @@ from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.outcomes import Cancel, Suspended
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.steps import Step, insert_message, save_step
+from django_pgjobs.testing import advance
 from tests.app.jobs import noop
 from tests.fix_workers import wait_until
 from tests.worker.test_cursors import begin, lose
@@ -107,11 +108,26 @@ def test_a_timeout_waits_for_an_open_sender_without_a_worker(connect, worker, jo
 def test_a_message_just_before_the_timeout_arrives(connection, worker, job):
     def send_first(execute, sql, *args):
         if "close_message" in sql:
+            # Like a statement that started before the deadline, and writes only now.
+            connection.execute("UPDATE pgjobs_steps SET deadline = deadline + interval '1 hour'")
             assert insert_message(connection, job.id, "m", "1")
         return execute(sql, *args)
 
     with connections["default"].execute_wrapper(send_first):
         assert receive(begin(worker)[1], 0) == Message(True, 1)
+
+
+def test_the_deadline_decides_however_late_the_next_attempt_is(worker, job):
+    suspend(worker, lambda context: receive(context, 3600))
+    other = noop.enqueue()
+    suspend(worker, lambda context: receive(context, 3600))
+
+    assert job.send("m", 1)
+    advance("2 hours")
+    assert not operations.send_message(other, "m", 2)
+    assert other.send("another name")
+
+    assert receive(begin(worker)[1], 3600) == Message(True, 1)
 
 
 def test_a_timeout_stands_after_a_crash_before_its_step_is_saved(connection, worker, job):

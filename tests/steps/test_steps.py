@@ -80,13 +80,16 @@ def test_an_early_message_is_kept_and_the_first_one_wins(refund):
     assert effects() == ["open", "pay 1"]
 
 
-def test_a_message_after_the_timeout_is_refused(refund):
+@pytest.mark.parametrize("is_noticed", [True, False])
+def test_a_message_after_the_timeout_is_refused(refund, is_noticed):
     job = refund.enqueue()
     run_jobs()
     advance("3 days")
-    run_jobs()
+    if is_noticed:
+        run_jobs()
 
     assert not job.send("decision", "late")
+    run_jobs()
     advance("2 days")
     assert [run.result for run in run_jobs()] == [False]
 

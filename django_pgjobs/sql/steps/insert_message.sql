@@ -7,9 +7,12 @@
 -- The job's row is not locked, so that an open transaction doesn't hold up the job. The exception is a tenant that is
 -- moving to another shard: the move either takes the message along, or this statement no longer finds the job.
 --
--- Returns whether the message `is_accepted` (false if the name is taken); no row if the job is not here.
+-- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that races
+-- the deadline, the primary key decides: see close_message.
+--
+-- Returns whether the message `is_accepted` (false if it is late or the name is taken); no row if the job is not here.
 -- Locks   the new row, until commit. Waits for an open transaction that has sent the same message.
--- Index   jobs_active_pkey, pgjobs_messages_pkey
+-- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
     SELECT jobs_active.id,
         jobs_active.tenant_id
@@ -25,6 +28,13 @@ sent AS (
     INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name, payload)
     SELECT job.id, job.tenant_id, statement_timestamp(), true, %(name)s::text, %(payload)s::text
     FROM job
+    WHERE NOT EXISTS (
+            SELECT FROM pgjobs_steps AS step
+            WHERE step.job_id = %(job_id)s::bigint
+                AND step.name = %(name)s::text
+                AND step.kind = 'receive'
+                AND step.deadline <= statement_timestamp()
+        )
     ON CONFLICT DO NOTHING
     RETURNING job_id
 )
