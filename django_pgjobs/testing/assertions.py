@@ -18,6 +18,7 @@ from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.arguments.payloads import encode_value
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
+from ..exceptions import InvalidPayload
 from ..models import ActiveJob, JobQuerySet
 from ..producer.jobs import JobRequest
 from ..producer.options import EnqueueOptions, aware
@@ -62,7 +63,7 @@ def assert_enqueued(job: JobRequest[...] | str, /, *args: Any, **kwargs: Any) ->
 
     Raises:
         AssertionError: No job matches. The message lists the unfinished jobs.
-        InvalidPayload: The handler has no such parameter.
+        InvalidPayload: The handler has no such parameter, or a Celery task is given arguments.
         UnknownJob: No job with that name is registered.
     """
     __tracebackhide__ = True
@@ -100,6 +101,9 @@ def assert_not_enqueued(
 def _request(job: object) -> JobRequest[...]:
     if isinstance(job, JobRequest):
         return job
+    if hasattr(job, "apply_async") and hasattr(job, "run"):
+        # A Celery task. A signature has no run(), and is refused because it has arguments.
+        job = getattr(job, "name", job)
     if isinstance(job, str):
         return JobRequest(registry.get(job), EnqueueOptions())
     raise TypeError(f"Expected a @job function or a job name, not {job!r}.")
@@ -112,6 +116,11 @@ def _bind(
 
     An unknown argument is an error. Otherwise a typo would make ``assert_not_enqueued`` pass.
     """
+    if definition.is_foreign and (args or kwargs):
+        raise InvalidPayload(
+            f"{definition.name} is a Celery task, whose arguments can't be matched. Leave them "
+            "out, or call run_jobs() and check what the task did."
+        )
     try:
         definition.signature.bind_partial(*args, **kwargs)
     except TypeError as error:

@@ -17,11 +17,11 @@ from django_pgjobs import operations
 from django_pgjobs.celery.definitions import definition_of
 from django_pgjobs.celery.settling import SETTLE
 from django_pgjobs.definitions.registry import registry
-from django_pgjobs.exceptions import InvalidHandler, UnknownJob
+from django_pgjobs.exceptions import InvalidHandler, InvalidPayload, UnknownJob
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.models.celery import CeleryRevocation
 from django_pgjobs.store.gates.hooks import declare_hooks
-from django_pgjobs.testing import advance, run_jobs
+from django_pgjobs.testing import advance, assert_enqueued, assert_not_enqueued, run_jobs
 
 from . import tasks
 
@@ -42,6 +42,16 @@ class TestRunning:
 
         assert [(run.name, run.outcome) for run in run_jobs()] == [("shop.add", "completed")]
         assert result.get() == 3
+
+    @pytest.mark.parametrize("task", [tasks.add, "shop.add"], ids=["task", "name"])
+    def test_assertions_find_a_task_but_refuse_its_arguments(self, task):
+        assert_not_enqueued(task)
+        tasks.add.delay(1, y=2)
+
+        assert_enqueued(task)
+        for args, kwargs in (((1,), {}), ((), {"y": 2})):
+            with pytest.raises(InvalidPayload, match="Celery"):
+                assert_not_enqueued(task, *args, **kwargs)
 
     def test_chains_and_chords_pass_their_results_on(self, app):
         header = [tasks.add.s(1), tasks.add.s(2)]
