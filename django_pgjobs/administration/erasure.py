@@ -172,9 +172,9 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
     ids = search.find(ActiveJob)
     # Cancel before the slow search of the history, so that none of them starts in the meantime.
     _cancel_with_hooks(actor, ids)
-    ids = _cancel_with_hooks(actor, {*ids, *search.find(CompletedJob)})
+    ids, done.running = _cancel_with_hooks(actor, {*ids, *search.find(CompletedJob)})
     for part in batched(ids, BATCH):
-        # In this order, a job that finishes in between is reported or erased, but never missed.
+        # A job may have been redriven meanwhile.
         done.running += _unfinished(part)
         _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
@@ -204,16 +204,26 @@ def count(*persons: Person) -> int:
     return len({*jobs, *hooks}) + len(search.find(CronSchedule))
 
 
-def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> list[JobId]:
-    """Cancel jobs and the ``on_failure`` jobs that got their arguments. Return all their ids."""
+def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
+    """Cancel jobs and their ``on_failure`` jobs. Return those to erase now, and those running."""
     found: set[JobId] = set()
+    running: set[JobId] = set()
+    parents: dict[JobId, JobId] = {}
     while new := set(ids) - found:
         found |= new
         for part in batched(sorted(new), BATCH):
             if unfinished := _unfinished(part):
                 cancel(actor, unfinished, reason="Data is erased.")
-        ids = find_hook_jobs(connections[get_settings().database], new)
-    return sorted(found)
+                running.update(_unfinished(unfinished))
+        # In this order, a job that finishes in between is reported, so its hook is never missed.
+        ids = hooks = find_hook_jobs(connections[get_settings().database], new)
+        parents |= hooks
+    # A hook has no tags, so the next erasure can find a running one only through its parent.
+    kept = running
+    while kept:
+        found -= kept
+        kept = {parents[job_id] for job_id in kept if job_id in parents}
+    return sorted(found), sorted(running)
 
 
 def _unfinished(ids: list[JobId]) -> list[Any]:

@@ -11,8 +11,9 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ..definitions.arguments.payloads import ERASED
 from ..models import ActiveJob, CompletedJob, JobBatch
-from ..models.jobs import find_job
+from ..models.jobs import BaseJob, find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
 from ..store.gates.names import BREAKER, PAUSE
@@ -239,8 +240,17 @@ def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
         if job.status == JobStatus.DEAD
         else _("Job #%(job)d was cancelled at %(time)s. %(error)s.")
     )
-    again = _("To run it again: manage.py pgjobs_redrive %(job)d")
-    return f"{text % values} {again % values}"
+    again = _("To run it again: manage.py pgjobs_redrive %(job)d") % values
+    return f"{text % values} {explain_erasure(job) or again}"
+
+
+def explain_erasure(job: BaseJob) -> str:
+    """Say that a job can't be redriven if it was erased. Otherwise return an empty string."""
+    if not isinstance(job, CompletedJob):
+        return ""
+    row = CompletedJob.objects.filter(pk=job.pk, completed_at=job.completed_at)
+    is_erased = row.filter(payload__has_key=ERASED).exists()
+    return _("Its arguments were erased, so it can't be redriven.") if is_erased else ""
 
 
 def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

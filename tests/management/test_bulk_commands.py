@@ -30,7 +30,7 @@ def test_jobs_are_redriven_by_id():
 
     assert run("pgjobs_redrive", dead.id, completed.id) == [
         "redriven: 1",
-        f"skipped (neither dead nor cancelled): 1: {completed.id}",
+        f"skipped (erased, or neither dead nor cancelled): 1: {completed.id}",
     ]
     assert ActiveJob.objects.get().id == dead.id
 

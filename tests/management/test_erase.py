@@ -99,6 +99,7 @@ def test_a_value_with_a_comma_is_not_split_on_a_guess():
         ("--argument=Employee=13", "'employee'"),
         ("--tag=User:13", "'user:13'"),
         ("--tag=x", "case"),
+        ("--argument=to=x", "Celery"),
     ],
 )
 def test_an_erasure_that_finds_nothing_names_the_likely_cause(declare, option, named, mode):

@@ -10,8 +10,10 @@ from uuid import UUID
 
 import pytest
 from django.core.management import CommandError, call_command
+from django.db import connections
 
 from django_pgjobs import Breaker, Limit, enqueue_batch, get_job
+from django_pgjobs.admin.jobs.actions import redrive_result
 from django_pgjobs.administration.audit import record
 from django_pgjobs.administration.bulk import ask
 from django_pgjobs.administration.erasure import Person, erase
@@ -24,10 +26,13 @@ from django_pgjobs.exceptions import OperationError
 from django_pgjobs.management.shell_user import shell_user
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob, JobAttempt
 from django_pgjobs.models.cursors import JobCursor
+from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.app.jobs import collect, echo, fail, noop, pay
 from tests.security.steps import dump
+from tests.worker.test_cursors import begin, lose
+from tests.worker.turns import Turns, registry_of
 from tools.grants import our_relations
 
 CANARY = "jane@example.com"
@@ -173,12 +178,53 @@ def test_a_running_job_is_asked_to_stop_and_erased_the_next_time(tables):
     assert ActiveJob.objects.get().cancel_requested
 
 
+@pytest.mark.parametrize("hook", ["waits", "runs", "finishes"])
+def test_no_data_stays_in_the_hook_that_the_cancellation_enqueues(
+    connection, conninfo, declare, tables, hook
+):
+    @declare(on_failure=collect)
+    def write(address: str) -> None: ...
+
+    worker = Turns(connection, registry_of())
+    moves = {"waits": [], "runs": [lambda: begin(worker)], "finishes": [run_jobs]}[hook]
+
+    def let_a_worker_be_quicker(execute, sql, *args):
+        if "find_hook_jobs" in sql and moves:
+            moves.pop()()
+        return execute(sql, *args)
+
+    run_jobs()
+    write.using(tags=["jane"]).enqueue(CANARY)
+
+    with connections["default"].execute_wrapper(let_a_worker_be_quicker):
+        done = erase(None, Person(tag="jane"))
+    if hook == "runs":
+        assert done.running == [ActiveJob.objects.get().pk]
+        lose(connection)
+        done = erase(None, Person(tag="jane"))
+
+    assert CANARY not in dump(conninfo)
+    assert (done.jobs, done.running) == (2, [])
+
+
+def test_an_erased_job_is_not_redriven(tables, capsys):
+    erased, other = factories.dead_job(meta={"tags": ["jane"]}), factories.dead_job()
+    erase(None, Person(tag="jane"))
+
+    assert "pgjobs_redrive" not in str(diagnose(erased.id).reasons)
+    assert "pgjobs_redrive" in str(diagnose(other.id).reasons)
+    call_command("pgjobs_redrive", erased.id)
+    assert "erased" in capsys.readouterr().out
+    done = redrive(None, [erased.id, other.id])
+    assert (done.redriven, done.skipped) == ([other.id], [erased.id])
+    with pytest.raises(OperationError, match="erased"):
+        redrive_result(CompletedJob.objects.get(), done)
+
+
 @pytest.mark.django_db
-def test_an_erased_job_that_is_redriven_does_not_run_without_its_arguments():
-    enqueued = fail.using(max_attempts=1).enqueue("customer 42")
-    run_jobs(raise_errors=False)
-    erase(None, Person(text="customer 42"))
-    redrive(None, [enqueued.id])
+def test_an_erased_job_that_an_older_release_has_redriven_does_not_run():
+    noop.enqueue()
+    ActiveJob.objects.update(payload={"$erased": True})
 
     (run,) = run_jobs(raise_errors=False)
 

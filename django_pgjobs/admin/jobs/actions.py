@@ -22,6 +22,7 @@ from ...celery.messages import task_id_of
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models.jobs import BaseJob
+from ...observability.diagnosis import explain_erasure
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
@@ -153,6 +154,8 @@ def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
     """Return the result of a job's redrive, or raise OperationError."""
     if done.conflicting:
         raise OperationError(_("An unfinished job has the same idempotency key."))
+    if done.skipped and (reason := explain_erasure(job)):
+        raise OperationError(reason)
     if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
         raise OperationError(_("The job was cancelled again. Redrive the jobs it depends on."))
     return Result(_("The job was redriven.") if done.redriven else "", job.pk)

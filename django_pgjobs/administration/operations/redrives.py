@@ -43,7 +43,7 @@ class Redrive(IterableResult):
         redriven: jobs that are pending again.
         dependents: jobs that never ran because they depend on these, and now wait for them again.
         conflicting: jobs left unchanged because an unfinished job has the same idempotency key.
-        skipped: jobs that are neither dead nor cancelled, don't exist, or are locked.
+        skipped: jobs that are neither dead nor cancelled, don't exist, are locked, or were erased.
     """
 
     redriven: list[JobId]

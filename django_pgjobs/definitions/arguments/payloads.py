@@ -47,7 +47,7 @@ _UNDECODABLE: Final = (
 
 
 #: See sql/administer/erase_jobs.sql.
-_ERASED: Final = "$erased"
+ERASED: Final = "$erased"
 
 
 def encode_payload(
@@ -179,7 +179,7 @@ def decode_payload(text: str, *, key_order: str | None = None) -> dict[str, Any]
 
 def is_erased(payload: Mapping[str, Any]) -> bool:
     """Return whether the arguments of a job were erased."""
-    return _ERASED in payload
+    return ERASED in payload
 
 
 def decode_value(text: str) -> Any:

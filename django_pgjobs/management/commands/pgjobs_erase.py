@@ -30,8 +30,8 @@ _IDENTIFIER: Final = re.compile(r"(?=.*[\d@])\S+")
 
 _NOTHING: Final = (
     "Nothing matched. Tags, argument names and most argument values are case-sensitive: compare "
-    "them with a job in pgjobs_show, or try --text, which ignores case. The jobs may also be "
-    "erased already, or past the retention period."
+    "them with a job in pgjobs_show, or try --text, which ignores case. Only --text finds Celery "
+    "tasks. The jobs may also be erased already, or past the retention period."
 )
 
 

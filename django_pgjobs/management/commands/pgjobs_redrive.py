@@ -51,7 +51,7 @@ class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
         lines = [f"redriven: {len(done.redriven)}"]
         for label, ids in (
             ("conflicting (an unfinished job holds the idempotency key)", done.conflicting),
-            ("skipped (neither dead nor cancelled)", done.skipped),
+            ("skipped (erased, or neither dead nor cancelled)", done.skipped),
         ):
             if ids:
                 lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")

@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- The job's name, timestamps, attempt count and status are kept. The payload is marked as erased, so that
--- a redrive cannot run the job without its arguments.
+-- a redrive skips the job.
 --
 -- Returns the number of `jobs`.
 -- Locks   their rows, until commit.

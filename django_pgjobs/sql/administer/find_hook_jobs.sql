@@ -4,10 +4,11 @@
 --
 -- While the parent exists, only a hook's dependency has a status, which enqueue_hook writes.
 --
--- Returns `job_id` of each.
+-- Returns `job_id` and `parent_id` of each.
 -- Locks   nothing.
 -- Index   job_dependencies_parent
-SELECT job_dependencies.job_id
+SELECT job_dependencies.job_id,
+    job_dependencies.parent_id
 FROM job_dependencies
 WHERE job_dependencies.parent_id = ANY (%(ids)s::bigint[])
     AND job_dependencies.wants = 'failure'

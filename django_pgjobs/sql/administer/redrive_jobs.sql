@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if an
--- unfinished job holds its idempotency key.
+-- unfinished job holds its idempotency key. An erased job is ignored: neither it nor its hook would have arguments.
 --
 -- Returns `id`, `tenant_id`, `queue_name` and `is_redriven` (false: its key is taken) of each dead or
 -- cancelled job whose row no other session locks.
@@ -56,6 +56,7 @@ WITH found AS MATERIALIZED (
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
             AND jobs_completed.status IN ('dead', 'cancelled')
+            AND jobs_completed.payload -> '$erased' IS NULL
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from ..execute import Executor, JobId, execute, fetch_values
+from ..execute import Executor, JobId, execute, run
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -44,6 +44,7 @@ def declare_hooks(connection: Executor, hooks: Iterable[DeclaredHook]) -> None:
     execute(connection, "finish/declare_hooks", params)
 
 
-def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
-    """Return the hook jobs of the given failed jobs. See sql/administer/find_hook_jobs.sql."""
-    return fetch_values(connection, "administer/find_hook_jobs", {"ids": list(ids)})
+def find_hook_jobs(connection: Executor, ids: Iterable[JobId]) -> dict[JobId, JobId]:
+    """Map the hook jobs of these failed jobs to them. See sql/administer/find_hook_jobs.sql."""
+    rows = run(connection, "administer/find_hook_jobs", {"ids": list(ids)})
+    return {row[0]: row[1] for row in rows}
