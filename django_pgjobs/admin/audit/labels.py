@@ -104,9 +104,9 @@ def _describe_filter(subject: str) -> str:
     given = dict(re.findall(r"(\w+):(\S+)", subject))
     texts = {
         "job": given.get("job"),
-        "queue": f"{_('Queue')} {given.get('queue')}",
-        "tenant": f"{_('Tenant')} {given.get('tenant')}",
-        "batch": f"{_('Batch')} {given.get('batch')}",
+        "queue": _("Queue") + f" {given.get('queue')}",
+        "tenant": _("Tenant") + f" {given.get('tenant')}",
+        "batch": _("Batch") + f" {given.get('batch')}",
         "fingerprint": _("with one error"),
     }
     parts = [str(label) for status, label in JobStatus.choices if status == given.get("status")]

@@ -74,7 +74,7 @@ class _Move(BulkConfirmation):
             refused.update(entry.details.get("refused", {}))
         for reason, jobs in refused.items():
             text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
-            messages.warning(request, f"{text % {'count': texts.format_count(jobs)}} {_(reason)}")
+            messages.warning(request, text % {"count": texts.format_count(jobs)} + " " + _(reason))
         queue = form.cleaned_data["to_queue"]
         if queue and not any(queue in worker.queues for worker in claiming_workers()):
             text = _("No worker serves queue %(queue)s yet.") % {"queue": queue}

@@ -69,7 +69,7 @@ def _url_of(text: str) -> str:
 def _describe_filters(form: JobFilterForm) -> Iterator[str]:
     given = form.cleaned_data
     if form.state:
-        yield f"{_('State')}: {form.state.label}"
+        yield _("State") + f": {form.state.label}"
     for name in ("queue", "job", "tenant", "since"):
         if given[name] not in {"", None}:
             value = PERIODS[given[name]][1] if name == "since" else given[name]
