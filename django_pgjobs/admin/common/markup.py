@@ -47,7 +47,7 @@ def distance(instant: datetime | None) -> str:
     """Format the time since or until a datetime, such as ``43 min``."""
     if instant is None:
         return NONE
-    return moment(instant, duration(abs(timezone.now() - instant)))
+    return moment(instant, duration(abs(_aware(timezone.now()) - _aware(instant))))
 
 
 def clock(instant: datetime | None) -> str:
@@ -69,8 +69,12 @@ def exact(instant: datetime | None) -> str:
 
 
 def _local(instant: datetime) -> datetime:
-    # Without USE_TZ it's already local.
-    return instant if timezone.is_naive(instant) else timezone.localtime(instant)
+    return timezone.localtime(_aware(instant))
+
+
+def _aware(instant: datetime) -> datetime:
+    # Without USE_TZ, the ORM's times are naive and local, but those of raw queries are aware.
+    return timezone.make_aware(instant) if timezone.is_naive(instant) else instant
 
 
 def moment(instant: datetime, text: str) -> SafeString:
