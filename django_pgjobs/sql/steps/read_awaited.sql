@@ -26,20 +26,27 @@ unfinished AS MATERIALIZED (
     SELECT job.id, job.tenant_id, job.group_key
     FROM jobs_active AS job
     WHERE job.id = ANY (ARRAY(SELECT singles.id FROM singles))
-        OR job.batch_id = (SELECT batch.id FROM batch)
+    UNION ALL
+    SELECT job.id, job.tenant_id, job.group_key
+    FROM jobs_active AS job
+    WHERE job.batch_id = (SELECT batch.id FROM batch)
 ),
-ended AS MATERIALIZED (
+found AS MATERIALIZED (
     SELECT job.id, job.job_name, job.status, job.result, job.error_message
     FROM jobs_completed AS job
     WHERE job.id = ANY (ARRAY(SELECT singles.id FROM singles))
-    UNION
+    UNION ALL
     SELECT job.id, job.job_name, job.status, job.result, job.error_message
     FROM jobs_completed AS job
     WHERE job.batch_id = (SELECT batch.id FROM batch)
-    UNION
+    UNION ALL
     SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL
     FROM pgjobs_batch_outcomes AS kept
     WHERE kept.batch_id = (SELECT batch.id FROM batch)
+),
+ended AS MATERIALIZED (
+    SELECT DISTINCT found.id, found.job_name, found.status, found.result, found.error_message
+    FROM found
 )
 SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (SELECT FROM ended) AS is_known,
     NOT EXISTS (SELECT FROM unfinished) AS is_finished,
