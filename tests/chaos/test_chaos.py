@@ -19,6 +19,14 @@ def test_no_guarantee_is_broken(tmp_path):
 
     print(verdict.figures)
     assert verdict.problems == []
+    assert verdict.figures["attempts that did not succeed"]["lost"] > 0
+
+
+@pytest.mark.thorough
+def test_workers_that_have_lost_their_jobs_are_fenced_off(tmp_path):
+    verdict = run_zombies(tmp_path)
+
+    assert verdict.problems == []
     # Otherwise the run would not test fencing.
     assert verdict.figures["jobs whose handlers came to their end more than once"] > 0
 
