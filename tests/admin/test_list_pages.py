@@ -238,7 +238,7 @@ def test_a_batch_shows_its_steps_in_order(operator):
 
     steps = [(step.row.job_name, step.state, step.row.waits_for) for step in page.context["steps"]]
     assert steps == [("load", "completed", []), ("report", "scheduled", ["load"])]
-    assert [box.x for box in page.context["graph"].boxes] == [1, 251]
+    assert [x for _, x, _ in page.context["graph"].boxes] == [1, 251]
     assert "1 of 2 jobs" in words_of(page)
 
 

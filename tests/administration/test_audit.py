@@ -149,6 +149,7 @@ READS = {
     "count_matching",
     "find_batches",
     "find_running",
+    "foresee_refusals",
     "inspect_job",
     "is_in_tenant_scope",
     "is_own",

@@ -15,6 +15,7 @@ from django_pgjobs.definitions.arguments.codec import MAX_DEPTH
 from django_pgjobs.definitions.attempts import cursors, errors, logs, progress
 from django_pgjobs.definitions.gates import breakers, limits
 from django_pgjobs.definitions.schedules import declaration
+from django_pgjobs.definitions.steps import journal, waits
 from django_pgjobs.definitions.validation import MAX_NAME_BYTES, PRIORITIES
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
@@ -107,6 +108,10 @@ def test_the_page_has_the_figures_of_the_code():
         "Release": f"{validation.MAX_RELEASE_LENGTH} characters",
         "Result": f"{defaults.max_payload_bytes // 2**10} kB",
         "Cursor": f"{cursors.MAX_CURSOR_BYTES // 2**20} MB",
+        "Name of a step or message": f"{MAX_NAME_BYTES} bytes",
+        "Result of a step, value of a message": f"{defaults.max_payload_bytes // 2**10} kB",
+        "Results that `wait_for_batch` returns": f"{waits.MAX_OUTCOME_BYTES // 2**20} MB",
+        "Steps and waits of a job": f"{journal.MAX_STEPS:,}",
         "Error message": f"{errors.MAX_MESSAGE:,} characters",
         "Traceback": f"{errors.MAX_TRACEBACK:,} characters",
         "Log of an attempt": f"{logs.MAX_ENTRIES} entries, {logs.MAX_CHARACTERS:,} characters",

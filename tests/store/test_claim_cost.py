@@ -21,6 +21,12 @@ FILL = """
 """
 
 
+@pytest.fixture(autouse=True)
+def _without_dead_rows(connection):
+    """The rows that earlier tests have deleted would count as pages too."""
+    connection.execute("TRUNCATE jobs_active")
+
+
 def fill(connection, jobs: int, *, status: str = "pending", priority: int = 0) -> None:
     """Give this many tenants one job each."""
     delay = "0" if status == "pending" else "1 month"

@@ -5,20 +5,25 @@ from __future__ import annotations
 import pytest
 
 from django_pgjobs.conf import PgJobsSettings
+from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import PROCESSES, THREADS
+from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.observability.connections import explain_shortage
 from django_pgjobs.store.monitoring.server import ConnectionLimit
 from django_pgjobs.worker.options import connections_needed
 from django_pgjobs.worker.worker import WorkerOptions
 
 
-class Declared:
-    """A definition of a job, as far as pools are concerned."""
+def declaring(*, is_async=False, pool=None):
+    """Return a registry of one job."""
 
-    def __init__(self, *, is_async=False, pool=None):
-        self.is_async = is_async
-        self.pool = pool
-        self.chunk = None
+    def plain(): ...
+
+    async def coroutine(): ...
+
+    registry = Registry()
+    registry.add(JobDefinition(name="job", function=coroutine if is_async else plain, pool=pool))
+    return registry
 
 
 def options(pool=THREADS, **values):
@@ -36,12 +41,12 @@ def options(pool=THREADS, **values):
 @pytest.mark.parametrize(
     ("options", "declared", "maintains", "needed"),
     [
-        (options(), [Declared()], False, 4 + 7),
-        (options(), [], True, 5 + 7),
-        (options(LISTEN=False), [Declared()], False, 3 + 7),
-        (options(ASYNC_THREADS=5), [Declared(is_async=True)], False, 4 + 7 + 5),
-        (options(), [Declared(pool=PROCESSES)], False, 4 + 7 + 3),
-        (options(PROCESSES), [Declared()], False, 4 + 7 + 3),
+        (options(), declaring(), False, 4 + 7),
+        (options(), Registry(), True, 5 + 7),
+        (options(LISTEN=False), declaring(), False, 3 + 7),
+        (options(ASYNC_THREADS=5), declaring(is_async=True), False, 4 + 7 + 5),
+        (options(), declaring(pool=PROCESSES), False, 4 + 7 + 3),
+        (options(PROCESSES), declaring(), False, 4 + 7 + 3),
     ],
     ids=["threads", "maintenance", "polling", "event loop", "processes", "default pool"],
 )
