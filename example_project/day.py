@@ -20,7 +20,7 @@ from .mail import FULL
 from .shop.carriers import SERVED
 from .shop.catalog import load, read_lines
 from .shop.checkout import check_out
-from .shop.imports import COLUMNS, start_import
+from .shop.imports import start_import
 from .shop.jobs import ask_for_review, daily_report, export_orders, track_parcel
 from .shop.models import Merchant, Order, Product
 
@@ -72,10 +72,12 @@ class Day:
             daily_report.using(after=export.enqueue(merchant_id=order.merchant_id)).enqueue()
 
     def _import_products(self, merchant: Merchant) -> None:
-        lines = [f"{item.sku},{item.name},{item.price}" for item in merchant.products.all()]
-        start_import(
-            merchant, "\n".join([",".join(COLUMNS), *lines * _REPEATED, "KW-NEW,New,free"])
-        )
+        lines = [
+            {"sku": item.sku, "name": item.name, "price": str(item.price)}
+            for item in merchant.products.all()
+        ]
+        invalid = {"sku": "KW-NEW", "name": "New", "price": "free"}
+        start_import(merchant, [*lines * _REPEATED, invalid])
 
     def _place_order(self) -> Order:
         lines, number = next(self._baskets), next(self._number)
