@@ -14,6 +14,16 @@ from django_pgjobs.store.maintenance.partitions import create_partition
 from .statements import StatementFile
 
 TENANTS = 200
+
+#: The planner sorts when it expects hardly more rows than the limit: for a breaker's jobs, and
+#: for the others on a table that was never analyzed, where it expects about a hundred.
+SMALLER_LIMITS = {
+    "release_probes": 5,
+    "count_pending": 50,
+    "restamp_pending": 50,
+    "unblock_stalled": 50,
+}
+
 FILL = """
     INSERT INTO jobs_active (epoch, tenant_id, created_at, scheduled_at, expires_at, status,
         priority, job_name, idempotency_key, payload)
@@ -101,8 +111,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "batch_id": 100,
         "worker_id": "worker-1",
         "queue": "default",
-        # For a hundred probes at once, the planner would read and sort all of a breaker's jobs.
-        "limit": 5 if file.path.stem == "release_probes" else 100,
+        "limit": SMALLER_LIMITS.get(file.path.stem, 100),
         "walked": 50,
         "waiting": 100,
         "blocked": 100,
