@@ -180,7 +180,8 @@ class TestRetries:
 
     @pytest.mark.parametrize("encrypt", [False, True])
     def test_a_retry_can_change_the_arguments(self, settings, encrypt):
-        settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypt, "ENCRYPTION_KEYS": ["k" * 43]}
+        key = "k" * 43 + "="
+        settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": encrypt, "ENCRYPTION_KEYS": [key]}
         result = tasks.count_down.delay(2)
 
         run_for(2)
