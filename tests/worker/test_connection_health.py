@@ -23,7 +23,7 @@ from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.execution import Execution
 from django_pgjobs.worker.run.pool_sizes import warn_of_small_pools
 from tests.observability.test_doctor import findings
-from tests.worker.test_connections_needed import Declared, options
+from tests.worker.test_connections_needed import declaring, options
 from tests.worker.test_event_loop import Loop
 from tests.worker.test_execution import attempt_of
 
@@ -213,7 +213,7 @@ def test_a_failover_replaces_every_connection_of_djangos_pool(new_slot, configur
         (True, [], [("default", 4, 7)]),
         ({"min_size": 7}, [], []),
         ({"min_size": 2, "max_size": 7}, [], []),
-        ({"max_size": 7}, [Declared(is_async=True)], [("default", 7, 11)]),
+        ({"max_size": 7}, declaring(is_async=True), [("default", 7, 11)]),
     ],
 )
 def test_a_worker_warns_of_a_pool_smaller_than_its_threads(
