@@ -14,10 +14,13 @@ FORKS_BEYOND = 1_000
 
 EFFECTS = "CREATE TABLE chaos_steps (job_id bigint, name text, claim integer, value text)"
 
+# After the first 200, fifty start a second. Behind a backlog, no message would beat its timeout.
 WORKFLOWS = """
 INSERT INTO jobs_active
-    (epoch, created_at, scheduled_at, status, job_name, max_attempts, payload)
-SELECT jobs_epoch.last_value, now(), now(), 'pending', 'tests.chaos.workflows.workflow', 100,
+    (epoch, created_at, scheduled_at, status, queue_name, job_name, max_attempts, payload)
+SELECT jobs_epoch.last_value, now(), now() + greatest(0, number - 200) * interval '20 ms',
+    CASE WHEN number <= 200 THEN 'pending' ELSE 'scheduled' END::job_status,
+    'bulk', 'tests.chaos.workflows.workflow', 100,
     jsonb_build_object('milliseconds', %s::integer, 'is_patient', mod(number, 3) = 0)
 FROM jobs_epoch, generate_series(1, %s) AS number
 """

@@ -13,7 +13,8 @@ from django_pgjobs import JobContext, get_job, job
 TIMEOUT = timedelta(seconds=1)
 
 
-@job(max_attempts=100)
+# In the default queue, the process pool's size would limit the claims.
+@job(queue="bulk", max_attempts=100)
 def workflow(context: JobContext, *, milliseconds: int, is_patient: bool) -> None:
     """Run five atomic steps around a wait and a sleep.
 
@@ -46,7 +47,7 @@ def workflow(context: JobContext, *, milliseconds: int, is_patient: bool) -> Non
     step("close", first)
 
 
-@job(max_attempts=100, atomic=True)
+@job(queue="bulk", max_attempts=100, atomic=True)
 def answer(*, job_id: int) -> None:
     """Send a workflow its message, unless it has finished."""
     get_job(job_id).send("answer", "yes")
