@@ -241,3 +241,9 @@ def test_nobody_is_woken_when_nothing_is_pending(woken, connection):
     Stager().run_once(connection, batch_size=10)
 
     assert not woken()
+
+
+def test_a_note_from_a_frozen_clock_does_not_suppress_wake_ups():
+    awake.note("default", "default", since=monotonic() + 10**9)
+
+    assert not awake.are_awake("default", "default")
