@@ -158,7 +158,7 @@ def statements_of(role: str) -> set[str]:
     by_function = _statements_by_function()
     found: set[str] = set()
     paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
-    # Whoever sends a Celery task may start a chord, and read or forget results.
+    # A role that sends Celery tasks may start a chord, and read or delete results.
     paths |= set((PACKAGE / "celery").glob("result*.py"))
     if "alerts" in ROLES[role][1]:
         _add_with_siblings(PACKAGE / "observability" / "health.py", paths)
