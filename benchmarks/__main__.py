@@ -74,6 +74,7 @@ def main() -> int:
             report=report,
             peer_python=options.peer_python,
             peers=options.peer or NAMES,
+            cases=options.case or handlers.CASES,
             revision=options.revision,
         )
         print(report.machine(), flush=True)
@@ -89,6 +90,7 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("names", nargs="*", choices=[[], *BENCHMARKS], help="default: all")
     parser.add_argument("--quick", action="store_true", help="roughly, in a tenth of the time")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write the results there too")
+    parser.add_argument("--case", action="append", choices=handlers.CASES, help="of `handlers`")
     parser.add_argument("--peer", action="append", choices=NAMES, help="compare with this only")
     parser.add_argument("--peer-python", metavar="PATH", help="interpreter for the other queues")
     parser.add_argument("--revision", default="HEAD", help="that `revisions` compares with")

@@ -1,4 +1,4 @@
-"""The Celery app of the ``celery`` benchmark. The environment chooses its broker."""
+"""The Celery app of ``celery`` and ``handlers``. The environment chooses its broker."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ def make_app(broker: str, *, acks_late: bool) -> Any:
         CELERY_DB_REUSE_MAX=1_000_000,
     )
     app.task(name="work", shared=False)(work)
+    app.task(name="save_order", shared=False)(save_order)
     return app
 
 
@@ -35,6 +36,14 @@ def work(*, queries: int) -> None:
         with connection.cursor() as cursor:
             cursor.execute("SELECT 1")
     os.write(_open_ends(), f"{monotonic():019.6f}\n".encode())
+
+
+def save_order(*, order_id: int) -> None:
+    """Call the handler of the job with this name."""
+    # Celery imports this module before it sets up Django.
+    from . import jobs  # noqa: PLC0415
+
+    jobs.save_order.definition.function(order_id=order_id)
 
 
 @cache

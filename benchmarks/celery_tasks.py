@@ -7,12 +7,12 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
-from time import monotonic, sleep
+from time import sleep
 from typing import Any, Final
 
 from django.db import connection, transaction
@@ -21,7 +21,7 @@ from tools.machine import LOOPBACK, accepts_connections, free_port
 
 from .context import Context
 from .database import our_database
-from .processes import python, running
+from .processes import python, running, wait_until
 from .turns import ratio_of, take_turns
 
 _APP: Final = "benchmarks.celery_project"
@@ -40,7 +40,7 @@ def run(context: Context) -> None:
         print("celery: left out, there is no redis-server")
         return
     tasks = context.pick(1_000, 100)
-    with our_database(context.server_url, "celery"), _redis() as url:
+    with our_database(context.server_url, "celery"), redis() as url:
         for case, (queries, acks_late) in _CASES.items():
             with ExitStack() as stack:
                 ways = {
@@ -58,13 +58,33 @@ def run(context: Context) -> None:
 
 
 @contextmanager
-def _redis() -> Iterator[str]:
+def redis() -> Iterator[str]:
     """Run Redis without persistence, its fastest setting."""
     port = free_port()
     command = ["redis-server", "--bind", LOOPBACK, "--port", str(port), "--save", ""]
     with running(command, output=subprocess.DEVNULL):
-        _wait_until(lambda: accepts_connections(port))
+        wait_until(lambda: accepts_connections(port))
         yield f"redis://{LOOPBACK}:{port}"
+
+
+def celery_worker(
+    broker: str, *, acks_late: bool, variables: Mapping[str, str] | None = None
+) -> AbstractContextManager[subprocess.Popen[str]]:
+    """Run Celery's prefork pool during a block, or our worker if ``broker`` is empty."""
+    tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat")
+    command = (
+        python("-m", "celery", "--quiet", "-A", _APP, "worker", f"-c{_CHILDREN}", *tuning)
+        if broker
+        else python("-m", "django", "pgjobs_worker", f"--process-concurrency={_CHILDREN}")
+    )
+    environment = {
+        "BENCHMARK_BROKER": broker,
+        "BENCHMARK_PGJOBS": json.dumps({} if broker else {"CELERY_APP": f"{_APP}.app"}),
+        "C_FORCE_ROOT": "1",
+        **({"BENCHMARK_ACKS_LATE": "1"} if acks_late else {}),
+        **(variables or {}),
+    }
+    return running(command, environment=environment)
 
 
 @contextmanager
@@ -75,23 +95,11 @@ def _worker(
     from .celery_project import ENDS, make_app  # noqa: PLC0415
 
     task = make_app(broker, acks_late=acks_late).tasks["work"]
-    tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat")
-    command = (
-        python("-m", "celery", "--quiet", "-A", _APP, "worker", f"-c{_CHILDREN}", *tuning)
-        if broker
-        else python("-m", "django", "pgjobs_worker", f"--process-concurrency={_CHILDREN}")
-    )
     with TemporaryDirectory() as folder:
         (ends := Path(folder) / "ends").touch()
-        environment = {
-            ENDS: str(ends),
-            "BENCHMARK_BROKER": broker,
-            "BENCHMARK_PGJOBS": json.dumps({} if broker else {"CELERY_APP": f"{_APP}.app"}),
-            "C_FORCE_ROOT": "1",
-        } | ({"BENCHMARK_ACKS_LATE": "1"} if acks_late else {})
-        with running(command, environment=environment) as worker:
+        with celery_worker(broker, acks_late=acks_late, variables={ENDS: str(ends)}) as worker:
             task.delay(queries=queries)
-            _wait_until(lambda: ends.stat().st_size)
+            wait_until(lambda: ends.stat().st_size)
             yield lambda: _turn(worker, lambda: task.delay(queries=queries), tasks, ends)
 
 
@@ -106,16 +114,8 @@ def _turn(worker: subprocess.Popen[str], send: Callable[[], Any], tasks: int, en
         # Autovacuum would do this, but in the other worker's turn.
         cursor.execute("VACUUM ANALYZE jobs_active")
     worker.send_signal(signal.SIGCONT)
-    _wait_until(lambda: ends.stat().st_size >= tasks * _LINE)
+    wait_until(lambda: ends.stat().st_size >= tasks * _LINE)
     # Let it write its last outcomes before it is suspended again.
     sleep(0.1)
     times = [float(line) for line in ends.read_text().split()]
     return (len(times) - 1) / (max(times) - min(times))
-
-
-def _wait_until(condition: Callable[[], Any]) -> None:
-    until = monotonic() + 120
-    while not condition():
-        if monotonic() > until:
-            raise TimeoutError("A process did not start, or did not finish its turn.")
-        sleep(0.05)

@@ -21,6 +21,7 @@ class Context:
         report: collects the results.
         peer_python: the interpreter of other queues' environments, or None for the newest.
         peers: names of the queues to compare with.
+        cases: names of the cases of ``handlers`` to measure.
         revision: the git revision to compare with.
     """
 
@@ -29,6 +30,7 @@ class Context:
     report: Report
     peer_python: str | None
     peers: Collection[str]
+    cases: Collection[str]
     revision: str
 
     def pick(self, full: Value, quick: Value) -> Value:

@@ -1,83 +1,165 @@
-"""``handlers``: one worker process against two, with handlers that use the ORM."""
+"""``handlers``: a handler that uses the ORM, run in various ways, against calling it in a loop."""
 
 from __future__ import annotations
 
+import shutil
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from statistics import median
 from time import monotonic, sleep
 from typing import Any, Final
 
-import psycopg
+from django.db import connection, transaction
 
 from django_pgjobs import enqueue_many
-from django_pgjobs.store.connections.sessions import connect
 
+from .celery_tasks import celery_worker, redis
 from .context import Context
 from .database import our_database
-from .rows import clear
+from .processes import wait_until
+from .turns import range_of
 from .worker import worker
 
-#: The number of processes, and the concurrency of each.
-VARIANTS: Final = ((1, 50), (2, 25))
+#: How long a worker runs after its first job, and how long the bare loop runs between workers.
+_WORKER_SECONDS: Final = 3.0
+_LOOP_SECONDS: Final = 0.5
 
-#: The orders that handlers share. There are enough that lock waits are rare.
-_ORDERS: Final = 1_000
+#: The backlog, and that of jobs that run one at a time. A worker that empties it is measured for
+#: a shorter time.
+_JOBS: Final = 3_000
+_SERIAL_JOBS: Final = 1_000
 
-#: Without the first tenth, during which processes start and connect.
+#: Without the first third, during which threads and child processes start and connect.
 _RATE: Final = """
-SELECT (count(*) - 1) / extract(epoch FROM max(completed_at) - min(completed_at))::float8
+SELECT (count(*) - 1) / extract(epoch FROM max(saved_at) - min(saved_at))::float8
 FROM (
-    SELECT completed_at
-    FROM jobs_completed
-    ORDER BY completed_at
-    OFFSET (SELECT count(*) / 10 FROM jobs_completed)
+    SELECT saved_at
+    FROM benchmarks_order
+    WHERE saved_at IS NOT NULL
+    ORDER BY saved_at
+    OFFSET (SELECT count(saved_at) / 3 FROM benchmarks_order)
 ) AS steady
 """
 
+_CLEAR: Final = """
+TRUNCATE benchmarks_order, jobs_active, jobs_completed, job_attempts, job_seats, job_places,
+    job_dependencies, pgjobs_gate_changes
+"""
+
+#: Enqueues a backlog, and returns the worker to run it.
+Case = Callable[[], AbstractContextManager[object]]
+
 
 def run(context: Context) -> None:
-    """Measure, print and record jobs/s."""
-    with (
-        our_database(context.server_url, "handlers"),
-        connect("default", "benchmark") as connection,
-    ):
-        _make_orders()
-        rates: dict[tuple[int, int], list[float]] = {variant: [] for variant in VARIANTS}
-        for _ in range(context.pick(3, 2)):
-            for variant in VARIANTS:
-                rates[variant].append(_rate(connection, *variant, context.pick(3_000, 1_000)))
-    for (processes, concurrency), values in rates.items():
-        base = rates[VARIANTS[0]]
-        row = {
-            "processes": processes,
-            "threads in each": concurrency,
-            "jobs/s": median(values),
-            "ratio": median(mine / first for mine, first in zip(values, base, strict=True)),
-        }
-        context.report.add("handlers", row)
+    """Measure, print and record jobs/s, and the ratio to the bare loop before and after."""
+    names = list(context.cases)
+    if "celery" in names and shutil.which("redis-server") is None:
+        print("handlers: celery is left out, there is no redis-server")
+        names.remove("celery")
+    rates: dict[str, list[float]] = {name: [] for name in names}
+    ratios: dict[str, list[float]] = {name: [] for name in names}
+    with our_database(context.server_url, "handlers"):
+        loops = [_measure_loop()]
+        for _ in range(context.pick(3, 1)):
+            for name in names:
+                rates[name].append(_measure_worker(CASES[name]))
+                loops.append(_measure_loop())
+                ratios[name].append(rates[name][-1] / median(loops[-2:]))
+    context.report.add("handlers", {"case": "bare loop", "jobs/s": median(loops), "ratio": 1.0})
+    for name in names:
+        row = {"case": name, "jobs/s": median(rates[name]), "ratio": median(ratios[name])}
+        context.report.add("handlers", row | {"range": range_of(ratios[name])})
     context.report.print_table(
         "handlers",
-        "handlers: one ORM get, one save in atomic(), 10 ms of sleep",
-        ["processes", "threads in each", "jobs/s", "ratio"],
+        "handlers: read and save one row in a transaction (ratio: to calling that in a loop)",
+        ["case", "jobs/s", "ratio", "range"],
     )
 
 
-def _make_orders() -> None:
-    from .models import Order  # noqa: PLC0415
-
-    Order.objects.bulk_create(Order(id=number) for number in range(_ORDERS))
-
-
-def _rate(
-    connection: psycopg.Connection[Any], processes: int, concurrency: int, jobs: int
-) -> float:
+def _measure_loop() -> float:
     from .jobs import save_order  # noqa: PLC0415
 
-    clear(connection)
-    enqueue_many(save_order.prepare(order_id=number % _ORDERS) for number in range(jobs))
-    with worker(f"--processes={processes}", f"--concurrency={concurrency}"):
-        until = monotonic() + 120
-        while connection.execute("SELECT FROM jobs_active LIMIT 1").fetchall():
-            assert monotonic() < until, "The worker does not finish."
-            sleep(0.1)
-    ((rate,),) = connection.execute(_RATE).fetchall()
+    orders = _make_orders(_JOBS)
+    until = monotonic() + _LOOP_SECONDS
+    while orders and monotonic() < until:
+        save_order.definition.function(order_id=orders.pop())
+    return _read_rate()
+
+
+def _measure_worker(case: Case) -> float:
+    from .models import Order  # noqa: PLC0415
+
+    filled = case()
+    with connection.cursor() as cursor:
+        cursor.execute("VACUUM ANALYZE jobs_active, job_places, job_dependencies")
+    with filled:
+        wait_until(Order.objects.exclude(saved_at=None).exists)
+        sleep(_WORKER_SECONDS)
+        return _read_rate()
+
+
+def _make_orders(count: int) -> list[int]:
+    """Remove all jobs and orders, and return the IDs of new orders."""
+    with connection.cursor() as cursor:
+        cursor.execute(_CLEAR)
+        cursor.execute("INSERT INTO benchmarks_order SELECT generate_series(1, %s), 0", [count])
+        cursor.execute("ANALYZE benchmarks_order")
+    return list(range(1, count + 1))
+
+
+def _read_rate() -> float:
+    with connection.cursor() as cursor:
+        cursor.execute(_RATE)
+        ((rate,),) = cursor.fetchall()
     return float(rate)
+
+
+def _ours(
+    *options: str,
+    job: str = "save_order",
+    count: int = _JOBS,
+    conn_max_age: int = 600,
+    **using: Any,
+) -> AbstractContextManager[object]:
+    from . import jobs  # noqa: PLC0415
+
+    prepare = getattr(jobs, job).using(**using).prepare
+    enqueue_many(prepare(order_id=order) for order in _make_orders(count))
+    return worker(*options, conn_max_age=conn_max_age)
+
+
+def _chain() -> AbstractContextManager[object]:
+    from .jobs import save_order  # noqa: PLC0415
+
+    first, *others = _make_orders(_SERIAL_JOBS)
+    with transaction.atomic():
+        last = save_order.enqueue(order_id=first)
+        for order in others:
+            last = save_order.using(after=last).enqueue(order_id=order)
+    return worker("--maintain", conn_max_age=600)
+
+
+@contextmanager
+def _celery() -> Iterator[object]:
+    from .celery_project import make_app  # noqa: PLC0415
+
+    with redis() as url:
+        with make_app(url, acks_late=True) as app:
+            for order in _make_orders(_JOBS):
+                app.tasks["save_order"].delay(order_id=order)
+        with celery_worker(url, acks_late=True) as child:
+            yield child
+
+
+CASES: Final[Mapping[str, Case]] = {
+    "default": _ours,
+    "conn-max-age-0": partial(_ours, conn_max_age=0),
+    "two-processes": partial(_ours, "--processes=2", "--concurrency=4", count=2 * _JOBS),
+    "process-pool": partial(_ours, "--pool=processes"),
+    "atomic": partial(_ours, job="save_order_atomic"),
+    "group": partial(_ours, count=_SERIAL_JOBS, group="one"),
+    "limit": partial(_ours, job="save_order_limited", count=_SERIAL_JOBS),
+    "chain": _chain,
+    "celery": _celery,
+}

@@ -7,6 +7,7 @@ from functools import partial
 from time import sleep
 
 from django.db import transaction
+from django.db.models.functions import Now
 
 from django_pgjobs import Cancel, JobContext, Limit, job
 
@@ -87,15 +88,28 @@ def carry(context: JobContext, *, text: str, failures: int) -> None:
 
 @job
 def save_order(*, order_id: int) -> None:
-    """Do what a small handler does: read a row, write it, wait for another machine.
+    """Do what a small handler does: read a row and save it, in a transaction.
 
     Args:
         order_id: of the row.
     """
-    order = Order.objects.get(id=order_id)
     with transaction.atomic():
+        order = Order.objects.get(id=order_id)
+        order.total += 1
+        order.saved_at = Now()
         order.save()
-    sleep(0.010)
+
+
+@job(atomic=True)
+def save_order_atomic(*, order_id: int) -> None:
+    """Save an order in the transaction that completes the job."""
+    save_order.definition.function(order_id=order_id)
+
+
+@job(limits=[Limit("one", at_a_time=1)])
+def save_order_limited(*, order_id: int) -> None:
+    """Save an order, one job at a time."""
+    save_order.definition.function(order_id=order_id)
 
 
 @job(limits=[Limit("wide", at_a_time=1_000)])

@@ -9,6 +9,7 @@ class Order(models.Model):
     """A row in a project's own table."""
 
     total = models.IntegerField(default=0)
+    saved_at = models.DateTimeField(null=True)
 
     def __str__(self) -> str:
         return f"Order {self.pk}"

@@ -6,9 +6,10 @@ import os
 import signal
 import subprocess
 import sys
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from time import monotonic, sleep
 from typing import IO, Final
 
 CHECKOUT: Final = Path(__file__).resolve().parent.parent
@@ -59,6 +60,15 @@ def ask(child: subprocess.Popen[str], line: str) -> float:
 def python(*arguments: str) -> list[str]:
     """Return a command of this process's own interpreter."""
     return [sys.executable, *arguments]
+
+
+def wait_until(condition: Callable[[], object]) -> None:
+    """Wait for up to two minutes until a child has made the condition true."""
+    until = monotonic() + 120
+    while not condition():
+        if monotonic() > until:
+            raise TimeoutError("A process did not start, or did not finish its turn.")
+        sleep(0.05)
 
 
 def _end(child: subprocess.Popen[str]) -> None:

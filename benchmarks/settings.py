@@ -14,7 +14,7 @@ DATABASES = {
     "default": env.db_url("DATABASE_URL", default="postgres://postgres@127.0.0.1:5432/pgjobs"),
 }
 # As in production: a web process keeps its connection.
-DATABASES["default"]["CONN_MAX_AGE"] = None
+DATABASES["default"]["CONN_MAX_AGE"] = env.json("BENCHMARK_CONN_MAX_AGE", default=None)
 DEFAULT_AUTO_FIELD = "django.db.models.BigAutoField"
 INSTALLED_APPS = ["django_pgjobs", "benchmarks"]
 

@@ -47,6 +47,11 @@ def ratio_of(mine: Sequence[float], theirs: Sequence[float]) -> dict[str, str]:
     return {"ratio": f"{median(ratios):.3f}", "margin": f"{margin:.3f}"}
 
 
+def range_of(ratios: Sequence[float]) -> str:
+    """Return the lowest and highest ratio: the spread of too few rounds for a margin."""
+    return f"{min(ratios):.2f}–{max(ratios):.2f}"
+
+
 @contextmanager
 def time_sliced(worker: subprocess.Popen[str], url: str) -> Iterator[Callable[[], float]]:
     """Suspend a worker; yield a function that lets it run for a turn and returns its jobs/s.

@@ -109,6 +109,7 @@ def worker(
     waits: Path | None = None,
     program: Sequence[str] = ("-m", "django"),
     log_level: str = "WARNING",
+    conn_max_age: int | None = None,
 ) -> Iterator[subprocess.Popen[str]]:
     """Run a worker of the database in DATABASE_URL as long as the block lasts.
 
@@ -118,11 +119,13 @@ def worker(
         waits: file in which handlers record how long their jobs waited.
         program: arguments of the interpreter, before the command.
         log_level: of its log.
+        conn_max_age: Django's setting.
     """
     environment = {
         "DJANGO_SETTINGS_MODULE": "benchmarks.settings",
         "BENCHMARK_PGJOBS": json.dumps(settings or {}),
         "BENCHMARK_LOG_LEVEL": log_level,
+        "BENCHMARK_CONN_MAX_AGE": json.dumps(conn_max_age),
         VARIABLE: str(waits or ""),
     }
     command = python(*program, "pgjobs_worker", *options)
