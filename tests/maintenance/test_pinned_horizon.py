@@ -55,12 +55,15 @@ def pages(name: str, values: dict[str, object]) -> int:
     # As a worker's connection plans it.
     with connect_worker("default", "test") as worker:
         cursor = psycopg.ClientCursor(worker)
-        # The first time, a session also reads hundreds of pages of the catalog.
-        for _ in range(2):
+        # A session also reads hundreds of catalog pages: the first time, and whenever DDL in any
+        # database of the server resets its caches. So the lowest count is the statement's own.
+        counts = []
+        for _ in range(10):
             with worker.transaction(force_rollback=True):
                 explain = f"EXPLAIN (ANALYZE, BUFFERS, FORMAT JSON) {statement(name)}"
                 plan = cursor.execute(explain, values).fetchone()[0][0]["Plan"]
-    return plan["Shared Hit Blocks"] + plan["Shared Read Blocks"]
+            counts.append(plan["Shared Hit Blocks"] + plan["Shared Read Blocks"])
+    return min(counts)
 
 
 def pages_of_a_claim(name: str = "claim/claim_jobs") -> int:
