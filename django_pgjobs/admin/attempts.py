@@ -15,10 +15,8 @@ from django.utils.translation import gettext_lazy as _
 from ..administration.tenants import tenants_of
 from ..models import ActiveJob, CompletedJob, JobAttempt
 from .common.base import ReadOnlyAdmin
-from .common.changelists import AttemptChangeList
 from .common.columns import moment, span
-from .errors import show_error_groups
-from .jobs.search import SearchError, read_id
+from .lazy import views
 
 
 @admin.register(JobAttempt)
@@ -48,7 +46,7 @@ class JobAttemptAdmin(ReadOnlyAdmin):
     search_help_text = _("Search by job id.")
     change_list_template = "pgjobs/list.html"
 
-    pages = (("errors", _("Error groups"), None, show_error_groups),)
+    pages: ClassVar[Any] = {"errors": lambda: views.errors.show_error_groups}
 
     #: Columns that the list never reads.
     private_fields: ClassVar[tuple[str, ...]] = ("error_message", "traceback", "log")
@@ -58,17 +56,24 @@ class JobAttemptAdmin(ReadOnlyAdmin):
         names = {f"{self._url_prefix}_{name}" for name in ("changelist", "errors")}
         return [pattern for pattern in super().get_urls() if pattern.name in names]
 
-    def get_changelist(self, request: HttpRequest, **kwargs: Any) -> type[AttemptChangeList]:
-        return AttemptChangeList
+    def get_changelist(self, request: HttpRequest, **kwargs: Any) -> Any:
+        return views.changelists.AttemptChangeList
+
+    def changelist_view(
+        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
+    ) -> Any:
+        """Show the list, with a link to the error groups."""
+        links = [(f"admin:{self._url_prefix}_errors", _("Error groups"))]
+        return super().changelist_view(request, {"links": links} | (extra_context or {}))
 
     def get_search_results(
         self, request: HttpRequest, queryset: models.QuerySet[Any], search_term: str
     ) -> tuple[models.QuerySet[Any], bool]:
         try:
             # Django also calls this when the search box is empty.
-            wanted = {"job_id": read_id(search_term)} if search_term else {}
+            wanted = {"job_id": views.search.read_id(search_term)} if search_term else {}
             return queryset.filter(**wanted), False
-        except SearchError as error:
+        except views.search.SearchError as error:
             self.message_user(request, str(error), messages.WARNING)
             return queryset.none(), False
 

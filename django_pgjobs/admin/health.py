@@ -14,9 +14,8 @@ from django.utils.translation import ngettext
 
 from ..conf import get_settings
 from ..models import DatabaseState
-from ..observability.doctor import check_database
-from ..store.maintenance.database_state import read_database_state
 from .common.base import ReadOnlyAdmin, may_see_payloads
+from .lazy import views
 
 
 @admin.register(DatabaseState)
@@ -34,8 +33,8 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         """Show the findings and the list of checks."""
         if not self.has_view_permission(request):
             raise PermissionDenied
-        state = read_database_state(connections[get_settings().database])
-        checks = check_database(state) if state else []
+        state = views.database_state.read_database_state(connections[get_settings().database])
+        checks = views.doctor.check_database(state) if state else []
         findings = [finding for check in checks for finding in check.findings]
         return self.render(
             request,

@@ -1,100 +1,20 @@
-"""The worker admin: what each worker is running, draining, and recovering a dead worker's jobs."""
+"""The worker admin. Its pages are in ``worker_pages``."""
 
 from __future__ import annotations
 
-from typing import Any, Final
+from typing import Any, ClassVar
 
 from django.contrib import admin, messages
-from django.db import connections, models
+from django.db import models
 from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext as _
-from django.utils.translation import gettext_lazy, ngettext
+from django.utils.translation import gettext_lazy
 
-from ..administration import workers
-from ..administration.actors import User, may
-from ..conf import get_settings
-from ..models import ActiveJob, JobWorker
-from ..observability.durations import duration
-from ..states import JobStatus
-from ..store.monitoring.lists import WorkerRow, list_workers
-from ..store.monitoring.workers import read_vitals
+from ..administration.actors import may
+from ..models import JobWorker
 from .common.base import ReadOnlyAdmin
 from .common.lists import ListPage
-from .common.slots import Slots, slots_of
-from .common.timeouts import with_timeout
-from .confirmations.base import Prompt, RowConfirmation
-from .jobs.lists import BY_STATUS
-from .jobs.tables import visible_jobs
-from .overview.hosts import claiming_workers, workers_with_liveness
-
-_WORKERS_AT_MOST: Final = 500
-_JOBS_AT_MOST: Final = 200
-
-
-def _drain_prompt(worker: JobWorker) -> Prompt:
-    others = claiming_workers().exclude(pk=worker.pk)
-    unserved = set(worker.queues).difference(*others.values_list("queues", flat=True))
-    effect = _(
-        "The worker will finish its running jobs and claim no new ones. This takes effect at its "
-        "next heartbeat, within %(time)s."
-    )
-    paragraphs = [
-        effect % {"time": duration(get_settings().heartbeat_interval)},
-        _("The process keeps running. Stop it once it is idle, or resume it."),
-    ]
-    if unserved:
-        warning = _("No other worker serves these queues, so their jobs will wait: %(queues)s.")
-        paragraphs.append(warning % {"queues": ", ".join(sorted(unserved))})
-    title = _("Drain %(worker)s?") % {"worker": name_of(worker)}
-    return Prompt(title, paragraphs, _("Drain worker"))
-
-
-def _drain(user: User, worker: JobWorker, reason: str) -> str:
-    workers.drain_worker(user, worker.pk, reason=reason)
-    return _("Worker %(worker)s is draining.") % {"worker": name_of(worker)}
-
-
-def _recover_prompt(worker: JobWorker) -> Prompt:
-    effect = _(
-        "Other workers will take over the jobs within %(time)s. Any results that this worker "
-        "still reports for them will be ignored."
-    )
-    warning = _(
-        "Make sure that its process is dead. If it has only lost its database connection, it "
-        "keeps running the jobs until it notices, so they run twice at the same time."
-    )
-    return Prompt(
-        title=_("Recover the jobs of %(worker)s now?") % {"worker": name_of(worker)},
-        paragraphs=[effect % {"time": duration(get_settings().reaper_interval)}, warning],
-        button=_("Recover jobs"),
-    )
-
-
-def _recover(user: User, worker: JobWorker, reason: str) -> str:
-    jobs = len(workers.run_jobs_of(user, worker.pk, reason=reason))
-    if not jobs:
-        text = _("The jobs of %(worker)s were already recovered, or it is responding again.")
-        return text % {"worker": name_of(worker)}
-    return ngettext(
-        "%(count)d job will run again shortly.", "%(count)d jobs will run again shortly.", jobs
-    ) % {"count": jobs}
-
-
-DRAIN: Final = RowConfirmation(
-    name="drain", permission=workers.MANAGE_WORKER, prompt=_drain_prompt, run=_drain
-)
-RECOVER: Final = RowConfirmation(
-    name="run",
-    permission=workers.MANAGE_WORKER,
-    prompt=_recover_prompt,
-    run=_recover,
-    is_dangerous=True,
-)
-
-
-def name_of(worker: JobWorker) -> str:
-    """Return a worker's display name: its hostname and process id."""
-    return f"{worker.hostname}:{worker.pid}"
+from .lazy import views
 
 
 @admin.register(JobWorker)
@@ -102,21 +22,14 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
     """Running workers, and dead ones that the maintenance process has not removed yet."""
 
     list_template = "pgjobs/workers.html"
-    pages = (DRAIN.page, RECOVER.page)
+    pages: ClassVar[Any] = {
+        "drain": lambda: views.worker_pages.DRAIN.view,
+        "run": lambda: views.worker_pages.RECOVER.view,
+    }
     actions = ("resume_workers",)
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return the workers with their jobs, and the maintenance leader."""
-        found = with_timeout(_read_workers)
-        return {
-            "heading": _("Workers") if found is None else _heading(found),
-            "release": get_settings().current_release,
-            "workers": found,
-            "rows": with_timeout(lambda: _with_slots(found or [])),
-            "unresponsive": [one for one in found or () if one.is_unresponsive and one.running],
-            "leader": with_timeout(_read_leader),
-            "may_manage": self.has_manage_permission(request),
-        }
+        return views.worker_pages.read_list(self, request)
 
     def change_view(
         self,
@@ -126,67 +39,21 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
         extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
         """Show a worker, its slots and its running jobs."""
-        jobs = visible_jobs(self.admin_site, request).get(ActiveJob)
 
         def read(worker: JobWorker) -> dict[str, Any]:
-            return {
-                "title": _("Worker %(worker)s") % {"worker": name_of(worker)},
-                "worker": workers_with_liveness().filter(pk=worker.pk).first() or worker,
-                "slots": slots_of(worker),
-                "may_see_jobs": jobs is not None,
-                "jobs": None
-                if jobs is None
-                else with_timeout(lambda: _read_running(worker, jobs)),
-                "may_manage": self.has_manage_permission(request),
-            } | (extra_context or {})
+            return views.worker_pages.read_worker(self, request, worker) | (extra_context or {})
 
         return self.show_row(request, object_id, "pgjobs/worker.html", read)
 
     def has_manage_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may drain, resume and recover workers."""
-        return may(request.user, workers.MANAGE_WORKER)
+        return may(request.user, views.workers.MANAGE_WORKER)
 
     @admin.action(description=gettext_lazy("Resume selected workers"), permissions=["manage"])
     def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[JobWorker]) -> None:
         """Let draining workers claim jobs again."""
         for worker in queryset:
-            workers.resume_worker(request.user, worker.pk)
-            text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name_of(worker)}
+            views.workers.resume_worker(request.user, worker.pk)
+            name = views.worker_pages.name_of(worker)
+            text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name}
             self.message_user(request, text, messages.SUCCESS)
-
-
-def _read_running(worker: JobWorker, jobs: models.QuerySet[Any]) -> list[Any]:
-    running = BY_STATUS[JobStatus.RUNNING]
-    rows = running.keyset.order(running.of(jobs).filter(locked_by=worker.pk))
-    return list(rows.only("job_name", "queue_name", "locked_at")[:_JOBS_AT_MOST])
-
-
-def _read_workers() -> list[WorkerRow]:
-    settings = get_settings()
-    return list_workers(
-        connections[settings.database],
-        unresponsive_after=settings.unresponsive_after,
-        limit=_WORKERS_AT_MOST,
-    )
-
-
-def _with_slots(found: list[WorkerRow]) -> list[tuple[WorkerRow, list[Slots]]]:
-    rows = JobWorker.objects.in_bulk([worker.worker_id for worker in found])
-    return [(one, slots_of(rows[one.worker_id])) for one in found if one.worker_id in rows]
-
-
-def _read_leader() -> str | None:
-    settings = get_settings()
-    return read_vitals(
-        connections[settings.database], lost_after=settings.lease_duration
-    ).leader_id
-
-
-def _heading(found: list[WorkerRow]) -> str:
-    unresponsive = sum(worker.is_unresponsive for worker in found)
-    alive = len(found) - unresponsive
-    text = ngettext("%(count)d worker", "%(count)d workers", alive) % {"count": alive}
-    if not unresponsive:
-        return text
-    values = {"workers": text, "count": unresponsive}
-    return _("%(workers)s alive, %(count)d unresponsive") % values

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from datetime import MAXYEAR, MINYEAR, datetime, timedelta
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django import forms
@@ -20,7 +20,7 @@ from django.urls import URLPattern, path
 from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 
-from ...administration.actors import is_in_tenant_scope, may
+from ...administration.actors import is_in_tenant_scope
 from ...administration.audit import audit_origin, record
 from ...administration.tenants import is_own, tenants_of, within
 from ...conf import get_settings
@@ -178,27 +178,16 @@ class GuardedAdmin(Admin):
 class LinkedAdmin(GuardedAdmin):
     """A ModelAdmin with extra pages at URLs below its list."""
 
-    #: For each extra page: its name, its title, an additional permission or None, and its view.
-    pages: ClassVar[tuple[tuple[str, Any, str | None, Callable[..., HttpResponse]], ...]] = ()
+    #: The extra pages by name, each with a function that returns its view. See ``admin.lazy``.
+    pages: ClassVar[Mapping[str, Callable[[], View]]] = {}
 
     def get_urls(self) -> list[URLPattern]:
         """Return the URLs of the extra pages, followed by Django's."""
         own = [
-            path(f"{name}/", self._guarded(view), name=f"{self._url_prefix}_{name}")
-            for name, _title, _permission, view in self.pages
+            path(f"{name}/", self._guarded(find_view), name=f"{self._url_prefix}_{name}")
+            for name, find_view in self.pages.items()
         ]
         return [*own, *super().get_urls()]
-
-    def changelist_view(
-        self, request: HttpRequest, extra_context: dict[str, Any] | None = None
-    ) -> Any:
-        """Show the list, with links to the pages that the user may see."""
-        links = [
-            (f"admin:{self._url_prefix}_{name}", title)
-            for name, title, permission, _view in self.pages
-            if title and (permission is None or may(request.user, permission))
-        ]
-        return super().changelist_view(request, {"links": links} | (extra_context or {}))
 
     def render(
         self, request: HttpRequest, template: str, *, title: Any, **context: Any
@@ -217,8 +206,11 @@ class LinkedAdmin(GuardedAdmin):
     def _url_prefix(self) -> str:
         return f"{self.opts.app_label}_{self.opts.model_name}"
 
-    def _guarded(self, view: Callable[..., HttpResponse]) -> Callable[..., Any]:
-        return self.admin_site.admin_view(partial(view, self))
+    def _guarded(self, find_view: Callable[[], View]) -> Callable[..., Any]:
+        def view(request: HttpRequest, **url_args: Any) -> HttpResponse:
+            return find_view()(self, request, **url_args)
+
+        return self.admin_site.admin_view(view)
 
 
 class ReadOnlyAdmin(LinkedAdmin):

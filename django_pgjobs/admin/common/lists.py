@@ -12,9 +12,9 @@ from django.http import HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.text import capfirst
 from django.utils.translation import gettext as _
 
+from ..lazy import views
 from .base import LinkedAdmin
 from .links import admin_url
-from .markup import shorten
 
 
 class ListPage(LinkedAdmin):
@@ -52,7 +52,9 @@ class ListPage(LinkedAdmin):
             raise PermissionDenied
         row = self.get_object(request, unquote(object_id))
         if row is None:
-            text = _("%(name)s no longer exists.") % {"name": shorten(unquote(object_id))}
+            text = _("%(name)s no longer exists.") % {
+                "name": views.markup.shorten(unquote(object_id))
+            }
             self.message_user(request, text, messages.WARNING)
             return HttpResponseRedirect(admin_url(request, self.opts.model_name))
         if not self.has_view_permission(request, row):

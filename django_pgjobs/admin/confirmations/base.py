@@ -50,8 +50,8 @@ class Confirmation(ABC, Generic[T]):
     """The confirmation page of one action on a subject of type ``T``.
 
     Attributes:
-        name: the last part of the page's URL.
-        label: the text of links to the page. Without one, the list does not link to it.
+        name: the last part of the page's URL, as in ``LinkedAdmin.pages``.
+        label: the text of links to the page.
         is_dangerous: whether the submit button is red.
     """
 
@@ -61,11 +61,6 @@ class Confirmation(ABC, Generic[T]):
     form: type[forms.Form] = ReasonForm
     template: str = "pgjobs/confirm.html"
     is_dangerous: bool = False
-
-    @property
-    def page(self) -> tuple[str, _StrOrPromise | None, str, Callable[..., HttpResponse]]:
-        """The entry for ``LinkedAdmin.pages``."""
-        return self.name, self.label, self.permission, self.view
 
     def view(self, page: LinkedAdmin, request: HttpRequest, **url_args: Any) -> HttpResponse:
         """Check the user's permissions, then handle the request."""

@@ -7,7 +7,7 @@ these actions: their buttons lead to confirmation pages.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Any, ClassVar, NamedTuple
+from typing import Any, NamedTuple
 
 from django.contrib import messages
 from django.contrib.admin.helpers import ACTION_CHECKBOX_NAME
@@ -41,7 +41,10 @@ def for_each(operation: Callable[[User, Any], object]) -> Callable[[User, list[A
 class DirectActionAdmin(GuardedAdmin):
     """A list that accepts direct actions. It must come first among the base classes."""
 
-    direct_actions: ClassVar[Mapping[str, DirectAction]] = {}
+    @property
+    def direct_actions(self) -> Mapping[str, DirectAction]:
+        """The actions by name."""
+        raise NotImplementedError
 
     def changelist_view(
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None

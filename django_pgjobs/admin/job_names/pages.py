@@ -203,13 +203,3 @@ def _charts(name: str, day: Day, *, has_releases: bool) -> dict[str, Any]:
             f"M{_STEP * index_of(release.first_seen, day.since)} 0V96" for release in releases[:-1]
         ),
     }
-
-
-#: The entries for ``LinkedAdmin.pages``.
-NAME_PAGES: Final = (
-    ("names", None, None, show_names),
-    ("name", None, None, show_name),
-    PAUSE_JOB.page,
-    RESUME_JOB.page,
-    ENQUEUE.page,
-)

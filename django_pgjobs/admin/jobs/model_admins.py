@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any, ClassVar
+from functools import partial
+from typing import Any, ClassVar, Final
 
 from django.contrib import admin
 from django.core.exceptions import PermissionDenied
@@ -11,22 +12,19 @@ from django.http import HttpRequest, HttpResponse, JsonResponse
 from django.urls import URLPattern, path
 from django.utils.translation import gettext
 
-from ...administration import operations
 from ...models import ActiveJob, CompletedJob
 from ...models.jobs import find_among
 from ..common.base import LinkedAdmin, ReadOnlyAdmin, is_key, may_see_payloads
 from ..common.home_link import add_overview_link
-from ..confirmations.bulk import CANCEL, PURGE_FINISHED, PURGE_UNFINISHED, REDRIVE, RESCHEDULE
-from ..confirmations.bulk_moves import MOVE
+from ..common.shards import View
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
-from ..job_names.pages import NAME_PAGES
-from ..overview.page import overview_title
-from ..steps.actions import STEP_ACTIONS
-from .actions import ACTIONS
-from .detail_page import show_job
-from .list_page import show_jobs
-from .search import IDS, SearchError, parse
-from .tables import ungrouped
+from ..lazy import views
+
+#: The names in ``ACTIONS`` and ``STEP_ACTIONS``. The URLconf needs them before any request.
+ACTION_NAMES: Final = (
+    *("redrive", "run", "inspect", "cancel", "force-stop", "reschedule", "priority", "clone"),
+    *("send", "redrive-from"),
+)
 
 
 class JobAdmin(ReadOnlyAdmin):
@@ -44,14 +42,14 @@ class JobAdmin(ReadOnlyAdmin):
         self, request: HttpRequest, object_id: str, from_field: str | None = None
     ) -> Any:
         """Return a job from this table only, for Django's history and delete views."""
-        jobs = {self.model: ungrouped(self.get_queryset(request))}
+        jobs = {self.model: views.tables.ungrouped(self.get_queryset(request))}
         return find_among(jobs, int(object_id)) if is_key(self.model, object_id) else None
 
     def read_searched_ids(self, text: str) -> tuple[int, ...]:
         """Return the job ids that a search asks for, which identify its shard."""
         try:
-            ids: tuple[int, ...] = parse(text).columns.get(IDS, ())
-        except SearchError:
+            ids: tuple[int, ...] = views.search.parse(text).columns.get(views.search.IDS, ())
+        except views.search.SearchError:
             return ()
         return ids
 
@@ -59,11 +57,11 @@ class JobAdmin(ReadOnlyAdmin):
         """Add a URL for each action on a single job."""
         actions = [
             path(
-                f"<int:object_id>/{action.name}/",
-                self._guarded(action.view),
-                name=f"{self._url_prefix}_act-{action.name}",
+                f"<int:object_id>/{name}/",
+                self._guarded(partial(_find_action, name)),
+                name=f"{self._url_prefix}_act-{name}",
             )
-            for action in (*ACTIONS, *STEP_ACTIONS)
+            for name in ACTION_NAMES
         ]
         return [*actions, *super().get_urls()]
 
@@ -71,7 +69,7 @@ class JobAdmin(ReadOnlyAdmin):
         self, request: HttpRequest, extra_context: dict[str, Any] | None = None
     ) -> Any:
         """Show the list of all jobs."""
-        return show_jobs(self, request)
+        return views.job_list.show_jobs(self, request)
 
     def change_view(
         self,
@@ -83,14 +81,19 @@ class JobAdmin(ReadOnlyAdmin):
         """Show a job. Its row cannot be edited."""
         if request.method == "POST":
             raise PermissionDenied
-        return show_job(self, request, object_id)
+        return views.job_detail.show_job(self, request, object_id)
+
+
+def _find_action(name: str) -> View:
+    actions = (*views.job_actions.ACTIONS, *views.step_actions.STEP_ACTIONS)
+    return next(action.view for action in actions if action.name == name)
 
 
 def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     """Return the title of the overview, such as "5 problems", for the admin's home page."""
     if not page.has_module_permission(request):
         raise PermissionDenied
-    title = overview_title(request)
+    title = views.overview.overview_title(request)
     return JsonResponse({"title": "" if title == gettext("Overview") else title})
 
 
@@ -98,9 +101,16 @@ def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
 class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
     """Unfinished jobs."""
 
-    pages = (CANCEL.page, RESCHEDULE.page, MOVE.page, PURGE_UNFINISHED.page, *NAME_PAGES)
-    direct_actions: ClassVar[Any] = {
-        "cancel_jobs": DirectAction(operations.CANCEL_JOB, operations.cancel)
+    pages: ClassVar[Any] = {
+        "cancel": lambda: views.bulk.CANCEL.view,
+        "reschedule": lambda: views.bulk.RESCHEDULE.view,
+        "move": lambda: views.bulk_moves.MOVE.view,
+        "purge": lambda: views.bulk.PURGE_UNFINISHED.view,
+        "names": lambda: views.name_pages.show_names,
+        "name": lambda: views.name_pages.show_name,
+        "pause-job": lambda: views.name_actions.PAUSE_JOB.view,
+        "resume-job": lambda: views.name_actions.RESUME_JOB.view,
+        "enqueue": lambda: views.name_actions.ENQUEUE.view,
     }
     private_fields = ("payload", "meta", "inspection")
 
@@ -108,9 +118,13 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
         super().__init__(model, admin_site)
         add_overview_link(admin_site)
 
+    @property
+    def direct_actions(self) -> dict[str, DirectAction]:
+        return {"cancel_jobs": DirectAction(views.operations.CANCEL_JOB, views.operations.cancel)}
+
     def get_urls(self) -> list[URLPattern]:
         """Add the URL of the problem count."""
-        view = self._guarded(_count_problems)
+        view = self._guarded(lambda: _count_problems)
         return [path("problems/", view, name=f"{self._url_prefix}_problems"), *super().get_urls()]
 
 
@@ -118,8 +132,14 @@ class ActiveJobAdmin(DirectActionAdmin, JobAdmin):
 class CompletedJobAdmin(DirectActionAdmin, JobAdmin):
     """Completed, dead and cancelled jobs."""
 
-    pages = (REDRIVE.page, PURGE_FINISHED.page)
-    direct_actions: ClassVar[Any] = {
-        "redrive_jobs": DirectAction(operations.REDRIVE_JOB, operations.redrive)
+    pages: ClassVar[Any] = {
+        "redrive": lambda: views.bulk.REDRIVE.view,
+        "purge": lambda: views.bulk.PURGE_FINISHED.view,
     }
     private_fields = ("payload", "meta", "result", "error_message", "log")
+
+    @property
+    def direct_actions(self) -> dict[str, DirectAction]:
+        return {
+            "redrive_jobs": DirectAction(views.operations.REDRIVE_JOB, views.operations.redrive)
+        }

@@ -13,21 +13,14 @@ from django.utils.functional import lazy
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration import operations
-from ...administration.actors import may
 from ...administration.targets import LONGEST, SHORTEST
 from ...models import QueueConfig
 from ...observability.durations import duration
-from ...store.monitoring.queues import TARGET
 from ..common.base import ConfigAdmin
 from ..common.duration_field import ShortDurationField
 from ..common.lists import ListPage
-from ..common.timeouts import with_timeout
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
-from ..jobs.filters import known_queues
-from .detail_page import show_queue
-from .pauses import PAUSE, RESUME, pause_directly
-from .rows import read_rows
+from ..lazy import views
 
 
 class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
@@ -43,7 +36,9 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
         labels: ClassVar[Any] = {"target": gettext_lazy("Target wait time")}
         help_texts: ClassVar[Any] = {"target": ""}
         widgets: ClassVar[Any] = {
-            "target": forms.TextInput({"placeholder": lazy(duration, str)(TARGET)}),
+            "target": forms.TextInput(
+                {"placeholder": lazy(lambda: duration(views.queue_statistics.TARGET), str)()}
+            ),
             "priority_aging": forms.TextInput({"placeholder": gettext_lazy("strict order")}),
         }
 
@@ -68,27 +63,21 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
 
     form = QueueForm
     list_template = "pgjobs/queues.html"
-    pages = (PAUSE.page, RESUME.page)
-    direct_actions: ClassVar[Any] = {
-        "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
-        "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
+    pages: ClassVar[Any] = {
+        "pause": lambda: views.queue_pauses.PAUSE.view,
+        "resume": lambda: views.queue_pauses.RESUME.view,
     }
 
-    def read(self, request: HttpRequest) -> dict[str, Any]:
-        """Return all queues that are declared, configured or in use, paused ones first."""
-        configured = self.get_queryset(request).in_bulk()
-        sees_jobs = may(request.user, "django_pgjobs.view_activejob")
-        rows = (with_timeout(lambda: read_rows(request)) if sees_jobs else None) or []
-        used = {row.state.queue_name: row for row in rows}
-        names = known_queues([*configured, *used])
-        queues = [configured.get(name) or QueueConfig(queue_name=name) for name in names]
-        queues.sort(key=lambda queue: not queue.paused)
+    @property
+    def direct_actions(self) -> dict[str, DirectAction]:
+        operations = views.operations
         return {
-            "queues": [(queue, used.get(queue.pk)) for queue in queues],
-            "has_counts": bool(used),
-            "target": TARGET,
-            "may_pause": may(request.user, operations.PAUSE_QUEUE),
+            "pause_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.pause)),
+            "resume_queues": DirectAction(operations.PAUSE_QUEUE, for_each(operations.resume)),
         }
+
+    def read(self, request: HttpRequest) -> dict[str, Any]:
+        return views.queue_list.read_list(self, request)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False
@@ -101,8 +90,8 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
     ) -> HttpResponse:
         """Pause the posted ``queue_name`` without a confirmation, or show the pause page."""
         if "queue_name" in request.POST:
-            return pause_directly(self, request)
-        return PAUSE.view(self, request)
+            return views.queue_pauses.pause_directly(self, request)
+        return views.queue_pauses.PAUSE.view(self, request)
 
     def changeform_view(
         self,
@@ -112,4 +101,4 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
         extra_context: dict[str, Any] | None = None,
     ) -> HttpResponse:
         """Show a queue, whether or not it has a row."""
-        return show_queue(self, request, unquote(object_id or ""))
+        return views.queue_detail.show_queue(self, request, unquote(object_id or ""))

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from django.conf import settings
 from django.contrib import admin, messages
@@ -16,7 +16,6 @@ from django.utils.html import format_html, format_html_join
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
-from ...administration import schedules
 from ...administration.actors import User, may
 from ...administration.schedule_warnings import warnings_of
 from ...conf import get_settings
@@ -25,40 +24,18 @@ from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...observability.durations import duration
 from ...states import FINAL, JobStatus
-from ...store.monitoring.lists import RunRow, list_runs
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
 from ..common.lists import ListPage
-from ..common.markup import short_class
-from ..common.timeouts import with_timeout
-from ..confirmations.base import Prompt, RowConfirmation
+from ..lazy import views
 from .forms import ScheduleForm
-from .list_page import SHOWN, read_schedules
+
+if TYPE_CHECKING:
+    from ...store.monitoring.lists import RunRow
 
 #: How many upcoming and recent scheduled times a schedule's page shows.
 _UPCOMING: Final = 10
 _RECENT: Final = 20
-
-
-def _pause_prompt(schedule: CronSchedule) -> Prompt:
-    return Prompt(
-        title=_("Pause schedule %(name)s?") % {"name": schedule.name},
-        paragraphs=[
-            _("It will enqueue no jobs until it is resumed. Missed runs are not made up later."),
-            _("Jobs that are already running will continue."),
-        ],
-        button=_("Pause schedule"),
-    )
-
-
-def _pause(user: User, schedule: CronSchedule, reason: str) -> str:
-    schedules.pause_schedule(user, schedule.pk, reason=reason)
-    return _("Schedule %(name)s is paused.") % {"name": schedule.name}
-
-
-PAUSE: Final = RowConfirmation(
-    name="pause", permission=schedules.PAUSE_SCHEDULE, prompt=_pause_prompt, run=_pause
-)
 
 
 @admin.register(CronSchedule)
@@ -67,7 +44,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     form = ScheduleForm
     list_template = "pgjobs/schedules.html"
-    pages = (PAUSE.page,)
+    pages: ClassVar[Any] = {"pause": lambda: views.schedule_pauses.PAUSE.view}
     ordering = ("name", "tenant_id")
     readonly_fields = (
         "state",
@@ -91,10 +68,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
         rows = self.get_queryset(request)
         if (enabled := request.GET.get("enabled__exact")) in {"0", "1"}:
             rows = rows.filter(enabled=enabled == "1")
-        found = with_timeout(lambda: read_schedules(rows, text))
+        found = views.timeouts.with_timeout(lambda: views.schedule_list.read_schedules(rows, text))
+        shown = views.schedule_list.SHOWN
         return {
-            "schedules": found and found[:SHOWN],
-            "has_more": found is not None and len(found) > SHOWN,
+            "schedules": found and found[:shown],
+            "has_more": found is not None and len(found) > shown,
             "text": text,
             "zone": timezone.get_current_timezone_name(),
             "may_pause": self.has_pause_permission(request),
@@ -131,11 +109,11 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def has_pause_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may pause and resume schedules."""
-        return may(request.user, schedules.PAUSE_SCHEDULE)
+        return may(request.user, views.schedules.PAUSE_SCHEDULE)
 
     def has_run_permission(self, request: HttpRequest) -> bool:
         """Return whether the user may run schedules manually."""
-        return may(request.user, schedules.RUN_SCHEDULE)
+        return may(request.user, views.schedules.RUN_SCHEDULE)
 
     # Columns
 
@@ -171,7 +149,7 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
     def recent(self, schedule: CronSchedule) -> str:
         """Return the latest scheduled times, each with its job."""
         connection = connections[get_settings().database]
-        runs = list_runs(connection, [schedule.pk], limit=_RECENT)
+        runs = views.monitoring_lists.list_runs(connection, [schedule.pk], limit=_RECENT)
         return _lines((local_time(run.slot_at), self._link(run)) for run in runs) or NOTHING
 
     def _link(self, run: RunRow) -> str:
@@ -179,15 +157,15 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             return _describe(run)
         model = "completedjob" if run.status in FINAL else "activejob"
         url = reverse(f"{self.admin_site.name}:django_pgjobs_{model}_change", args=[run.job_id])
-        facts = [duration(run.took) if run.took else "", short_class(run.error_class)]
+        facts = [duration(run.took) if run.took else "", views.markup.short_class(run.error_class)]
         return format_html('<a href="{}">{}</a> {}', url, _describe(run), " ".join(facts))
 
     # Saving
 
     def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
         """Save the schedule, and restart it if its timing has changed."""
-        if change and schedules.TIMING & set(form.changed_data):
-            for name, value in schedules.restart().items():
+        if change and views.schedules.TIMING & set(form.changed_data):
+            for name, value in views.schedules.restart().items():
                 setattr(obj, name, value)
         super().save_model(request, obj, form, change)
         for warning in warnings_of(obj):
@@ -195,8 +173,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     def written_fields(self, form: Any) -> list[str]:
         fields = super().written_fields(form)
-        if schedules.TIMING & set(fields):
-            fields += schedules.restart()
+        if views.schedules.TIMING & set(fields):
+            fields += views.schedules.restart()
         if {"payload", "job_name", "tenant_id"} & set(fields):
             fields += ["payload", "payload_version"]
         return fields
@@ -205,19 +183,19 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
 
     @admin.action(description=gettext_lazy("Pause selected schedules"), permissions=["pause"])
     def pause_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, schedules.pause_schedule, _("Paused."))
+        done = self._apply(request, queryset, views.schedules.pause_schedule, _("Paused."))
         text = ngettext("Paused %(count)d schedule.", "Paused %(count)d schedules.", done)
         self._report(request, text, done)
 
     @admin.action(description=gettext_lazy("Resume selected schedules"), permissions=["pause"])
     def resume_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, schedules.resume_schedule, _("Resumed."))
+        done = self._apply(request, queryset, views.schedules.resume_schedule, _("Resumed."))
         text = ngettext("Resumed %(count)d schedule.", "Resumed %(count)d schedules.", done)
         self._report(request, text, done)
 
     @admin.action(description=gettext_lazy("Run selected schedules now"), permissions=["run"])
     def run_schedules(self, request: HttpRequest, queryset: models.QuerySet[Any]) -> None:
-        done = self._apply(request, queryset, schedules.run_schedule, _("Run manually."))
+        done = self._apply(request, queryset, views.schedules.run_schedule, _("Run manually."))
         text = ngettext("Ran %(count)d schedule.", "Ran %(count)d schedules.", done)
         self._report(request, text, done)
 

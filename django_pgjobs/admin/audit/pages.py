@@ -1,0 +1,221 @@
+"""The audit log, and the page of an entry, which also shows the progress of a bulk action."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from datetime import timedelta
+from typing import Any, Final
+
+from django import forms
+from django.contrib import messages
+from django.core.exceptions import PermissionDenied
+from django.db import connections
+from django.db.models import Q
+from django.http import Http404, HttpRequest, HttpResponse, HttpResponseBase, HttpResponseRedirect
+from django.utils import timezone
+from django.utils.text import capfirst
+from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
+
+from ...administration import bulk
+from ...administration.actors import may
+from ...administration.tenants import tenants_of
+from ...conf import get_settings
+from ...exceptions import OperationError
+from ...models import AuditEntry, BulkAct
+from ...store.administer import Ends, count_redrive_outcomes
+from ..common.base import BIGINT, ReadOnlyAdmin
+from ..common.csv_export import export_log
+from ..common.links import admin_url, id_in
+from .labels import label_of, sentence_of
+
+#: Entries per page.
+_PAGE: Final = 100
+
+#: The dropdowns offer the users and actions found in this many of the newest entries.
+_CHOICES_FROM: Final = 1_000
+
+#: The most job ids that an entry's page shows.
+_IDS_SHOWN: Final = 100
+
+_PERIODS: Final = {
+    "day": (timedelta(days=1), gettext_lazy("Last 24 hours")),
+    "week": (timedelta(days=7), gettext_lazy("Last 7 days")),
+}
+
+_PACE: Final = {
+    "rate": gettext_lazy("Jobs per second"),
+    "trial": gettext_lazy("Jobs to try first"),
+    "tolerance": gettext_lazy("Tolerated failure rate"),
+}
+
+
+class LogForm(forms.Form):
+    """The search and filter fields above the log."""
+
+    q = forms.CharField(required=False, max_length=255)
+    who = forms.CharField(required=False, max_length=255)
+    what = forms.CharField(required=False, max_length=255)
+    since = forms.ChoiceField(
+        required=False, choices=[("", ""), *((name, name) for name in _PERIODS)]
+    )
+    before = forms.IntegerField(required=False, min_value=0, max_value=BIGINT.stop - 1)
+
+    def condition(self, *, shows_origins: bool) -> Q:
+        """Return the filter that the submitted values describe."""
+        given = self.cleaned_data
+        condition = Q()
+        if given["q"]:
+            condition &= _mentioning(given["q"]) | (
+                Q(origin__icontains=given["q"]) if shows_origins else Q()
+            )
+        if given["who"]:
+            condition &= Q(actor=given["who"])
+        if given["what"]:
+            condition &= Q(act=given["what"])
+        if given["since"]:
+            condition &= Q(acted_at__gte=timezone.now() - _PERIODS[given["since"]][0])
+        if given["before"] is not None:
+            condition &= Q(pk__lt=given["before"])
+        return condition
+
+
+def _mentioning(text: str) -> Q:
+    """Return a filter that searches subjects and reasons and, for a number, job ids."""
+    condition = Q(subject__icontains=text) | Q(reason__icontains=text)
+    if (job_id := id_in(text)) is None:
+        return condition
+    has_job = Q(details__contains={"ids": [job_id]})
+    return condition | has_job | Q(pk__in=AuditEntry.objects.filter(has_job).values("part_of"))
+
+
+@dataclass(frozen=True, slots=True)
+class Progress:
+    """The progress of a bulk action.
+
+    Attributes:
+        outcomes: the outcomes of the jobs that it redrove most recently.
+        time_left: an estimate from its rate limit, or None if it has none.
+    """
+
+    action: BulkAct
+    outcomes: Ends
+    time_left: timedelta | None
+
+    @property
+    def left(self) -> int:
+        """The number of jobs still to be processed."""
+        return max(0, self.action.total - self.action.done - self.action.skipped)
+
+    @property
+    def failed_percent(self) -> int:
+        """The percentage of jobs that failed again, rounded up."""
+        return self._percent(self.outcomes.failed)
+
+    @property
+    def done_percent(self) -> int:
+        """The percentage of processed jobs, excluding those that failed again."""
+        return max(0, 100 - self._percent(self.left) - self.failed_percent)
+
+    def _percent(self, jobs: int) -> int:
+        return -(-100 * jobs // max(1, self.action.total))
+
+
+def show_log(page: ReadOnlyAdmin, request: HttpRequest) -> HttpResponseBase:
+    """Show the log. A bulk action is one entry: its individual batches are left out."""
+    if not page.has_view_permission(request):
+        raise PermissionDenied
+    form = LogForm(request.GET)
+    entries = page.get_queryset(request).filter(part_of=None).order_by("-pk")
+    shows_origins = _may_see_origins(request)
+    wanted = entries.none()
+    if form.is_valid():
+        wanted = entries.filter(form.condition(shows_origins=shows_origins))
+    if "csv" in request.GET:
+        return export_log(wanted, shows_origins=shows_origins)
+    names = set(entries.values_list("actor", "act")[:_CHOICES_FROM])
+    found = list(wanted[: _PAGE + 1])
+    bulk_actions = BulkAct.objects.in_bulk([entry.pk for entry in found[:_PAGE]])
+    return page.render(
+        request,
+        "pgjobs/log.html",
+        title=_("Audit log"),
+        parents=(),
+        form=form,
+        shows_origins=shows_origins,
+        actors=sorted({actor for actor, _action in names}),
+        actions=sorted({(label_of(action), action) for _actor, action in names}),
+        periods=[(name, title) for name, (_period, title) in _PERIODS.items()],
+        rows=[(entry, bulk_actions.get(entry.pk)) for entry in found[:_PAGE]],
+        older=_older(request, found) if len(found) > _PAGE else None,
+    )
+
+
+def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None) -> HttpResponse:
+    """Show an entry, with its progress if it is a bulk action. A POST stops the action."""
+    if not page.has_view_permission(request):
+        raise PermissionDenied
+    entry = page.get_object(request, object_id or "")
+    if entry is None:
+        raise Http404
+    if request.method == "POST":
+        return _stop(page, request, entry)
+    action = BulkAct.objects.filter(pk=entry.pk).first()
+    ids = entry.details.get("ids", [])
+    return page.render(
+        request,
+        "pgjobs/entry.html",
+        title=capfirst(sentence_of(entry)),
+        entry=entry,
+        shows_origins=_may_see_origins(request),
+        progress=_progress_of(action) if action else None,
+        may_stop=action
+        and action.ended_at is None
+        and may(request.user, bulk.KINDS[action.act].permission),
+        details=_details_of(entry),
+        ids=ids[:_IDS_SHOWN],
+        has_more_ids=len(ids) > _IDS_SHOWN,
+    )
+
+
+def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:
+    try:
+        is_stopped = bulk.stop(request.user, entry.pk)
+    except OperationError as error:
+        raise PermissionDenied(str(error)) from None
+    if not is_stopped:
+        page.message_user(request, _("This action had already finished."), messages.WARNING)
+    return HttpResponseRedirect(admin_url(request, "auditentry", "change", entry.pk))
+
+
+def _may_see_origins(request: HttpRequest) -> bool:
+    """Return whether the user may see hostnames and IP addresses. That requires all tenants."""
+    return tenants_of(request.user) is None
+
+
+def _details_of(entry: AuditEntry) -> dict[str, Any]:
+    """Flatten the details of an audit entry by one level, and leave out its job ids."""
+    flat: dict[str, Any] = {}
+    for name, value in entry.details.items():
+        if name == "pace":
+            flat |= {str(_PACE.get(part, part)): number for part, number in value.items()}
+        elif name != "ids":
+            flat |= value if isinstance(value, dict) else {name: value}
+    return flat
+
+
+def _older(request: HttpRequest, found: list[AuditEntry]) -> str:
+    query = request.GET.copy()
+    query["before"] = str(found[_PAGE - 1].pk)
+    return f"?{query.urlencode()}"
+
+
+def _progress_of(action: BulkAct) -> Progress:
+    connection = connections[get_settings().database]
+    watched = action.watched
+    outcomes = (
+        count_redrive_outcomes(connection, watched, since=action.asked_at) if watched else Ends()
+    )
+    left = action.total - action.done - action.skipped
+    rate = action.rate if action.ended_at is None and left > 0 else None
+    return Progress(action, outcomes, timedelta(seconds=left / rate) if rate else None)

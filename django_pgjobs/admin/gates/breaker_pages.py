@@ -1,0 +1,103 @@
+"""The page of a circuit breaker, and the confirmations that open and close it."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from datetime import timedelta
+from typing import Any, Final
+
+from django.http import HttpRequest
+from django.utils.translation import gettext as _
+
+from ...administration import operations
+from ...administration.actors import User, may
+from ...models import Breaker
+from ...observability.health import DEAD_WITHIN
+from ..common.timeouts import with_timeout
+from ..confirmations.base import Prompt, RowConfirmation
+from ..errors import ErrorRow, read_errors
+from .breakers import BreakerAdmin
+from .limit_pages import COUNT_AT_MOST, describe_breakers
+
+_HOUR: Final = timedelta(hours=1)
+
+#: The most job names whose errors a breaker's page reads.
+_NAMES_AT_MOST: Final = 5
+
+
+def _open_prompt(breaker: Breaker) -> Prompt:
+    effect = _("These jobs will be blocked until the breaker is closed manually: %(jobs)s.")
+    return Prompt(
+        title=_("Open breaker %(name)s?") % {"name": breaker.name},
+        paragraphs=[effect % {"jobs": ", ".join(breaker.job_names)}],
+        button=_("Open breaker"),
+    )
+
+
+def _open(user: User, breaker: Breaker, reason: str) -> str:
+    operations.open_breaker(user, breaker.pk, reason=reason)
+    return _("Breaker %(name)s is open.") % {"name": breaker.name}
+
+
+def _close_prompt(breaker: Breaker) -> Prompt:
+    return Prompt(
+        title=_("Close breaker %(name)s?") % {"name": breaker.name},
+        paragraphs=[
+            _("All jobs that it blocks will start as fast as the workers can take them."),
+            _("To test the service first, probe the breaker instead. That runs only a few jobs."),
+        ],
+        button=_("Close breaker"),
+    )
+
+
+def _close(user: User, breaker: Breaker, reason: str) -> str:
+    operations.close_breaker(user, breaker.pk, reason=reason)
+    return _("Breaker %(name)s is closed.") % {"name": breaker.name}
+
+
+OPEN: Final[RowConfirmation[Breaker]] = RowConfirmation(
+    name="open",
+    permission=operations.MANAGE_BREAKER,
+    prompt=_open_prompt,
+    run=_open,
+    is_dangerous=True,
+)
+CLOSE: Final[RowConfirmation[Breaker]] = RowConfirmation(
+    name="close", permission=operations.MANAGE_BREAKER, prompt=_close_prompt, run=_close
+)
+
+
+def read_breaker(page: BreakerAdmin, request: HttpRequest, breaker: Breaker) -> dict[str, Any]:
+    """Return a breaker's state, and the recent errors of its jobs."""
+    lines = with_timeout(lambda: describe_breakers([breaker]))
+    names = lines[0].job_names if lines else breaker.job_names
+    sees_errors = may(request.user, "django_pgjobs.view_jobattempt")
+    return {
+        "title": _("Breaker %(name)s") % {"name": breaker.name},
+        "breaker": breaker,
+        "line": lines[0] if lines else None,
+        "job_names": names,
+        "sees_errors": sees_errors,
+        "errors": _read_errors(request, names) if sees_errors else None,
+        "may_manage": page.has_manage_permission(request),
+        "counted": COUNT_AT_MOST,
+    }
+
+
+def _read_errors(request: HttpRequest, job_names: Sequence[str]) -> list[ErrorRow] | None:
+    """Return the errors of a breaker's first jobs in the last hour, or None on a timeout."""
+    rows: list[ErrorRow] = []
+    for name in job_names[:_NAMES_AT_MOST]:
+        found = read_errors(
+            request,
+            within=_HOUR,
+            dead_for=DEAD_WITHIN,
+            first_within=timedelta(days=7),
+            job=name,
+            bars=60,
+            limit=5,
+        )
+        if found is None:
+            return None
+        rows += found
+    return rows

@@ -1,0 +1,90 @@
+"""The tenants page: wait times and shares of the workers."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Any
+
+from django.db import connections
+from django.http import HttpRequest
+from django.utils.translation import gettext as _
+
+from ..administration.tenants import tenants_of
+from ..conf import get_settings
+from ..observability.durations import age_of
+from ..observability.tenants import PENDING_AT_MOST, TENANTS_AT_MOST, read_tenants
+from ..store.monitoring.lists import TenantRow
+from .common.links import admin_url
+from .common.lists import ListPage
+from .common.tenant_names import names_of
+from .common.timeouts import cached
+
+
+@dataclass(frozen=True, slots=True)
+class TenantLine:
+    """One row of the tenants table.
+
+    Attributes:
+        row: The tenant's statistics.
+        name: The project's name for the tenant, or empty.
+        reason: Why the tenant's jobs are waiting, if known.
+        is_late: The oldest pending job has waited longer than its queue's target.
+        settings: The URL of the form that changes or adds the tenant's settings.
+    """
+
+    row: TenantRow
+    name: str
+    reason: str
+    is_late: bool
+    settings: str
+
+
+def read_list(page: ListPage, request: HttpRequest) -> dict[str, Any]:
+    """Return the tenants that have jobs, and the settings of some that don't."""
+    tenants = tenants_of(request.user)
+    rows = cached(request, lambda: _read_tenants(tenants), "tenants", tenants)
+    busy = [row.tenant_id for row in rows or ()]
+    others = page.get_queryset(request).exclude(pk__in=busy).order_by("pk")[:TENANTS_AT_MOST]
+    names = names_of([*busy, *(row.pk for row in others)])
+    return {
+        "heading": _("Tenants with jobs"),
+        "tenants": None if rows is None else [_line_of(request, row, names) for row in rows],
+        "count": rows[0].tenants if rows else 0,
+        "others": [(row, names.get(row.pk)) for row in others],
+        "may_change": page.has_change_permission(request),
+        "may_add": page.has_add_permission(request),
+        "counted": PENDING_AT_MOST,
+    }
+
+
+def _read_tenants(tenants: frozenset[int] | None) -> list[TenantRow]:
+    settings = get_settings()
+    return read_tenants(connections[settings.database], settings, tenants)
+
+
+def _line_of(request: HttpRequest, row: TenantRow, names: dict[int, str]) -> TenantLine:
+    is_late = age_of(row.oldest_at) > row.target
+    return TenantLine(
+        row,
+        names.get(row.tenant_id, ""),
+        _reason_of(row),
+        is_late,
+        settings_url(request, row.tenant_id, row.has_settings),
+    )
+
+
+def _reason_of(row: TenantRow) -> str:
+    """Return why a tenant's jobs are waiting, if known."""
+    if row.oldest_at is None:
+        return ""
+    reasons = [_("queue %(queue)s is paused") % {"queue": row.queue_name}] if row.is_paused else []
+    if row.max_concurrent_jobs is not None and row.running >= row.max_concurrent_jobs:
+        reasons.append(_("concurrency cap reached"))
+    return "; ".join(reasons)
+
+
+def settings_url(request: HttpRequest, tenant_id: int, has_settings: bool) -> str:
+    """Return the URL of the form that changes or adds a tenant's settings."""
+    if has_settings:
+        return admin_url(request, "tenantconfig", "change", tenant_id)
+    return admin_url(request, "tenantconfig", "add", tenant_id=str(tenant_id))

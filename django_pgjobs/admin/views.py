@@ -1,0 +1,65 @@
+"""The modules that only a request needs. Use them through ``admin.lazy``."""
+
+from __future__ import annotations
+
+from ..administration import operations, probes, schedules, workers
+from ..observability import doctor
+from ..store.maintenance import database_state
+from ..store.monitoring import lists as monitoring_lists
+from ..store.monitoring import queues as queue_statistics
+from . import errors, tenant_pages, worker_pages
+from .audit import pages as audit_pages
+from .common import changelists, markup, tags, timeouts
+from .confirmations import bulk, bulk_moves
+from .gates import batch_pages, breaker_pages, limit_pages
+from .job_names import actions as name_actions
+from .job_names import pages as name_pages
+from .jobs import actions as job_actions
+from .jobs import detail_page as job_detail
+from .jobs import list_page as job_list
+from .jobs import search, tables
+from .overview import page as overview
+from .queues import detail_page as queue_detail
+from .queues import list_page as queue_list
+from .queues import pauses as queue_pauses
+from .schedules import list_page as schedule_list
+from .schedules import pauses as schedule_pauses
+from .steps import actions as step_actions
+
+__all__ = [
+    "audit_pages",
+    "batch_pages",
+    "breaker_pages",
+    "bulk",
+    "bulk_moves",
+    "changelists",
+    "database_state",
+    "doctor",
+    "errors",
+    "job_actions",
+    "job_detail",
+    "job_list",
+    "limit_pages",
+    "markup",
+    "monitoring_lists",
+    "name_actions",
+    "name_pages",
+    "operations",
+    "overview",
+    "probes",
+    "queue_detail",
+    "queue_list",
+    "queue_pauses",
+    "queue_statistics",
+    "schedule_list",
+    "schedule_pauses",
+    "schedules",
+    "search",
+    "step_actions",
+    "tables",
+    "tags",
+    "tenant_pages",
+    "timeouts",
+    "worker_pages",
+    "workers",
+]
