@@ -7,13 +7,14 @@ from functools import partial
 from typing import Any
 
 from django.apps import AppConfig
+from django.conf import global_settings
+from django.conf import settings as django_settings
 from django.core.exceptions import ImproperlyConfigured
 from django.core.management.base import CommandError
 from django.db import connections, router
 from django.db.models.signals import post_migrate, pre_migrate
 from django.utils.translation import gettext_lazy as _
 
-from . import compat
 from .conf import PgJobsSettings, get_settings, get_shards
 
 
@@ -33,7 +34,7 @@ class PgJobsConfig(AppConfig):
         from .definitions.registry import registry  # noqa: PLC0415
         from .observability import logs  # noqa: F401, PLC0415
 
-        if compat.HAS_TASKS:
+        if _uses_tasks():
             # Importing it tells workers how to find django.tasks tasks.
             from . import backend  # noqa: F401, PLC0415
 
@@ -46,6 +47,16 @@ class PgJobsConfig(AppConfig):
             from .outbox import jobs  # noqa: F401, PLC0415
         pre_migrate.connect(_before_migrate, sender=self, dispatch_uid=__name__)
         post_migrate.connect(_after_migrate, sender=self, dispatch_uid=__name__)
+
+
+def _uses_tasks() -> bool:
+    """Return whether the project configures ``django.tasks``. If not, no task can be a job."""
+    if getattr(django_settings, "TASKS", None) == getattr(global_settings, "TASKS", None):
+        return False
+    # It imports the framework.
+    from . import compat  # noqa: PLC0415
+
+    return compat.HAS_TASKS
 
 
 def _settings_or_defaults() -> PgJobsSettings:

@@ -40,12 +40,12 @@ JOBS = """
 def run(tmp_path):
     """Return a function that runs a program beside a project, whose app has these modules."""
 
-    def run(program, **modules):
+    def run(program, settings=SETTINGS, **modules):
         for name, text in {"package": "", **modules}.items():
             path = tmp_path / "shop" / f"{FILES.get(name, name)}.py"
             path.parent.mkdir(exist_ok=True)
             path.write_text(textwrap.dedent(text), encoding="utf-8")
-        (tmp_path / "settings.py").write_text(textwrap.dedent(SETTINGS), encoding="utf-8")
+        (tmp_path / "settings.py").write_text(textwrap.dedent(settings), encoding="utf-8")
         environment = {
             **os.environ,
             "PYTHONPATH": os.pathsep.join([str(tmp_path), *filter(None, sys.path)]),
@@ -162,6 +162,80 @@ def test_a_process_that_enqueues_imports_nothing_that_runs_jobs(run):
     """
 
     assert run(program, jobs=JOBS) == []
+
+
+WITH_ADMIN = f"""{SETTINGS}
+    del TASKS
+    INSTALLED_APPS += ["django.contrib.admin", "django.contrib.messages"]
+    ROOT_URLCONF = "shop.urls"
+    TEMPLATES = [{{"BACKEND": "django.template.backends.django.DjangoTemplates"}}]
+"""
+ADMIN_URLS = """
+    from django.contrib import admin
+    from django.urls import path
+
+    urlpatterns = [path("admin/", admin.site.urls)]
+"""
+#: Each would slow down the start of every web process, command and test run.
+NOT_AT_STARTUP = (
+    "celery",
+    "croniter",
+    "django.tasks.base",
+    "django_tasks",
+    "django_pgjobs.admin.common.markup",
+    "django_pgjobs.admin.confirmations.base",
+    "django_pgjobs.admin.jobs.search",
+    "django_pgjobs.admin.views",
+    "django_pgjobs.administration.bulk",
+    "django_pgjobs.administration.operations",
+    "django_pgjobs.alerts",
+    "django_pgjobs.backend",
+    "django_pgjobs.maintenance",
+    "django_pgjobs.observability.findings",
+    "django_pgjobs.outbox",
+    "django_pgjobs.store.maintenance.upkeep",
+    "django_pgjobs.store.monitoring",
+    "django_pgjobs.worker",
+)
+
+
+def test_startup_urls_and_checks_import_no_admin_pages_or_unused_features(run):
+    program = """
+        import sys
+        import django
+        from django.core.checks import run_checks
+        from django.urls import reverse
+
+        django.setup()
+        reverse("admin:django_pgjobs_activejob_act-cancel", args=[1])
+        run_checks(tags=["admin", "templates", "urls"])
+        from django_pgjobs import checks
+        checks.check_settings(), checks.check_celery_tasks(), checks.check_schedules()
+        print(*sys.modules)
+    """
+
+    imported = run(program, WITH_ADMIN, jobs=JOBS, urls=ADMIN_URLS)
+
+    assert {"shop.jobs", "django_pgjobs.templatetags.pgjobs_admin"} <= set(imported)
+    assert [name for name in NOT_AT_STARTUP if name in imported] == []
+
+
+def test_a_task_is_found_before_its_module_is_imported(run):
+    program = """
+        import django
+        django.setup()
+        from django_pgjobs.definitions.registry import registry
+        print(registry.load("shop.payments.pay").name)
+    """
+    payments = f"""
+        from {TASKS_FRAMEWORK} import task
+
+        @task
+        def pay(order_id: int) -> None:
+            pass
+    """
+
+    assert run(program, payments=payments) == ["shop.payments.pay"]
 
 
 def test_getting_ready_needs_no_database(run):

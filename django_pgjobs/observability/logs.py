@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Mapping, Sized
-from typing import Any, Protocol
+from typing import TYPE_CHECKING, Any, Protocol
 
 from django.db.models.signals import post_save
 from django.dispatch import receiver
@@ -18,8 +18,10 @@ from ..models import Quota, TenantConfig
 from ..sentry import capture_loss
 from ..shards import shard_of_tenant
 from ..states import JobStatus
-from ..store.maintenance.upkeep import ReapedAttempt
-from ..store.schedules import LateSchedule
+
+if TYPE_CHECKING:
+    from ..store.maintenance.upkeep import ReapedAttempt
+    from ..store.schedules import LateSchedule
 
 logger = logging.getLogger("django_pgjobs")
 worker_logger = logging.getLogger("django_pgjobs.worker")

@@ -22,9 +22,6 @@ from itertools import islice, takewhile
 from typing import Any, Final
 from zoneinfo import ZoneInfo
 
-from croniter import croniter
-from croniter.croniter import CroniterError, CroniterUnsupportedSyntaxError
-
 from .dst import ClockChange, change_at, instant_of, zone_of
 from .expressions import invalid, read_expression
 from .intervals import read_interval
@@ -159,6 +156,8 @@ class CronTimetable(Timetable):
         return wall, local.fold, change_at(wall, self.zone)
 
     def _next_wall(self, wall: datetime) -> datetime:
+        from croniter import CroniterError  # noqa: PLC0415
+
         # Use a copy, because a croniter is stateful and this one is shared between threads.
         try:
             following: datetime = copy.copy(self._cron).get_next(datetime, start_time=wall)
@@ -201,6 +200,9 @@ def _read(expression: str, zone: ZoneInfo) -> Timetable:
         first = interval.start_at or _EPOCH
         first = first.astimezone(UTC) if first.tzinfo else instant_of(first, zone)
         return IntervalTimetable(expression, zone, interval.every, first)
+    # It is slow to import, and many projects have no cron schedule.
+    from croniter import CroniterError, CroniterUnsupportedSyntaxError, croniter  # noqa: PLC0415
+
     try:
         cron = croniter(expression, _SOME_TIME)
     except CroniterUnsupportedSyntaxError:
