@@ -6,6 +6,7 @@ makes up for that, so that a command gets the same values from Python as from a 
 
 from __future__ import annotations
 
+import sys
 from argparse import Action, ArgumentError, ArgumentParser, ArgumentTypeError, Namespace
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, timedelta
@@ -33,8 +34,11 @@ class Single(Action):
         self, parser: ArgumentParser, namespace: Namespace, values: Any, _flag: str | None = None
     ) -> None:
         if vars(namespace).get(_PARSED, {}).get(self.dest, values) != values:
-            raise ArgumentError(self, "takes one value, but was given more than once")
+            self._on_second_value()
         _store(namespace, self.dest, values)
+
+    def _on_second_value(self) -> None:
+        raise ArgumentError(self, "takes one value, but was given more than once")
 
     def read(self, value: Any) -> Any:
         """Read a Python value."""
@@ -53,6 +57,14 @@ class Single(Action):
         if self.choices is not None and value not in self.choices:
             raise ArgumentTypeError(f"must be one of {', '.join(map(str, self.choices))}")
         return value
+
+
+class Overridable(Single):
+    """Keeps the last value and says so, for start scripts that put defaults before ``"$@"``."""
+
+    def _on_second_value(self) -> None:
+        flag = self.option_strings[0]
+        sys.stderr.write(f"Warning: {flag} was given more than once. The last value counts.\n")
 
 
 class Many(Action):
@@ -136,12 +148,12 @@ def own_actions(parser: ArgumentParser) -> list[Action]:
     return [action for action in parser._actions if action.dest not in common]
 
 
-def refuse_repeats(parser: ArgumentParser) -> None:
-    """Turn each of a command's plain arguments into a ``Single``, so that none is forgotten."""
+def watch_repeats(parser: ArgumentParser, single: type[Single]) -> None:
+    """Turn each of a command's plain arguments into a ``single``, so that none is forgotten."""
     plain = type(ArgumentParser().add_argument("plain"))
     for action in own_actions(parser):
         if type(action) is plain:
-            action.__class__ = Single
+            action.__class__ = single
 
 
 def read_keywords(parser: ArgumentParser, options: dict[str, Any]) -> dict[str, Any]:

@@ -21,7 +21,7 @@ from ..observability.schema import command_error_for, first_line
 from ..shards import noting_outage, on_shard, shards_in_reach, split_by_shard
 from ..suggestions import suggest
 from .interaction import ask_to_confirm
-from .options import Many, read_keywords, refuse_repeats
+from .options import Many, Single, read_keywords, watch_repeats
 from .output import as_json, one_line
 
 #: The exit codes that shells report for SIGINT and SIGPIPE.
@@ -56,11 +56,14 @@ def chosen_shards(options: dict[str, Any]) -> list[str]:
 class ParsingCommand(BaseCommand):
     """A command that drops no value of an option, whether a shell or Python calls it."""
 
+    #: What an option that takes one value does with a second.
+    single_action: type[Single] = Single
+
     _parser: CommandParser | None = None
 
     def create_parser(self, prog_name: str, subcommand: str, **kwargs: Any) -> CommandParser:
         self._parser = super().create_parser(prog_name, subcommand, **kwargs)
-        refuse_repeats(self._parser)
+        watch_repeats(self._parser, self.single_action)
         return self._parser
 
     def execute(self, *args: Any, **options: Any) -> Any:

@@ -56,7 +56,7 @@ def find_samples(name, action):
 
 
 @pytest.mark.parametrize("name", NAMES)
-def test_every_option_counts_in_full_or_refuses_a_second_value(name):
+def test_no_option_drops_a_second_value_silently(name, capsys):
     for action in own_actions(parser_of(name)):
         if action.nargs == 0:
             continue
@@ -70,8 +70,12 @@ def test_every_option_counts_in_full_or_refuses_a_second_value(name):
             if isinstance(action, Many) and action._splits:
                 assert parse(name, *flag, f"{first}, {second},")[dest] == one + other
         elif action.option_strings:
-            with pytest.raises(CommandError):
-                parse(name, *repeated)
+            if name in {"pgjobs_worker", "pgjobs_maintain"}:
+                assert parse(name, *repeated)[dest] == other
+                assert flag[0] in capsys.readouterr().err
+            else:
+                with pytest.raises(CommandError):
+                    parse(name, *repeated)
             with pytest.raises(CommandError, match=flag[0]):
                 parse(name, **{dest: [first, second]})
         assert parse(name, **{dest: first})[dest] == one

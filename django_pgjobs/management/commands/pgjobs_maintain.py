@@ -17,6 +17,7 @@ from ...observability.schema import first_line, require_usable_schema
 from ...store.connections.sessions import RESPONSE_FACTOR
 from ...terminal import log_to_stderr
 from ..liveness import add_alive_file_option, run_maintenance, start_liveness
+from ..options import Overridable
 from ..preflight import wait_for_schemas, warn_of_other_schedules
 from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
 from ..stop_signals import exit_process, handle_stop_signals, run_in_thread
@@ -30,6 +31,7 @@ class Command(ParsingCommand):
         "Run the maintenance process, which recovers jobs from lost workers, makes due jobs "
         "pending, fires schedules and manages partitions."
     )
+    single_action = Overridable
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(

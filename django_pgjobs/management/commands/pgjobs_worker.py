@@ -16,7 +16,7 @@ from ...worker.options import WorkerOptions
 from ..arguments import positive
 from ..autoreload import is_trial
 from ..liveness import add_alive_file_option, start_liveness
-from ..options import Many
+from ..options import Many, Overridable
 from ..shard_command import ParsingCommand, add_shard_option, chosen_shards
 from ..worker_process import run_worker, supervise
 
@@ -26,6 +26,7 @@ class Command(ParsingCommand):
         "Run a worker. On SIGTERM or SIGINT it shuts down gracefully; on a second signal it exits "
         "immediately."
     )
+    single_action = Overridable
 
     def add_arguments(self, parser: ArgumentParser) -> None:
         parser.add_argument(
