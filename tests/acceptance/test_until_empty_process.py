@@ -45,7 +45,8 @@ def test_it_waits_for_a_job_that_another_process_is_unblocking(processes, connec
     parent, other = noop.enqueue(), connect()
     child = noop.using(after=parent).enqueue()
     looks = (
-        "SELECT count(*) FROM pg_stat_activity WHERE query LIKE '%%pgjobs find_work_' || 'left%%'"
+        "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database() "
+        "AND query LIKE '%%pgjobs find_work_' || 'left%%'"
     )
 
     with other.transaction():

@@ -333,7 +333,10 @@ def test_a_sleeping_worker_is_woken_when_its_job_commits(processes):
 def test_a_worker_whose_listener_was_killed_listens_again(processes):
     processes.worker(durations={"POLL_INTERVAL": 300.0})
     wait_for_sleep(processes)
-    query = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE application_name LIKE %s"
+    query = (
+        "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity "
+        "WHERE datname = current_database() AND application_name LIKE %s"
+    )
     assert processes.value(query, "pgjobs listen %")
     wait_for_listener(processes)
 
@@ -389,6 +392,6 @@ def wait_for_listener(processes):
     """Return when a worker listens."""
     query = (
         "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE %s "
-        "AND query LIKE %s)"
+        "AND query LIKE %s AND datname = current_database())"
     )
     wait_until(lambda: processes.value(query, "pgjobs listen %", "LISTEN %"), "it listens")

@@ -273,7 +273,10 @@ def test_registering_does_not_query_the_database(nowhere, caplog):
 def test_a_scrape_leaves_no_connection(connection):
     scrape()
 
-    query = "SELECT count(*) FROM pg_stat_activity WHERE application_name = 'pgjobs metrics'"
+    query = (
+        "SELECT count(*) FROM pg_stat_activity "
+        "WHERE datname = current_database() AND application_name = 'pgjobs metrics'"
+    )
     deadline = factories.server_now() + timedelta(seconds=10)
     while connection.execute(query).fetchone() != (0,):
         assert factories.server_now() < deadline

@@ -26,7 +26,10 @@ def test_it_backs_off_and_retries(connect, background):
     with request.transaction():
         request.execute("TABLE tenant_config")
         migration = background(migrate)
-        waiting = "SELECT FROM pg_locks WHERE relation = 'tenant_config'::regclass AND NOT granted"
+        waiting = (
+            "SELECT FROM pg_locks WHERE relation = 'tenant_config'::regclass AND NOT granted "
+            "AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
+        )
         wait_until(lambda: observer.execute(waiting).fetchall(), "the migration waits")
         # One that only needs the first table, and then one that closes a cycle.
         observer.execute("SET lock_timeout = '10s'")
