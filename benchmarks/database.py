@@ -37,16 +37,19 @@ def server() -> Iterator[str]:
 
 
 @contextmanager
-def database(server_url: str, name: str) -> Iterator[str]:
+def database(server_url: str, name: str, *, template: str | None = None) -> Iterator[str]:
     """Yield the URL of a new database, and drop it afterward.
 
     Args:
         server_url: the URL of any database on the server.
         name: the benchmark's name.
+        template: the URL of a database to copy.
     """
     full_name = f"pgjobs_bench_{name}"
     drop = sql.SQL("DROP DATABASE IF EXISTS {} WITH (FORCE)").format(sql.Identifier(full_name))
     create = sql.SQL("CREATE DATABASE {}").format(sql.Identifier(full_name))
+    if template:
+        create += sql.SQL(" TEMPLATE {}").format(sql.Identifier(urlsplit(template).path[1:]))
     with psycopg.connect(server_url, autocommit=True) as connection:
         connection.execute(drop)
         connection.execute(create)

@@ -12,13 +12,13 @@ class Peer:
     """A queue.
 
     Attributes:
-        name: of its package.
+        name: of its package, and after a comma of the variant.
         adapter: module of ``adapters``.
         requirements: what to install.
         left: SQL that counts the jobs not yet finished.
         settings: description of those that differ from its defaults.
         variables: environment variables for these settings.
-        jobs: enqueued in advance: enough to keep it busy for a second or longer.
+        jobs: the backlog in ``steps``.
     """
 
     name: str
@@ -34,8 +34,15 @@ class Peer:
         """True for django-pgjobs, which runs in the environment of the benchmarks."""
         return not self.requirements
 
+    @property
+    def package(self) -> str:
+        """The name of its package."""
+        return self.name.partition(",")[0]
 
-_MANY: Final = 200_000
+    @property
+    def slug(self) -> str:
+        """Its name as part of a database name."""
+        return "peer_" + "".join(letter if letter.isalpha() else "_" for letter in self.name)
 
 
 def _ours(name: str, settings: str, variables: Mapping[str, str]) -> Peer:
@@ -46,20 +53,19 @@ def _ours(name: str, settings: str, variables: Mapping[str, str]) -> Peer:
         left="SELECT count(*) FROM jobs_active",
         settings=settings,
         variables=variables,
-        jobs=_MANY,
     )
 
 
-_FAST: Final = {"BENCHMARK_PGJOBS": '{"CLAIM_BATCH_SIZE": 500, "CONCURRENCY": 1}'}
+_TUNED: Final = {"BENCHMARK_PGJOBS": '{"CLAIM_BATCH_SIZE": 500, "CONCURRENCY": 1}'}
 
-#: Default settings come first.
+#: The report expects these three, in this order.
 OURS: Final = (
     _ours("django-pgjobs", "defaults, sync jobs in 10 threads", {}),
-    _ours("django-pgjobs, fast", "sync jobs in 1 thread, batch 500", _FAST),
+    _ours("django-pgjobs, tuned", "sync jobs in 1 thread, batch 500", _TUNED),
     _ours(
-        "django-pgjobs, fast async",
+        "django-pgjobs, tuned async",
         "async jobs, 100 at a time, batch 500",
-        {**_FAST, "BENCHMARK_ASYNC": "1"},
+        {**_TUNED, "BENCHMARK_ASYNC": "1"},
     ),
 )
 
@@ -77,7 +83,6 @@ PEERS: Final = (
         requirements=("pgqueuer[asyncpg]",),
         left="SELECT count(*) FROM pgqueuer",
         settings="async jobs, batch 500, asyncpg, uvloop, LISTEN",
-        jobs=_MANY,
     ),
     Peer(
         name="oban",
@@ -101,7 +106,6 @@ PEERS: Final = (
         "- (SELECT coalesce(sum(completed_count), 0) FROM awa.receipt_completion_batches)",
         settings="async jobs, 4096 at a time, batch 512, completions of 2048, uvloop, LISTEN",
         variables={"AWA_COMPLETION_SHARDS": "1", "AWA_COMPLETION_BATCH_SIZE": "2048"},
-        jobs=_MANY,
     ),
     Peer(
         name="django-tasks-db",
@@ -127,7 +131,7 @@ PEERS: Final = (
     ),
 )
 
-_STEPS: Final = replace(OURS[0], adapter="pgjobs_steps", jobs=20_000)
+_STEPS: Final = replace(OURS[0], adapter="pgjobs_steps")
 _ABSURD: Final = Peer(
     name="absurd-sdk",
     adapter="absurd_steps",

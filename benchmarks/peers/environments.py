@@ -51,8 +51,13 @@ def environment(peer: Peer, python: str) -> Path:
 
 def version(peer: Peer, interpreter: Path) -> str:
     """Return the installed version of a queue."""
-    code = f"from importlib.metadata import version; print(version({peer.name!r}))"
+    code = f"from importlib.metadata import version; print(version({peer.package!r}))"
     return _run([str(interpreter), "-c", code]).strip()
+
+
+def python_version(interpreter: Path) -> str:
+    """Return the version of an interpreter."""
+    return _run([str(interpreter), "--version"]).split()[1]
 
 
 def _run(command: list[str]) -> str:

@@ -3,31 +3,31 @@
     python -m benchmarks.peers.adapters.NAME setup
     python -m benchmarks.peers.adapters.NAME fill COUNT         prints the jobs enqueued a second
     python -m benchmarks.peers.adapters.NAME work
-    python -m benchmarks.peers.adapters.NAME single SECONDS     the same, for each line of input
-    python -m benchmarks.peers.adapters.NAME send COUNT
+    python -m benchmarks.peers.adapters.NAME produce
+
+``produce`` answers each line of input with a number. For ``single`` it enqueues jobs one by one
+and prints their rate. For ``stamp`` it enqueues a job that records its wait, and prints the time.
 
 The database is the one in ``DATABASE_URL``.
 """
 
 from __future__ import annotations
 
-import asyncio
 import os
 import sys
 import time
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
-from random import Random
 from typing import Protocol
-
-#: Seconds between jobs sent to an idle worker. Random, so that they don't align with polling.
-_PAUSE = (0.2, 0.6)
 
 #: The number of steps in a workflow.
 STEPS = 5
 
 #: Jobs enqueued before the rate counts.
 _WARM_UP = 20
+
+#: How long a turn of single enqueues lasts.
+_SECONDS = 0.05
 
 
 class Adapter(Protocol):
@@ -83,11 +83,10 @@ def drive(adapter: Adapter) -> None:
             print(int(count) / (time.perf_counter() - began))
         case ["work"]:
             adapter.work()
-        case ["single", seconds]:
-            for _turn in sys.stdin:
-                print(_single(adapter, float(seconds)), flush=True)
-        case ["send", count]:
-            _send(adapter, int(count))
+        case ["produce"]:
+            for line in sys.stdin:
+                request = _stamp if line.strip() == "stamp" else _single
+                print(request(adapter), flush=True)
 
 
 def drive_workflows(fill: Callable[[int], None], work: Callable[[], None]) -> None:
@@ -113,47 +112,37 @@ async def drive_async(adapter: AsyncAdapter) -> None:
                 began = time.perf_counter()
                 await adapter.fill(int(count))
                 print(int(count) / (time.perf_counter() - began))
-            case "single", seconds:
-                for _turn in sys.stdin:
-                    print(await _single_async(adapter, float(seconds)), flush=True)
-            case "send", count:
-                await _send_async(adapter, int(count))
+            case "produce", *_:
+                for line in sys.stdin:
+                    request = _stamp_async if line.strip() == "stamp" else _single_async
+                    print(await request(adapter), flush=True)
 
 
-def _single(adapter: Adapter, seconds: float) -> float:
+def _single(adapter: Adapter) -> float:
     for _ in range(_WARM_UP):
         adapter.nothing()
     began, count = time.perf_counter(), 0
-    while time.perf_counter() - began < seconds:
+    while time.perf_counter() - began < _SECONDS:
         adapter.nothing()
         count += 1
     return count / (time.perf_counter() - began)
 
 
-async def _single_async(adapter: AsyncAdapter, seconds: float) -> float:
+async def _single_async(adapter: AsyncAdapter) -> float:
     for _ in range(_WARM_UP):
         await adapter.nothing()
     began, count = time.perf_counter(), 0
-    while time.perf_counter() - began < seconds:
+    while time.perf_counter() - began < _SECONDS:
         await adapter.nothing()
         count += 1
     return count / (time.perf_counter() - began)
 
 
-def _send(adapter: Adapter, count: int) -> None:
-    random = Random(1)
-    # Warm up, like a web process that connected long ago.
-    adapter.nothing()
-    time.sleep(max(_PAUSE))
-    for _ in range(count):
-        adapter.stamp(time.monotonic())
-        time.sleep(random.uniform(*_PAUSE))
+def _stamp(adapter: Adapter) -> float:
+    adapter.stamp(sent_at := time.monotonic())
+    return sent_at
 
 
-async def _send_async(adapter: AsyncAdapter, count: int) -> None:
-    random = Random(1)
-    await adapter.nothing()
-    await asyncio.sleep(max(_PAUSE))
-    for _ in range(count):
-        await adapter.stamp(time.monotonic())
-        await asyncio.sleep(random.uniform(*_PAUSE))
+async def _stamp_async(adapter: AsyncAdapter) -> float:
+    await adapter.stamp(sent_at := time.monotonic())
+    return sent_at
