@@ -262,6 +262,11 @@ class _QueuesWithJobs(QueueOrder):
         """The queues."""
         return self._found
 
+    @property
+    def has_many(self) -> bool:
+        """False, because the queues have just been listed."""
+        return False
+
     def candidates(self) -> list[str]:
         """Return the queues in the order in which to try them."""
         return self._found

@@ -120,9 +120,12 @@ class Capacity:
         self.is_draining = False
         self.loads = {name: Load(size) for name, size in sizes.items()}
         self._pools = defaultdict[str, set[str]](set)
+        self._queues = {pool: set[str]() for pool in self.loads}
         for queue, pool in pools_of_queues:
             if pool in self.loads:
                 self._pools[queue].add(pool)
+                self._queues[pool].add(queue)
+        self._known = frozenset(self._pools)
         # A pool that no declared job uses must not hold back the others.
         self._declared = set().union(*self._pools.values()) or set(self.loads)
 
@@ -143,11 +146,31 @@ class Capacity:
             return 0
         return min((load.free for load in self._loads_of(queue)), default=0)
 
+    def with_room(self, queues: frozenset[str]) -> frozenset[str]:
+        """Return the ``queues`` that have ``room``."""
+        return self._open_among(queues, lambda load: load.room > 0)
+
+    def with_free_slots(self, queues: frozenset[str]) -> frozenset[str]:
+        """Return the ``queues`` that have ``free`` slots."""
+        return self._open_among(queues, lambda load: load.free > 0)
+
     def slots(self, queue: str) -> dict[str, int]:
         """Return how many slots a queue has in this worker: ``all`` and ``free``."""
         free = self.free(queue)
         taken = sum(load.size - load.free for load in self._loads_of(queue))
         return {"all": taken + free, "free": free}
+
+    def _open_among(
+        self, queues: frozenset[str], is_open: Callable[[Load], bool]
+    ) -> frozenset[str]:
+        # Pool by pool, because there can be thousands of queues and this runs as jobs finish.
+        if self.is_draining:
+            return frozenset()
+        for pool, load in self.loads.items():
+            if pool in self._declared and not is_open(load):
+                # This also drops the undeclared queues, which need every pool.
+                queues = (queues & self._known) - self._queues[pool]
+        return queues
 
     def _loads_of(self, queue: str) -> Iterator[Load]:
         # An undeclared queue can hold jobs for any pool.

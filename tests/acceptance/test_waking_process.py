@@ -83,6 +83,18 @@ def test_a_worker_finds_its_jobs_without_a_notification(processes):
     processes.wait_for_status(job_id, "completed")
 
 
+def test_a_worker_with_many_queues_finds_jobs_with_and_without_a_notification(processes):
+    queues = ",".join([*(f"q{number}" for number in range(1_000)), "default"])
+    processes.worker("--queues", queues, durations=HARDLY_POLLS)
+    processes.wait_for_sleepers(1)
+
+    unannounced = insert_job(processes.connection, quick)
+    announced = quick.using(queue="q999").enqueue()
+
+    processes.wait_for_status(announced.id, "completed")
+    processes.wait_for_status(unannounced, "completed")
+
+
 def test_a_worker_that_does_not_listen_finds_its_jobs(processes):
     processes.environment["PGJOBS_TEST_SETTINGS"] = '{"LISTEN": false}'
     processes.worker()

@@ -86,6 +86,24 @@ def test_a_pool_to_which_no_declared_job_goes_holds_up_nothing():
     assert capacity.room("other") == 10
 
 
+@pytest.mark.parametrize("is_draining", [False, True])
+@pytest.mark.parametrize("full", [[], [THREADS], [ASYNC], [PROCESSES], [THREADS, ASYNC]])
+@pytest.mark.parametrize("seconds", [None, 0.001])
+def test_a_set_of_queues_has_room_as_each_of_them_has(clock, seconds, full, is_draining):
+    capacity = Capacity(
+        {THREADS: 10, ASYNC: 10, PROCESSES: 10},
+        [("mail", ASYNC), ("reports", THREADS), ("both", ASYNC), ("both", THREADS)],
+    )
+    capacity.is_draining = is_draining
+    for pool in full:
+        capacity.loads[pool].run_time.seconds = seconds
+        capacity.loads[pool].add(10)
+    queues = frozenset({"mail", "reports", "both", "undeclared"})
+
+    assert capacity.with_room(queues) == set(filter(capacity.room, queues))
+    assert capacity.with_free_slots(queues) == set(filter(capacity.free, queues))
+
+
 def test_a_wake_up_before_the_wait_is_not_lost():
     in_flight = AttemptsInFlight({})
 

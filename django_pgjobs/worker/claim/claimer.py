@@ -100,7 +100,7 @@ class Claimer(ServiceThread):
         return self._context.turns.take(self._shard, self._has_room)
 
     def _has_room(self) -> bool:
-        return any(self._context.capacity.room(queue) > 0 for queue in self._context.order.names)
+        return bool(self._context.capacity.with_room(self._context.order.served))
 
     def _claim(self, *, has_room: bool) -> list[ClaimedJob]:
         """Claim if there is room. Even without room, hand over capped tenants' free slots."""

@@ -153,11 +153,11 @@ class Sleeper(IdleBackoff):
         Each timer returns its remaining seconds. ``on_sleep`` is called after the last statement.
         """
         capacity, order = self._context.capacity, self._context.order
-        free = frozenset(queue for queue in order.names if capacity.free(queue))
-        full = frozenset(order.names) - free
+        free = capacity.with_free_slots(order.served)
+        full = order.served - free
 
         def has_new_slot() -> bool:
-            return any(capacity.free(queue) for queue in full)
+            return bool(capacity.with_free_slots(full))
 
         if self.is_marked_for(full):
             # Most jobs finish soon, so wait a moment before withdrawing the mark for full queues.

@@ -19,6 +19,10 @@ MAX_WEIGHT: Final = 1000
 #: claiming dozens of jobs, and a busy worker has more than this much work in flight.
 EMPTY_FOR: Final = 0.05
 
+#: The most queues that a worker checks one by one. With more, it lists the queues that have jobs.
+#: That is one statement, but it also reads the queues that only other workers serve.
+FEW_QUEUES: Final = 4
+
 
 class QueueOrder:
     """Serves queues in proportion to their weights, or in the given order if ``is_strict``.
@@ -27,10 +31,16 @@ class QueueOrder:
     claimed from it, and the queue that is furthest behind goes first. A queue earns no credit
     while it is empty. See Waldspurger and Weihl, "Stride Scheduling: Deterministic
     Proportional-Share Resource Management", MIT, 1995.
+
+    Only the ``active`` queues are tried. Those are all of them, until ``note_listed`` is called.
     """
 
     def __init__(self, weights: Mapping[str, int], *, is_strict: bool = False) -> None:
         self._weights = dict(weights)
+        self.served = frozenset(self._weights)
+        self.active = set(self._weights)
+        self._listed_until = 0.0
+        self._ranks = {queue: rank for rank, queue in enumerate(self._weights)}
         self._is_strict = is_strict
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
@@ -50,7 +60,21 @@ class QueueOrder:
     def is_empty(self) -> bool:
         """True if every queue was empty a moment ago."""
         now = monotonic()
-        return all(now < until for until in self._empty_until.values())
+        if self.has_many and now >= self._listed_until:
+            return False
+        return all(now < self._empty_until[queue] for queue in self.active)
+
+    @property
+    def has_many(self) -> bool:
+        """True if it is cheaper to list the queues that have jobs than to try each queue."""
+        return len(self._weights) > FEW_QUEUES
+
+    @property
+    def should_list(self) -> bool:
+        """True if the next claim should start by listing the queues that have jobs."""
+        # A preferred queue goes first whatever the list says, so a woken worker need not wait.
+        is_decided = self._preferred and not (self._is_strict or self._has_just_preferred)
+        return self.has_many and monotonic() >= self._listed_until and not is_decided
 
     def was_empty(self, queue: str) -> bool:
         """Return whether ``queue`` was recently empty, so that a claim may skip it."""
@@ -58,23 +82,26 @@ class QueueOrder:
         return monotonic() < self._empty_until[queue] + (0.0 if self._is_strict else EMPTY_FOR)
 
     def candidates(self) -> list[str]:
-        """Return all queues in the order to try them. Recently empty ones come last."""
+        """Return the active queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
         preferred, self._preferred = self._preferred, None
         if preferred is not None:
             self.note_refilled(preferred)
         if self._is_strict:
-            return sorted(self._weights, key=lambda queue: now < self._empty_until[queue])
+            return sorted(
+                self.active, key=lambda queue: (now < self._empty_until[queue], self._ranks[queue])
+            )
         # Never twice in a row, or a group of back-to-back jobs would starve all other queues.
         if self._has_just_preferred:
             preferred = None
         self._has_just_preferred = preferred is not None
         return sorted(
-            self._weights,
+            self.active,
             key=lambda queue: (
                 queue != preferred,
                 now < self._empty_until[queue],
                 self._positions[queue],
+                self._ranks[queue],
             ),
         )
 
@@ -97,15 +124,24 @@ class QueueOrder:
     def note_refilled(self, queue: str) -> None:
         """Note that ``queue`` may have jobs again, so that it no longer comes last."""
         if queue in self:
+            self.active.add(queue)
             self._empty_until[queue] = 0.0
+
+    def note_listed(self, queues: Iterable[str]) -> None:
+        """Note that only ``queues`` have pending jobs, so that no other is tried."""
+        self.active = {queue for queue in queues if queue in self._weights}
+        self._listed_until = monotonic() + EMPTY_FOR
 
     def add(self, queues: Iterable[str]) -> None:
         """Serve these queues too, with the default weight."""
         for queue in queues:
             if queue not in self._weights:
+                self._ranks[queue] = len(self._weights)
                 self._weights[queue] = DEFAULT_WEIGHT
                 self._positions[queue] = self._virtual_time
-                self._empty_until[queue] = 0.0
+                self.note_refilled(queue)
+        if len(self.served) < len(self._weights):
+            self.served = frozenset(self._weights)
 
 
 def undeclared(queues: Iterable[str], declared: Iterable[str]) -> list[str]:

@@ -8,13 +8,13 @@ See docs/internals/claiming.md.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from datetime import timedelta
 from random import Random
 from typing import Final
 
-from ...store.claim import Claim, ClaimedJob, claim_jobs, claim_jobs_of_tenant
+from ...store.claim import Claim, ClaimedJob, claim_jobs, claim_jobs_of_tenant, list_queues
 from ...store.execute import Executor, WorkerId
 from .queue_order import QueueOrder
 
@@ -123,7 +123,7 @@ class TenantWalker:
         skipped. Recently empty queues are skipped while ``is_hurried`` returns True, which means
         that a capped tenant's slot is waiting to be refilled.
         """
-        for queue in self.order.candidates():
+        for queue in self._queues_to_try(connection, is_hurried):
             size = limit if room is None else min(limit, room(queue))
             if size <= 0 or (self.order.was_empty(queue) and is_hurried()):
                 continue
@@ -141,9 +141,25 @@ class TenantWalker:
 
         This covers all such queues, or a tenant's jobs in one would starve its jobs in another.
         """
-        for queue, walk in self.walks.items():
-            if walk.has_caps:
+        for queue in self.order.active & self.walks.keys():
+            if self.walks[queue].has_caps:
                 self.order.note_refilled(queue)
+
+    def _queues_to_try(
+        self, connection: Executor, is_hurried: Callable[[], bool]
+    ) -> Iterator[str]:
+        """Yield the queues that may have jobs. One statement rules out any number of others."""
+        order = self.order
+        lists_first = order.should_list
+        if lists_first:
+            order.note_listed(list_queues(connection))
+        tried = order.candidates()
+        yield from tried
+        # The worker may go to sleep next, which it must not do on the word of an old list.
+        if order.has_many and not (lists_first or is_hurried()):
+            order.note_listed(list_queues(connection))
+            if untried := order.active.difference(tried):
+                yield from (queue for queue in order.candidates() if queue in untried)
 
     def _claim_from(self, connection: Executor, queue: str, limit: int) -> list[ClaimedJob]:
         """Make one round by weight. If that finds no job, make another that ignores the weights.
