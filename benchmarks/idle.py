@@ -47,7 +47,7 @@ def _measure(queues: int, seconds: float, *, is_local: bool) -> tuple[float, flo
     # Otherwise it warns that no job declares these queues.
     with worker(f"--queues={','.join(names)}", log_level="ERROR") as child:
         nothing.using(queue=names[-1]).enqueue().wait(60)
-        # A worker that has just run a job polls more often.
+        # Let it settle after that job.
         sleep(2)
         with connection.cursor() as cursor:
             cursor.execute(_BACKENDS)

@@ -2,58 +2,47 @@
 
 from __future__ import annotations
 
+import os
 import subprocess
 from functools import partial
 from statistics import median
 from typing import Final
 
 from .context import Context
-from .processes import python
+from .processes import CHECKOUT, python
 from .turns import ratio_of, take_turns
 
-_PLAIN: Final = ("django.contrib.auth", "django.contrib.contenttypes")
-_PROJECTS: Final = {
-    "without the admin": _PLAIN,
-    "with the admin": (
-        *_PLAIN,
-        "django.contrib.admin",
-        "django.contrib.messages",
-        "django.contrib.sessions",
-    ),
-}
+#: The app ``benchmarks`` has a model and a ``jobs`` module.
+_APPS: Final = ("django.contrib.auth", "django.contrib.contenttypes", "benchmarks")
+_ADMIN: Final = ("django.contrib.admin", "django.contrib.messages", "django.contrib.sessions")
 
-#: The time includes the interpreter's own startup. Nothing connects to the database.
-_PROGRAM: Final = """
-import sys, time
-# As in production, modules are compiled only once.
-sys.dont_write_bytecode = False
-import django
-from django.conf import settings
-settings.configure(
-    INSTALLED_APPS=sys.argv[1:],
-    DATABASES={"default": {"ENGINE": "django.db.backends.postgresql"}},
-)
-django.setup()
-print(time.process_time())
-"""
+#: When startup_project.py prints its time.
+_STAGES: Final = ("django.setup()", "system checks")
 
 
 def run(context: Context) -> None:
     """Measure, print and record the seconds of new processes, in turns."""
-    for project, apps in _PROJECTS.items():
+    for has_admin, apps in (("no", _APPS), ("yes", (*_APPS, *_ADMIN))):
         ways = {
-            "Django alone": partial(_seconds, *apps),
-            "with pgjobs": partial(_seconds, *apps, "django_pgjobs"),
+            "Django alone": partial(_measure, *apps),
+            "with pgjobs": partial(_measure, *apps, "django_pgjobs"),
         }
-        times = take_turns(ways, context.pick(11, 3))
-        row = {"project": project} | {name: median(values) for name, values in times.items()}
-        context.report.add("startup", row | ratio_of(times["with pgjobs"], times["Django alone"]))
+        turns = take_turns(ways, context.pick(9, 2))
+        for stage in _STAGES:
+            times = {name: [turn[stage] for turn in turns[name]] for name in ways}
+            row = {"admin": has_admin, "until": stage} | {n: median(times[n]) for n in ways}
+            ratio = ratio_of(times["with pgjobs"], times["Django alone"])
+            context.report.add("startup", row | ratio)
     context.report.print_table(
         "startup",
-        "startup: seconds of CPU time until django.setup() returns",
-        ["project", "Django alone", "with pgjobs", "ratio", "margin"],
+        "startup: seconds of CPU time of a new process",
+        ["admin", "until", "Django alone", "with pgjobs", "ratio", "margin"],
     )
 
 
-def _seconds(*apps: str) -> float:
-    return float(subprocess.check_output(python("-c", _PROGRAM, *apps)))
+def _measure(*apps: str) -> dict[str, float]:
+    # As in production, modules are compiled only once: in the first turn, which is discarded.
+    environment = {**os.environ, "PYTHONDONTWRITEBYTECODE": ""}
+    command = python("-m", "benchmarks.startup_project", *apps)
+    output = subprocess.check_output(command, cwd=CHECKOUT, env=environment)
+    return dict(zip(_STAGES, map(float, output.split()), strict=True))

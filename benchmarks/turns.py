@@ -10,11 +10,13 @@ from contextlib import contextmanager
 from math import sqrt
 from statistics import median
 from time import perf_counter, sleep
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import psycopg
 
 from .rows import analyze, clear
+
+Figure = TypeVar("Figure")
 
 #: Jobs of a worker's turn, and how many more are pending.
 _TURN: Final = 3_000
@@ -27,9 +29,9 @@ FROM jobs_epoch, generate_series(1, %s::integer)
 """
 
 
-def take_turns(ways: Mapping[str, Callable[[], float]], turns: int) -> dict[str, list[float]]:
+def take_turns(ways: Mapping[str, Callable[[], Figure]], turns: int) -> dict[str, list[Figure]]:
     """Return each variant's figures, turn by turn. The variants rotate in going first."""
-    figures: dict[str, list[float]] = {name: [] for name in ways}
+    figures: dict[str, list[Figure]] = {name: [] for name in ways}
     order = deque(ways)
     for _ in range(turns + 1):
         order.rotate()

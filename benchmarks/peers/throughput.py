@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 
 import psycopg
 
+from .adapters.driving import BATCH
 from .environments import Unavailable
 from .program import Program
 
@@ -25,9 +26,6 @@ _LONGEST_PAUSE: Final = 1.0
 
 #: A backlog holds this many times the jobs that the worker is expected to run.
 _RESERVE: Final = 1.4
-
-#: Adapters enqueue in batches of this size.
-_BATCH: Final = 1_000
 
 
 class Count(NamedTuple):
@@ -49,7 +47,7 @@ def measure(program: Program, server_url: str, seconds: float, rate: float) -> d
         rate: the expected jobs per second.
     """
     while True:
-        jobs = ceil(rate * (_WARM_UP + seconds) * _RESERVE / _BATCH) * _BATCH
+        jobs = ceil(rate * (_WARM_UP + seconds) * _RESERVE / BATCH) * BATCH
         with program.copy(server_url) as copy:
             filled = float(copy.run("fill", str(jobs)))
             counts = _drain(copy, _WARM_UP + seconds)

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import AsyncIterator
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from dataclasses import dataclass
+from functools import cached_property
 
 import psycopg
 import uvloop
@@ -13,9 +14,7 @@ from awa import AsyncClient, Job
 from awa.bridge import insert_job
 
 from ..probe import note_start
-from .driving import drive_async, url
-
-BATCH = 1_000
+from .driving import BATCH, drive_async, url
 
 #: Finished jobs are deleted when a ring of 16 partitions wraps around: 16 seconds by default.
 ROTATE_EVERY_MS = 3_600_000
@@ -38,6 +37,11 @@ class Awa:
 
     connection: psycopg.AsyncConnection
 
+    @cached_property
+    def client(self) -> AsyncClient:
+        """The client that enqueues in bulk."""
+        return AsyncClient(url())
+
     def opened(self) -> AbstractAsyncContextManager[object]:
         """Open a connection."""
         return self._opened()
@@ -56,10 +60,9 @@ class Awa:
 
     async def fill(self, count: int) -> None:
         """Enqueue by COPY, in batches."""
-        client = AsyncClient(url())
         jobs = [Nothing() for _ in range(BATCH)]
         for _ in range(0, count, BATCH):
-            await client.enqueue_many_copy(jobs)
+            await self.client.enqueue_many_copy(jobs)
 
     async def work(self) -> None:
         """Run the worker."""

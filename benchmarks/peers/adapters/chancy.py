@@ -10,10 +10,9 @@ from chancy import Chancy as Application
 from chancy import Queue, Worker
 
 from .chancy_jobs import nothing, stamp
-from .driving import drive_async, url
+from .driving import BATCH, drive_async, url
 
 CONCURRENCY = 100
-BATCH = 1_000
 
 # It logs every job at INFO.
 quiet = logging.getLogger("chancy.benchmark")

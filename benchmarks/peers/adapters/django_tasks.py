@@ -10,7 +10,7 @@ import django
 from django.core.management import call_command
 from django.db import transaction
 
-from .driving import drive
+from .driving import BATCH, drive
 
 #: The command of each worker. One process; threads where it has them.
 WORKERS: dict[str, Sequence[str]] = {
@@ -18,8 +18,6 @@ WORKERS: dict[str, Sequence[str]] = {
     "django-ox": ("ox_worker", "--concurrency", "4", "--interval", "0.1"),
     "dj-queue": ("dj_queue", "--mode", "async", "--skip-recurring"),
 }
-
-BATCH = 1_000
 
 
 class DjangoTasks:

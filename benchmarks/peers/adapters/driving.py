@@ -5,6 +5,8 @@
     python -m benchmarks.peers.adapters.NAME work
     python -m benchmarks.peers.adapters.NAME produce
 
+``fill`` enqueues one more batch first, which it does not time.
+
 ``produce`` answers each line of input with a number. For ``single`` it enqueues jobs one by one
 and prints their rate. For ``stamp`` it enqueues a job that records its wait, and prints the time.
 
@@ -19,6 +21,9 @@ import time
 from collections.abc import Callable
 from contextlib import AbstractAsyncContextManager
 from typing import Protocol
+
+#: Jobs per transaction of a bulk enqueue.
+BATCH = 1_000
 
 #: The number of steps in a workflow.
 STEPS = 5
@@ -37,7 +42,7 @@ class Adapter(Protocol):
         """Create the tables."""
 
     def fill(self, count: int) -> None:
-        """Enqueue jobs that do nothing, in bulk."""
+        """Enqueue jobs that do nothing, in batches."""
 
     def work(self) -> None:
         """Run a worker until terminated."""
@@ -78,6 +83,8 @@ def drive(adapter: Adapter) -> None:
         case ["setup"]:
             adapter.setup()
         case ["fill", count]:
+            # Connecting and importing would count for more in a small backlog.
+            adapter.fill(BATCH)
             began = time.perf_counter()
             adapter.fill(int(count))
             print(int(count) / (time.perf_counter() - began))
@@ -109,6 +116,7 @@ async def drive_async(adapter: AsyncAdapter) -> None:
             case "setup", *_:
                 await adapter.setup()
             case "fill", count:
+                await adapter.fill(BATCH)
                 began = time.perf_counter()
                 await adapter.fill(int(count))
                 print(int(count) / (time.perf_counter() - began))

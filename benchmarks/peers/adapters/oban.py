@@ -13,10 +13,9 @@ from oban.schema import install
 from psycopg_pool import AsyncConnectionPool
 
 from ..probe import note_start
-from .driving import drive_async, url
+from .driving import BATCH, drive_async, url
 
 LIMIT = 100
-BATCH = 1_000
 
 
 @worker(queue="default")

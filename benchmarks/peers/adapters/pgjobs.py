@@ -12,7 +12,7 @@ from django_pgjobs import enqueue_many
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.store.connections.sessions import connect
 
-from .driving import drive
+from .driving import BATCH, drive
 
 
 class PgJobs:
@@ -32,8 +32,9 @@ class PgJobs:
             Partitioner(days_ahead=1, retention=None).run_once(connection, batch_size=10)
 
     def fill(self, count: int) -> None:
-        """Enqueue in one transaction."""
-        enqueue_many(self._nothing.prepare() for _ in range(count))
+        """Enqueue in batches."""
+        for _ in range(0, count, BATCH):
+            enqueue_many(self._nothing.prepare() for _ in range(BATCH))
 
     def work(self) -> None:
         """Replace this process with the worker."""

@@ -14,10 +14,10 @@ from pgqueuer.models import Job
 from pgqueuer.queries import Queries
 
 from ..probe import note_start
-from .driving import drive_async, url
+from .driving import BATCH, drive_async, url
 
 # 500 is a tenth faster than 100.
-BATCH = 500
+CLAIM_BATCH = 500
 
 
 class PgQueuer:
@@ -42,8 +42,8 @@ class PgQueuer:
 
     async def fill(self, count: int) -> None:
         """Enqueue in batches."""
-        for _ in range(0, count, 1_000):
-            await self.queries.enqueue(["nothing"] * 1_000, [None] * 1_000, [0] * 1_000)
+        for _ in range(0, count, BATCH):
+            await self.queries.enqueue(["nothing"] * BATCH, [None] * BATCH, [0] * BATCH)
 
     async def work(self) -> None:
         """Run the manager."""
@@ -57,7 +57,7 @@ class PgQueuer:
         async def stamp(job: Job) -> None:
             note_start(json.loads(job.payload or b"0"))
 
-        await application.run(batch_size=BATCH)
+        await application.run(batch_size=CLAIM_BATCH)
 
     async def nothing(self) -> None:
         """Enqueue one."""

@@ -8,10 +8,9 @@ from contextlib import AbstractAsyncContextManager
 from procrastinate import App, PsycopgConnector
 
 from ..probe import note_start
-from .driving import drive_async, url
+from .driving import BATCH, drive_async, url
 
 CONCURRENCY = 30
-BATCH = 1_000
 
 app = App(connector=PsycopgConnector(conninfo=url(), min_size=4, max_size=20))
 
