@@ -104,11 +104,8 @@ class Claimer(ServiceThread):
 
     def _claim(self, *, has_room: bool) -> list[ClaimedJob]:
         """Claim if there is room. Even without room, hand over capped tenants' free slots."""
-        try:
-            self._caps.before_claim()
-            jobs = self._fetcher.fetch() if has_room else []
-        finally:
-            self._caps.handover.pass_on()
+        self._caps.before_claim()
+        jobs = self._fetcher.fetch() if has_room else []
         if has_room:
             wants_more = bool(jobs) and not self._context.order.is_empty
             self._context.turns.end(self._shard, wants_more=wants_more)
@@ -125,17 +122,12 @@ class Claimer(ServiceThread):
     def _sleep(self) -> None:
         self._sleeper.sleep([self.finder.due_in, self._chores.due_in], self._note_waiting)
 
-    def _after_step(self) -> None:
-        self._caps.handover.open()
-
     def _after_error(self) -> None:
-        self._caps.handover.close()
         self._context.turns.end(self._shard, wants_more=False)
         # A server crash empties the workers table, and with it the flag that requests a NOTIFY.
         self._sleeper.note_unsure()
         self._chores.orphans.note_error()
 
     def _before_end(self) -> None:
-        self._caps.handover.close()
         self._sleeper.withdraw()
         self._chores.release_orphans()
