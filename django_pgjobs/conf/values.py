@@ -116,6 +116,9 @@ class PgJobsSettings:
     listen: bool = True
     #: Alias for LISTEN: a direct connection to ``DATABASE`` that bypasses its pooler.
     listen_database: str | None = None
+    #: Whether a busy worker resets and reuses its handlers' database sessions when
+    #: ``CONN_MAX_AGE`` is 0. If False, each job opens a new connection.
+    reuse_connections: bool = True
     #: Whether a handler's queries start with ``/* pgjobs job=42 */``, for ``pg_stat_activity`` and
     #: the server log. Skipped on databases with ``prepare_threshold`` in ``OPTIONS``, where each
     #: job would prepare its own statements.

@@ -59,6 +59,20 @@ for name in ("acme", "bolt", "acme"):
         fail.enqueue()
 """
 
+RESETTING = """
+DATABASES["default"]["CONN_MAX_AGE"] = 0
+TENANT_LIMIT_SET_CALLS = True
+"""
+
+ENQUEUE_MORE = """
+from django_tenants.utils import schema_context
+from shop.jobs import name_session
+
+for name in ["acme", "acme", "bolt", "public"] * 3:
+    with schema_context(name):
+        name_session.enqueue()
+"""
+
 RESULTS = """
 from django_pgjobs.models import CompletedJob
 
@@ -101,3 +115,12 @@ def test_jobs_run_in_the_schema_of_their_tenant(wheel, tmp_path):
         assert sorted(schemas[3:]) == ["acme", "bolt"]
         # The path that django-tenants sets is no reason to reconnect.
         assert len({pid for _, pid in sessions}) == 1
+
+        # A reset session has lost the path that django-tenants remembers having set.
+        developer.write("mysite/settings.py", RESETTING, at_the_end=True)
+        shell(ENQUEUE_MORE)
+        developer.run("manage.py", "pgjobs_worker", "--until-empty", "--concurrency", "1")
+
+        later = ast.literal_eval(shell(RESULTS).splitlines()[1])[len(sessions) :]
+        assert [schema for schema, _ in later] == ["acme", "acme", "bolt", "public"] * 3
+        assert len({pid for _, pid in later}) < len(later)

@@ -58,6 +58,12 @@ def read_backend(connection: Executor) -> int:
     return int(pid)
 
 
+def can_reset_session(connection: Executor, *, pid: int) -> bool:
+    """Return whether a new session can be reset later. See sql/observe/can_reset_session.sql."""
+    (can_reset,) = fetch_values(connection, "observe/can_reset_session", {"pid": pid})
+    return bool(can_reset)
+
+
 def read_statement_timeout(connection: Executor) -> int:
     """Return the session's timeout in ms. See sql/observe/read_statement_timeout.sql."""
     (milliseconds,) = fetch_values(connection, "observe/read_statement_timeout", {})

@@ -44,6 +44,7 @@ from ..capacity import RunTime
 from ..extensions import find_extension
 from ..forks import isolate_forks
 from ..run.connection_cleanup import QueryMonitor, cut_off
+from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.log_capture import LogCapture
@@ -190,16 +191,18 @@ class Child:
 
     def serve(self, definitions: Registry, settings: PgJobsSettings) -> None:
         """Run jobs until the worker closes the socket."""
+        watch = DeadlineWatch()
         execution = Execution.from_settings(
             settings,
             registry=definitions,
             run_time=RunTime(),
-            watch=DeadlineWatch(),
+            watch=watch,
             # Nothing to do here: the worker kills this process, even if it is unresponsive.
             on_overdue=lambda attempt: None,
             worker_id=self._worker_id,
         )
         QueryMonitor(comments=settings.comment_queries).start()
+        start_reusing(watch)
         LogCapture.start(settings, definitions)
         threading.Thread(target=self._report_progress, name="pgjobs-progress", daemon=True).start()
         if extension := find_extension(definitions):
@@ -220,6 +223,7 @@ class Child:
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
             self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory))
+        stop_reusing()
         if extension:
             extension.child_stopping()
 

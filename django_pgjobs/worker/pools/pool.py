@@ -12,6 +12,7 @@ from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome
 from ..attempts import SUSPECT_AFTER, Attempt
+from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
 from ..run.snapshots import Snapshot
 
@@ -97,6 +98,7 @@ class PoolGroup:
 
     def start(self) -> None:
         """Start all pools."""
+        start_reusing(self._watch)
         for pool in self:
             pool.start()
 
@@ -134,6 +136,7 @@ class PoolGroup:
         """Stop all pools, and the timer thread that enforces their timeouts."""
         for pool in self:
             pool.stop()
+        stop_reusing()
         self._watch.stop()
 
     def __iter__(self) -> Iterator[Pool]:

@@ -5,6 +5,8 @@ session state was changed, for example by ``SET search_path``, is closed instead
 ``QueryMonitor`` detects such queries. It also prefixes each query with a comment that contains the
 job's id, which shows up in ``pg_stat_activity`` and the server log.
 
+With ``CONN_MAX_AGE = 0`` every connection is closed, but connection_reuse.py may keep its session.
+
 When a job is force stopped, the monitor also knows which connections to cut off.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
@@ -33,6 +35,7 @@ from psycopg.pq import TransactionStatus
 from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
 from ...store.monitoring.jobs import comment_of
+from .connection_reuse import close_idle_sessions, forbid_reuse, keep_session, outlasts_reset
 from .reporting import errors_logged
 
 _FAILED: Final = "Could not clean up the database connections of a job"
@@ -91,10 +94,13 @@ def clean_connections() -> None:
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue
-            _close_if_spoiled(connection)
             is_left_open = connection.in_atomic_block or not connection.autocommit
             # After an error, Django would keep any connection that still answers SELECT 1.
-            if is_left_open or connection.errors_occurred:
+            must_drop = is_left_open or connection.errors_occurred
+            if not must_drop and keep_session(connection):
+                continue
+            _close_if_spoiled(connection)
+            if must_drop:
                 _drop(connection)
             connection.close_if_unusable_or_obsolete()
             if connection.connection is not None:
@@ -142,8 +148,10 @@ def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
     """Make a connection obsolete. ``errors_occurred`` isn't enough: a rollback resets it."""
     if isinstance(error.__cause__, ReadOnlySqlTransaction):
         _note_failover(connection)
-    elif connection.errors_occurred and connection.close_at != _SPOILED:
-        connection.close_at = monotonic()
+    elif connection.errors_occurred:
+        forbid_reuse(connection)
+        if connection.close_at != _SPOILED:
+            connection.close_at = monotonic()
 
 
 def _note_failover(connection: BaseDatabaseWrapper) -> None:
@@ -155,6 +163,8 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
     for reference in _watched.valuerefs():
         if (other := reference()) is not None and other.alias == connection.alias:
             other.close_at = _SPOILED
+            forbid_reuse(other)
+    close_idle_sessions()
     # psycopg_pool has drain() since 3.3.
     if drain := getattr(getattr(connection, "pool", None), "drain", None):
         drain()
@@ -179,6 +189,8 @@ def cut_off(contexts: Sequence[JobContext]) -> None:
 
 
 def _cut_off(wrapper: BaseDatabaseWrapper, connection: psycopg.Connection[Any]) -> None:
+    # First, so that the cancellation can't reach the session's next job.
+    forbid_reuse(wrapper)
     status = connection.info.transaction_status
     if status == TransactionStatus.IDLE:
         return
@@ -252,6 +264,8 @@ class QueryMonitor:
             )
         connection: BaseDatabaseWrapper = context["connection"]
         connection.pgjobs_attempt = job.id, job._fence_token  # type: ignore[attr-defined]
+        if not isinstance(sql, str) or outlasts_reset(sql):
+            forbid_reuse(connection)
         if isinstance(sql, str):
             if leaves_state(sql) and not _sets_schema_itself(connection):
                 # Mark the connection as obsolete, so that it is closed after the job.

@@ -1,0 +1,12 @@
+-- can_reset_session: tell whether DISCARD ALL would return a new session to its present state.
+--
+-- pid  integer  the process id that the client received when it connected
+--
+-- A pooler gives the client a made-up process id. In transaction mode, DISCARD ALL would reset some
+-- other client's session. In session mode, it would undo the client's startup parameters.
+--
+-- A role can be set at login, with ALTER ROLE or in the connection's options. Depending on the server's
+-- minor version, DISCARD ALL would switch back to the role that logged in.
+--
+-- Returns `can_reset`.
+SELECT pg_backend_pid() = %(pid)s::integer AND current_user = session_user AS can_reset
