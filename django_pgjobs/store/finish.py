@@ -3,30 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
-from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from itertools import starmap
-from typing import Any, Self
+from typing import Any
 
-import psycopg
-
-from ..sql import statement
 from ..states import JobStatus, Outcome
 from .connections.arrays import bigints
-from .connections.stateless import execute_together
 from .enqueue import NewJob, params_of
-from .execute import (
-    Executor,
-    FenceToken,
-    JobId,
-    WorkerId,
-    cursor_of,
-    execute,
-    fetch_rows,
-    fetch_values,
-    run,
-)
+from .execute import Executor, FenceToken, JobId, WorkerId, execute, fetch_rows, fetch_values, run
 
 
 # Not frozen: there is one per job, and a frozen dataclass takes three times as long to create.
@@ -78,12 +63,11 @@ class Ending:
 
 @dataclass(frozen=True, slots=True)
 class Recorded:
-    """A success that ``@job(atomic=True)`` or ``CompletingFirst`` has already recorded."""
+    """A success that ``@job(atomic=True)`` has already recorded."""
 
     id: JobId
     fence_token: FenceToken
     batch_id: int | None = None
-    status: JobStatus = JobStatus.COMPLETED
 
 
 #: The outcome of an attempt on its way to the finisher.
@@ -130,61 +114,9 @@ def complete_jobs(
     now: datetime | None = None,
 ) -> list[EndedJob]:
     """Record successes, and return the jobs written. See sql/finish/complete_jobs.sql."""
-    params = _params_of_successes(successes, worker_id, now)
-    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
-
-
-class CompletingFirst:
-    """An executor that records successes just before its first statement, in one transaction.
-
-    That takes one round trip and one commit. If the server rejects the pair, for example because
-    a row is locked, nothing is recorded and the statement runs alone. ``connection`` must be in
-    autocommit mode. ``ended`` lists the jobs that are known to be recorded.
-    """
-
-    def __init__(
-        self,
-        connection: psycopg.Connection[Any],
-        successes: Sequence[Success],
-        worker_id: WorkerId,
-    ) -> None:
-        self._connection = connection
-        self._params: dict[str, Any] | None = _params_of_successes(successes, worker_id, None)
-        self._rows: list[tuple[Any, ...]] = []
-        self.ended: list[EndedJob] = []
-
-    def cursor(self) -> AbstractContextManager[Self]:
-        """Return this executor as its own cursor, for ``run``."""
-        return nullcontext(self)
-
-    def execute(self, query: str, params: Mapping[str, Any]) -> None:
-        """Execute a statement. The first one is sent with sql/finish/complete_jobs.sql."""
-        first, self._params = self._params, None
-        if first is not None:
-            both = [(statement("finish/complete_jobs"), first), (query, params)]
-            try:
-                ended, self._rows = execute_together(self._connection, both)
-            except psycopg.Error:
-                # The transaction may have committed, leaving orphaned claims.
-                if self._connection.closed:
-                    raise
-            else:
-                self.ended = list(starmap(EndedJob, ended))
-                return
-        with cursor_of(self._connection) as cursor:
-            self._rows = cursor.execute(query, params).fetchall()
-
-    def fetchall(self) -> list[tuple[Any, ...]]:
-        """Return the rows of the last statement."""
-        return self._rows
-
-
-def _params_of_successes(
-    successes: Sequence[Success], worker_id: WorkerId, now: datetime | None
-) -> dict[str, Any]:
     results = [success.result for success in successes]
     logs = [success.log for success in successes]
-    return {
+    params = {
         "ids": bigints([success.id for success in successes]),
         "fence_tokens": bigints([success.fence_token for success in successes]),
         # NULL stands for an array of nulls, and is cheaper for psycopg than an empty array.
@@ -193,6 +125,7 @@ def _params_of_successes(
         "worker_id": worker_id,
         "now": now,
     }
+    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
 
 
 def record_job(

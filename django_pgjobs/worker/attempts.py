@@ -32,7 +32,6 @@ class Attempt:
         has_ended: An outcome has been submitted. Only the first one counts.
         seconds: The handler's run time, or None until it returns.
         is_out_of_memory: The handler raised MemoryError.
-        has_successor: Another job has taken its slot under a tenant cap. See finish/handover.py.
     """
 
     job: ClaimedJob
@@ -45,7 +44,6 @@ class Attempt:
     has_ended: bool = False
     seconds: float | None = None
     is_out_of_memory: bool = False
-    has_successor: bool = False
 
     def begin(self) -> bool:
         """Note that the handler is about to be called. Return False if it is too late to call it.
@@ -141,9 +139,7 @@ class AttemptsInFlight:
             # In this order: attempts that were set aside must not free their slots twice.
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
-            self.note_below_caps(
-                {one.job.tenant_id for one in gone if one.job.is_capped and not one.has_successor}
-            )
+            self.note_below_caps({one.job.tenant_id for one in gone if one.job.is_capped})
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""

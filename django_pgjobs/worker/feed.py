@@ -236,7 +236,7 @@ class Feed:
             walker=walker,
             chunks=self._chunks,
             admission=self.admission,
-            caps=CapSlots(context, self.finisher.handover, walker),
+            caps=CapSlots(context, walker),
             sleeper=Sleeper(context),
             measurements=self._measurements,
             start=self._start_jobs,

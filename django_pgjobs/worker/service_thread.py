@@ -77,9 +77,6 @@ class ServiceThread:
         """Do the next piece of work, or wait for it."""
         raise NotImplementedError
 
-    def _after_step(self) -> None:
-        """Run after a step that raised no database error."""
-
     def _after_error(self) -> None:
         """Run after a database error, before the pause."""
 
@@ -101,7 +98,6 @@ class ServiceThread:
             try:
                 self._step()
                 self._outage.end()
-                self._after_step()
             except psycopg.Error as error:
                 self._session.note_error(error)
                 failures = self._outage.note(error)

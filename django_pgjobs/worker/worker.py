@@ -198,9 +198,8 @@ class Worker:
         while True:
             with suppress(Empty):
                 return self._stops.get(timeout=CHECK_EVERY)
-            for feed in self._feeds:
-                feed.finisher.handover.close_if_neglected()
-                if len(self._feeds) > 1:
+            if len(self._feeds) > 1:
+                for feed in self._feeds:
                     feed.set_aside_unwritten()
             for detector in detectors:
                 if detector.has_stalled():

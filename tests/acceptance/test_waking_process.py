@@ -20,12 +20,6 @@ pytestmark = pytest.mark.process
 #: Their next poll would be in five minutes.
 HARDLY_POLLS = {"POLL_INTERVAL": 300.0}
 
-
-END_SLEEPING_CLAIMER = """
-    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-    WHERE datname = current_database() AND application_name LIKE 'pgjobs claim %'
-        AND state = 'idle' AND state_change < clock_timestamp() - interval '0.3 seconds'
-"""
 IS_IDLE = "SELECT %s = ANY (idle_queues) FROM job_workers"
 
 BACKENDS = """
@@ -144,43 +138,6 @@ def test_blocked_jobs_continue_when_an_attempt_ends(processes, workers):
 
     processes.wait_until_empty()
     processes.check_invariants([job.id for job in jobs])
-
-
-class TestAHandover:
-    @pytest.fixture
-    def jobs(self, processes, tmp_path):
-        """Return a running job under a cap of 1, and the one that waits for its slot."""
-        configure(processes.connection, 7, cap=1)
-        # No heartbeat updates the running row.
-        processes.worker(
-            "--queues",
-            "default",
-            durations=HARDLY_POLLS | {"LEASE_DURATION": 900, "HEARTBEAT_INTERVAL": 300},
-        )
-        jobs = [gated.using(tenant=7).enqueue(gate=str(tmp_path / gate)) for gate in "ab"]
-        processes.wait_for_start(jobs[0].id)
-        processes.wait_for_sleepers(1)
-        return jobs
-
-    def test_is_one_transaction(self, processes, tmp_path, jobs):
-        (tmp_path / "a").touch()
-
-        processes.wait_for_start(jobs[1].id)
-        query = "SELECT old.xmin = new.xmin FROM jobs_completed AS old, jobs_active AS new"
-        assert processes.connection.execute(query).fetchall() == [(True,)]
-
-    def test_loses_no_success_with_the_connection(self, processes, tmp_path, jobs):
-        wait_until(
-            lambda: processes.connection.execute(END_SLEEPING_CLAIMER).fetchall(),
-            "the claimer has stopped polling",
-        )
-
-        (tmp_path / "a").touch()
-        (tmp_path / "b").touch()
-
-        processes.wait_until_empty()
-        assert len(processes.events("end")) == 2
-        processes.check_invariants([job.id for job in jobs])
 
 
 def test_a_worker_passes_a_capped_slot_to_one_that_serves_another_queue(processes, tmp_path):

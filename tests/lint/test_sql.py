@@ -142,9 +142,7 @@ def test_running_rows_are_found_by_their_own_epochs():
 @each_file
 def test_one_store_function_executes_it_under_its_own_name(file):
     functions = [(function, names) for function, names in store_functions() if file.name in names]
-    # CompletingFirst sends this one together with whatever statement it is given.
-    together = "execute" if file.name == "finish/complete_jobs" else None
-    alone = [one for one, names in functions if names == {file.name} and one.name != together]
+    alone = [one for one, names in functions if names == {file.name}]
 
     # Or those that put several statements into one transaction.
     for function in alone or [function for function, _ in functions]:

@@ -1,8 +1,7 @@
 """Tenant caps: refill a capped tenant's slots as soon as they free up, or wake another worker.
 
 The claim statement enforces the caps. This module only keeps their slots from sitting empty. It
-learns of a free slot in two ways: the finisher has recorded an attempt (``below_caps``), or a
-handler has left its success for the next claim to record (finish/handover.py).
+learns of a free slot from ``below_caps``, when the finisher has recorded an attempt.
 """
 
 from __future__ import annotations
@@ -17,7 +16,6 @@ from ...store.claim import (
     list_queues_of_others,
     wake_idle_workers,
 )
-from ..finish.handover import Handover
 from .context import ClaimContext
 from .tenant_walk import TenantWalker
 
@@ -33,16 +31,14 @@ class CapSlots:
     """Tracks the capped tenants that have a free slot. For the claimer's thread."""
 
     context: ClaimContext
-    handover: Handover
     walker: TenantWalker
-    #: Tenants with a free slot in the current claim, and those whose slot the finisher freed.
+    #: Tenants with a free slot in the current claim.
     _refilling: set[int] = field(default_factory=set)
-    _recorded: set[int] = field(default_factory=set)
     _share_at: float = 0.0
 
     def has_new_slot(self) -> bool:
         """Return whether a slot has freed up since ``before_claim``."""
-        return self.handover.is_waiting or bool(self.context.in_flight.below_caps)
+        return bool(self.context.in_flight.below_caps)
 
     def needs_refill(self) -> bool:
         """Return whether a slot was free when the current claim started, or has freed up since."""
@@ -50,8 +46,7 @@ class CapSlots:
 
     def before_claim(self) -> None:
         """Collect the free slots, and move the queues of capped tenants ahead of empty ones."""
-        self._recorded = self.context.in_flight.take_below_caps()
-        self._refilling = self._recorded | self.handover.take()
+        self._refilling = self.context.in_flight.take_below_caps()
         if self._refilling:
             self.walker.note_room_under_caps()
             if monotonic() >= self._share_at:
@@ -72,7 +67,7 @@ class CapSlots:
     def after_claim(self, jobs: list[ClaimedJob]) -> None:
         """Wake other workers for the free slots that this worker is not going to fill."""
         context = self.context
-        unfilled = self._recorded - context.in_flight.below_caps - {job.tenant_id for job in jobs}
+        unfilled = self._refilling - context.in_flight.below_caps - {job.tenant_id for job in jobs}
         if unfilled and context.settings.listen:
             connection = context.session.connection
             if queues := list_queues_below_caps(connection, unfilled):
@@ -91,6 +86,5 @@ class CapSlots:
             lost_after=self.walker.lease,
         )
         if queues:
-            wake_idle_workers(self.handover.completing(connection), queues, count=1)
-            self.handover.pass_on()
+            wake_idle_workers(connection, queues, count=1)
             self.context.stopping.wait(SHARE_FOR)

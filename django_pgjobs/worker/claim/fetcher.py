@@ -41,7 +41,7 @@ class Fetcher:
         session = self.context.session
         started_at = perf_counter()
         jobs = self.walker.claim(
-            self.caps.handover.completing(session.connection),
+            session.connection,
             self.context.settings.claim_batch_size,
             self.admission.room,
             is_hurried=self.caps.needs_refill,
@@ -57,7 +57,6 @@ class Fetcher:
         self.caps.note_blocked(jobs, admitted)
         self._yield_to_handlers(queue)
         # Bookkeeping comes last, so that it does not delay the handlers.
-        self.caps.handover.pass_on(admitted)
         self.sleeper.withdraw_if_busy()
         self.measurements.note_claim(queue, admitted, seconds)
         return jobs

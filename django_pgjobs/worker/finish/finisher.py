@@ -37,12 +37,14 @@ from ..run.endings import is_interrupted, released, settled
 from ..run.reporting import report_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker
-from .handover import Ended, Handover
 from .heartbeat import cancel_unrecorded
 from .measurements import Measurements
 from .tally import Tally
 
 logger = logging.getLogger("django_pgjobs.worker")
+
+#: A finished attempt and its outcome.
+Ended = tuple[Attempt, AttemptOutcome]
 
 #: Maximum number of outcomes in one statement.
 BATCH: Final = 500
@@ -66,7 +68,6 @@ class Finisher(ServiceThread):
 
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
-        handover: Lets the claimer record the successes of capped tenants.
     """
 
     def __init__(
@@ -103,7 +104,6 @@ class Finisher(ServiceThread):
         self._retry_locked_at = 0.0
         self._stop_requested = False
         self.deaths = 0
-        self.handover = Handover(worker_id, in_flight.wake_claimer, self._submitted.put)
 
     def submit(self, attempt: Attempt, outcome: AttemptOutcome) -> None:
         """Queue an outcome to be recorded.
@@ -114,7 +114,7 @@ class Finisher(ServiceThread):
             is_first, attempt.has_ended = not attempt.has_ended, True
         if isinstance(outcome, Ending):
             outcome = settled(attempt, outcome)
-        if is_first and not self.handover.offer(attempt, outcome):
+        if is_first:
             self._submitted.put((attempt, outcome))
 
     def submit_all(self, ended: Iterable[Ended]) -> None:
@@ -128,8 +128,6 @@ class Finisher(ServiceThread):
         An outcome that is still unrecorded by then, for example because its row stays locked, is
         lost. That job runs again when its lease expires.
         """
-        # The claimer normally closes the handover, but it may be hung.
-        self.handover.close()
         self._submitted.put(None)
         self.join(timeout)
         self._stopping.set()
@@ -236,10 +234,10 @@ class Finisher(ServiceThread):
         """Write successes. Return the jobs whose success is now recorded."""
         successes = [outcome for _, outcome in batch if isinstance(outcome, Success)]
         recorded = []
-        # Atomic jobs record their own success, and the claimer records those handed over to it.
+        # Atomic jobs record their own success.
         if len(successes) < len(batch):
             recorded = [
-                EndedJob(outcome.id, outcome.status, outcome.batch_id)
+                EndedJob(outcome.id, JobStatus.COMPLETED, outcome.batch_id)
                 for _, outcome in batch
                 if isinstance(outcome, Recorded)
             ]
