@@ -79,13 +79,13 @@ class Claimer(ServiceThread):
         elif jobs:
             self.finder.stage_if_due(self.now)
             self.finder.discover_if_due(force=until_empty)
-            # Every queue can be exhausted despite these jobs, if their tenant is now at its cap.
             if self._context.order.is_empty and not until_empty:
-                self._sleep()
+                # These were the last jobs, and an empty claim would compete with their handlers.
+                self._pause()
         elif self._caps.needs_refill():
             # The claim may have skipped queues, so it does not prove that the worker is idle.
             self.finder.stage_if_due(self.now)
-            self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=POLL_EVERY)
+            self._pause()
         elif not (self.finder.stage(self.now) or self.finder.discover_if_due(force=until_empty)):
             self._sleep_or_report_empty(had_none_in_flight=had_none_in_flight)
 
@@ -118,6 +118,11 @@ class Claimer(ServiceThread):
         # Jobs that were waiting for the last ones to finish may still be blocked.
         elif not self._chores.admission.unblock_all(self._session.connection):
             self._on_empty()
+
+    def _pause(self) -> None:
+        """Wait for a wake-up, but only briefly: no claim has proved that every queue is empty."""
+        timeout = min(POLL_EVERY, self.finder.due_in(), self._chores.due_in())
+        self._context.in_flight.wait_for(self._caps.has_new_slot, timeout=timeout)
 
     def _sleep(self) -> None:
         self._sleeper.sleep([self.finder.due_in, self._chores.due_in], self._note_waiting)

@@ -45,6 +45,8 @@ class QueueOrder:
         self._positions = dict.fromkeys(self._weights, 0.0)
         self._empty_until = dict.fromkeys(self._weights, 0.0)
         self._virtual_time = 0.0
+        #: The queues that were given to ``prefer`` since the last claim.
+        self.woken: set[str] = set()
         self._preferred: str | None = None
         self._has_just_preferred = False
 
@@ -85,8 +87,8 @@ class QueueOrder:
         """Return the active queues in the order to try them. Recently empty ones come last."""
         now = monotonic()
         preferred, self._preferred = self._preferred, None
-        if preferred is not None:
-            self.note_refilled(preferred)
+        while self.woken:
+            self.note_refilled(self.woken.pop())
         if self._is_strict:
             return sorted(
                 self.active, key=lambda queue: (now < self._empty_until[queue], self._ranks[queue])
@@ -107,6 +109,7 @@ class QueueOrder:
 
     def prefer(self, queue: str) -> None:
         """Try ``queue`` first in the next claim, unless the order is strict. Thread-safe."""
+        self.woken.add(queue)
         self._preferred = queue
 
     def charge(self, queue: str, jobs: int) -> None:

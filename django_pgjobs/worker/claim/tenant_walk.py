@@ -40,8 +40,7 @@ class TenantWalk:
         offset: Where the rounding of shares starts, in [0, 1).
         carry: Jobs that the tenant right after ``after_tenant`` may still take.
         sole_tenant: The only tenant with work, if there is just one.
-        is_at_cap: The sole tenant has a cap, and the claim got fewer jobs than it asked for. The
-            rest must wait until an attempt finishes.
+        is_exhausted: The sole tenant had fewer jobs, or less room under its cap, than asked for.
         has_caps: Some tenant with work has a cap.
         has_full_round: ``mean_weight`` covers a full round.
     """
@@ -51,7 +50,7 @@ class TenantWalk:
     offset: float
     carry: int = 0
     sole_tenant: int | None = None
-    is_at_cap: bool = False
+    is_exhausted: bool = False
     has_caps: bool = False
     _distance: int = 0
     _weights: float = 0.0
@@ -65,7 +64,7 @@ class TenantWalk:
         self.carry = claim.carry if claim.jobs else 0
         self.after_tenant = _before(claim.last_tenant) if self.carry else claim.last_tenant
         self.sole_tenant = claim.sole_tenant
-        self.is_at_cap = claim.sole_tenant in claim.capped and len(claim.jobs) < limit
+        self.is_exhausted = claim.sole_tenant is not None and len(claim.jobs) < limit
         self.has_caps = bool(claim.capped)
         if claim.mean_weight is not None:
             self._weights += claim.mean_weight
@@ -123,6 +122,7 @@ class TenantWalker:
         skipped. Recently empty queues are skipped while ``is_hurried`` returns True, which means
         that a capped tenant's slot is waiting to be refilled.
         """
+        is_woken = bool(self.order.woken)
         for queue in self._queues_to_try(connection, is_hurried):
             size = limit if room is None else min(limit, room(queue))
             if size <= 0 or (self.order.was_empty(queue) and is_hurried()):
@@ -130,7 +130,9 @@ class TenantWalker:
             jobs = self._claim_from(connection, queue, size)
             if jobs:
                 self.order.charge(queue, len(jobs))
-                if self.walks[queue].is_at_cap:
+                walk = self.walks[queue]
+                # A worker that found these jobs by polling gets no wake-up for the next ones.
+                if walk.is_exhausted and (is_woken or walk.has_caps):
                     self.order.note_empty(queue)
                 return jobs
             self.order.note_empty(queue)
