@@ -19,9 +19,6 @@ from .tenant_walk import TenantWalker
 #: Seconds that handlers get to start after an idle worker's claim.
 _HEAD_START: Final = 0.001
 
-#: The head start after a claim brings a tenant to its cap. Shorter: a slot may free up meanwhile.
-_HEAD_START_AT_CAP: Final = 0.0003
-
 
 @dataclass(slots=True, kw_only=True)
 class Fetcher:
@@ -55,14 +52,10 @@ class Fetcher:
         self.start(admitted)
         self.sleeper.note_work()
         self.caps.note_blocked(jobs, admitted)
-        self._yield_to_handlers(queue)
+        if self.sleeper.is_marked:
+            # Release the GIL briefly, or handlers would start only after the next statement.
+            self.context.stopping.wait(_HEAD_START)
         # Bookkeeping comes last, so that it does not delay the handlers.
         self.sleeper.withdraw_if_busy()
         self.measurements.note_claim(queue, admitted, seconds)
         return jobs
-
-    def _yield_to_handlers(self, queue: str) -> None:
-        """Release the GIL briefly, or handlers would start only after the next statement."""
-        is_at_cap = self.walker.walks[queue].is_at_cap
-        if is_at_cap or self.sleeper.is_marked:
-            self.context.stopping.wait(_HEAD_START_AT_CAP if is_at_cap else _HEAD_START)
