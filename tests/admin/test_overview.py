@@ -256,8 +256,9 @@ def test_a_worker_of_another_release_is_marked(operator, settings):
 
 
 def test_a_locked_table_is_named_before_the_maintenance_process_has_seen_it(
-    admin_client, overview_url, connection
+    admin_client, overview_url, connection, monkeypatch, shipped_admin_timeout
 ):
+    monkeypatch.setattr(timeouts, "LONGEST", shipped_admin_timeout)
     with connection.transaction():
         connection.execute("LOCK jobs_active")
         page = admin_client.get(overview_url)
