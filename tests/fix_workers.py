@@ -195,7 +195,8 @@ class Processes:
         wait_until(
             lambda: line in process.output() or process.popen.poll() is not None, repr(line)
         )
-        assert process.popen.poll() is None, process.output()
+        # It may have exited since, if its first job ends it.
+        assert line in process.output(), process.output()
 
     def events(self, event: str | None = None) -> list[Noted]:
         """Return the events in the ledger of the handlers: all, or every ``start`` or ``end``."""

@@ -31,6 +31,9 @@ from tests.ledger import note, write
 #: No handler waits longer for its gate, in seconds.
 LONGEST = 60.0
 
+#: Long enough for a handler on a busy machine to reach the place where it hangs.
+TIMEOUT = timedelta(seconds=3)
+
 
 @job
 def quick(context: JobContext, number: int = 0) -> int:
@@ -318,7 +321,7 @@ async def count_async(context: JobContext) -> int:
     return count
 
 
-@job(max_attempts=1, timeout=timedelta(seconds=0.2))
+@job(max_attempts=1, timeout=TIMEOUT)
 async def stubborn_async(context: JobContext, gate: str) -> None:
     """Run until the file ``gate`` exists, ignoring cancellation."""
     note(context, "start")
@@ -351,7 +354,7 @@ async def exit_async(context: JobContext) -> None:
     sys.exit(1)
 
 
-@job(max_attempts=1, timeout=timedelta(seconds=0.2))
+@job(max_attempts=1, timeout=TIMEOUT)
 def stuck(context: JobContext, pipe: str) -> None:
     """Hang in the kernel, where no exception can be raised, until the pipe is opened."""
     note(context, "start")
@@ -547,7 +550,7 @@ def freeze(context: JobContext, gate: str) -> None:
     )
 
 
-@job(queue="apart", pool="processes", max_attempts=1, timeout=timedelta(seconds=0.2))
+@job(queue="apart", pool="processes", max_attempts=1, timeout=TIMEOUT)
 def never_end(context: JobContext, gate: str) -> None:
     """Hang in C, out of reach of any exception; a program it has started hangs too."""
     note(context, "start")
@@ -566,7 +569,7 @@ def until_cancelled_apart(context: JobContext) -> None:
     note(context, "end")
 
 
-@job(queue="apart", pool="processes", max_attempts=1, timeout=timedelta(seconds=0.2))
+@job(queue="apart", pool="processes", max_attempts=1, timeout=TIMEOUT)
 def too_slow(context: JobContext) -> None:
     """Run too long, in Python."""
     note(context, "start")
@@ -773,6 +776,6 @@ def _complete_first(jobs: list[ChunkedJob]) -> None:
 
 
 hang_in_chunk = job(name="hang_in_chunk", chunk=2, max_attempts=1)(_complete_first)
-overrun_in_chunk = job(
-    name="overrun_in_chunk", chunk=2, max_attempts=1, timeout=timedelta(seconds=1)
-)(_complete_first)
+overrun_in_chunk = job(name="overrun_in_chunk", chunk=2, max_attempts=1, timeout=TIMEOUT)(
+    _complete_first
+)

@@ -23,9 +23,12 @@ def test_a_drained_worker_finishes_its_jobs_and_claims_nothing_until_resumed(pro
     worker = processes.worker()
     running = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.wait_for_start(running.id)
+    processes.wait_for_sleepers(1)
 
     drain_worker(None, worker_id_of(processes, worker))
-    wait_until(lambda: "worker drained" in worker.output(), "it has learned of it")
+    # The claimer withdraws this mark, so no claim is in flight afterward.
+    idle = "SELECT idle_queues FROM job_workers"
+    wait_until(lambda: processes.value(idle) == [], "it has stopped claiming")
     left = quick.enqueue()
     (tmp_path / "gate").touch()
     processes.wait_for_status(running.id, "completed")
@@ -33,7 +36,9 @@ def test_a_drained_worker_finishes_its_jobs_and_claims_nothing_until_resumed(pro
     processes.wait_for_status(left.id, "completed")
 
     assert processes.wait_for_start(left.id) == other.pid
-    other.kill()
+    # After a kill, the server could still run its last claim.
+    other.send(signal.SIGTERM)
+    assert other.wait() == 0
     resume_worker(None, worker_id_of(processes, worker))
     assert processes.wait_for_start(quick.enqueue().id) == worker.pid
 
@@ -88,8 +93,12 @@ def test_jobs_of_a_suspended_worker_run_elsewhere_and_count_once(processes, tmp_
     processes.check_invariants([job.id], quiet=False)
 
 
-@pytest.mark.usefixtures("beats")
-def test_a_responsive_worker_keeps_its_jobs(processes, tmp_path):
+def test_a_responsive_worker_keeps_its_jobs(processes, settings, tmp_path):
+    # A heartbeat may be a minute late, and the lease is too old to count as freshly renewed.
+    settings.PGJOBS = {
+        "HEARTBEAT_INTERVAL": timedelta(seconds=30),
+        "LEASE_DURATION": timedelta(seconds=600),
+    }
     worker = processes.worker(durations={"LEASE_DURATION": 300})
     job = gated.enqueue(gate=str(tmp_path / "gate"))
     processes.wait_for_start(job.id)

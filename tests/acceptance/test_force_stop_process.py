@@ -110,6 +110,7 @@ def test_an_unresponsive_worker_is_not_needed(processes, start_worker):
     processes.maintenance()
     start_worker()
     frozen.send(signal.SIGSTOP)
+    wait_until(lambda: state_of(frozen.pid) == "T", "it is suspended")
 
     with pytest.raises(OperationError, match=str(frozen.pid)):
         operations.inspect_job(hung, timeout=0.2)

@@ -29,11 +29,12 @@ pytestmark = pytest.mark.process
     ],
 )
 def test_children_can_be_terminated_and_have_their_own_connections(processes, method):
-    definitions = (children_of_thread, children_of_process, children_of_loop)
-    jobs = [definition.enqueue(method) for definition in definitions]
-    worker = processes.worker()
+    worker, jobs = processes.worker(), []
 
-    processes.wait_until_empty()
+    # One by one: in multiprocessing, a thread that starts a child reaps those of other threads.
+    for definition in (children_of_thread, children_of_process, children_of_loop):
+        jobs.append(definition.enqueue(method))
+        processes.wait_until_empty()
 
     ordinary = {
         "exit_codes": [-signal.SIGTERM, 0, -signal.SIGTERM],

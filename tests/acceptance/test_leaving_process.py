@@ -92,7 +92,8 @@ def test_a_worker_with_a_blocked_log_pipe_requeues_its_jobs(processes, tmp_path)
     running = "SELECT count(*) FROM jobs_active WHERE status = 'running'"
     worker = processes.start(
         "pgjobs_worker",
-        durations={"SHUTDOWN_TIMEOUT": 0.1},
+        # A claim that outlasts the timeout would keep its jobs until their leases expire.
+        durations={"SHUTDOWN_TIMEOUT": 3, "LEASE_DURATION": 60},
         under=["sh", "-c", f'exec "$@" 2>{fifo}', "sh"],
     )
     # No further line fits.

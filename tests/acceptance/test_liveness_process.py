@@ -46,9 +46,8 @@ def probe(file) -> bool:
 
 
 def let_pass_an_hour(file) -> None:
-    """Make the liveness file look stale."""
+    """Make the liveness file look stale, until a live process touches it again."""
     os.utime(file, (file.stat().st_mtime - 3600,) * 2)
-    assert not probe(file)
 
 
 def test_a_worker_whose_interpreter_is_blocked_fails_the_probe(processes, alive, gate):
@@ -79,6 +78,7 @@ def test_maintenance_that_hangs_fails_the_probe(processes, alive, gate):
     wait_until(lambda: "thread=pgjobs-" in maintenance.output(), "it is noticed")
     let_pass_an_hour(alive)
 
+    assert not probe(alive)
     assert "in hang_in_a_receiver" in maintenance.output()
     gate.touch()
     wait_until(lambda: probe(alive), "it lives again")
@@ -92,6 +92,7 @@ def test_a_suspended_process_fails_the_probe(processes, alive):
     wait_until(lambda: state_of(maintenance.pid) == "T", "it is suspended")
     let_pass_an_hour(alive)
 
+    assert not probe(alive)
     maintenance.send(signal.SIGCONT)
     wait_until(lambda: probe(alive), "it lives again")
 

@@ -12,7 +12,7 @@ from tests.fix_workers import wait_until
 
 pytestmark = pytest.mark.process
 
-SHORT_LEASE = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3}
+SHORT_LEASE = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
 
 COMPLETED = "SELECT count(*) FROM jobs_completed"
 
@@ -34,8 +34,8 @@ def test_a_cpu_bound_handler_costs_no_job_its_lease(processes, tmp_path):
     for job_id in jobs:
         processes.wait_for_start(job_id)
 
-    query = "SELECT bool_and(now() > locked_at + interval '4.5 s') FROM jobs_active"
-    wait_until(lambda: processes.value(query), "three leases have passed")
+    query = "SELECT bool_and(now() > locked_at + interval '6 s') FROM jobs_active"
+    wait_until(lambda: processes.value(query), "two leases have passed")
     gate.touch()
 
     processes.wait_until_empty()

@@ -32,7 +32,8 @@ pytestmark = [pytest.mark.process, pytest.mark.thorough, pytest.mark.timeout(300
 @pytest.fixture
 def says(processes, settings, client, capsys):
     """Return a function to wait until both list a problem with these values first, or none."""
-    settings.PGJOBS = {"LEASE_DURATION": LEASE, "HEARTBEAT_INTERVAL": timedelta(seconds=0.5)}
+    # Longer than the workers' interval, so that a late heartbeat does not top the list.
+    settings.PGJOBS = {"LEASE_DURATION": LEASE, "HEARTBEAT_INTERVAL": timedelta(seconds=3)}
     client.force_login(User.objects.create_superuser("anna"))
     address = reverse("admin:app_list", args=["django_pgjobs"])
 
@@ -52,7 +53,7 @@ def says(processes, settings, client, capsys):
             return all(all(v in one for v in values) if values else not one for one in told)
 
         try:
-            wait_until(do, "they say so", patience=20)
+            wait_until(do, "they say so")
         except AssertionError:
             pytest.fail(f"Expected a problem with {values}, but got {told}")
 

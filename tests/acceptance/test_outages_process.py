@@ -63,6 +63,8 @@ def test_a_worker_recovers_from_unresponsive_connections(processes):
     """As in a network that drops all packets without closing connections."""
     worker = processes.worker(durations=SELDOM | {"STATEMENT_TIMEOUT": 1.0})
     processes.wait_for_status(quick.enqueue().id, "completed")
+    # A backend that is stopped during a statement may hold a lock of the whole server.
+    processes.wait_for_sleepers(1)
     stopped = [pid for (pid,) in processes.connection.execute(OURS, ["pgjobs (claim|finish)"])]
     for pid in stopped:
         os.kill(pid, signal.SIGSTOP)

@@ -56,7 +56,7 @@ def is_gone(pid):
     """Return whether the process no longer exists or is a zombie."""
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] == "Z"
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):
         return True
 
 
@@ -145,14 +145,14 @@ def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_p
 @pytest.mark.thorough
 def test_a_handler_that_holds_the_gil_keeps_its_lease(processes, tmp_path):
     gate = tmp_path / "gate"
-    durations = {"LEASE_DURATION": 1.5, "HEARTBEAT_INTERVAL": 0.3}
+    durations = {"LEASE_DURATION": 3, "HEARTBEAT_INTERVAL": 0.3}
     processes.maintenance(durations)
     processes.worker(*QUEUE, durations=durations)
     job = hold_interpreter.enqueue(gate=str(gate))
     processes.wait_for_start(job.id)
 
     query = "SELECT clock_timestamp() > locked_at + interval '6 s' FROM jobs_active WHERE id = %s"
-    wait_until(lambda: processes.value(query, job.id), "four leases have passed")
+    wait_until(lambda: processes.value(query, job.id), "two leases have passed")
     gate.touch()
 
     processes.wait_for_status(job.id, "completed")

@@ -120,6 +120,7 @@ def test_only_one_worker_does_maintenance(processes, supervisor):
     jobs = [quick.enqueue().id for _ in range(20)]
     processes.wait_until_empty()
 
+    wait_until(lambda: "maintenance became leader" in supervisor.output(), "maintenance leads")
     assert supervisor.output().count("maintenance started") == 1
     processes.check_invariants(jobs)
 

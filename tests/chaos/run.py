@@ -297,6 +297,13 @@ def drain(made: Site) -> None:
 
 def _rest(made: Site, verdict: Verdict) -> None:
     """Check that an idle worker uses almost no CPU."""
+
+    def have_started() -> bool:
+        alive = (place for place in made.named("worker") if place.is_alive)
+        return all("worker started" in place.running.output() for place in alive)
+
+    # One may have been restarted just before the last job finished.
+    wait_until(have_started, "the workers have started")
     before = {place.name: cpu_seconds(place.running.pid) for place in made.named("worker")}
     Event().wait(REST)
     for place in made.named("worker"):

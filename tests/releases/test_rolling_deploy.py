@@ -68,7 +68,12 @@ def test_an_upgrade_and_its_rollback_run_each_job_once(release, code_of, site, t
             previous.stop_worker()
             running.wait_for_jobs()
         rounds.append(running.stop_producer())
-        wait_until(lambda: not site.values("SELECT id FROM jobs_active"), "all jobs end")
+        # The producers don't wait for the workers, so a slow machine builds up a backlog.
+        wait_until(
+            lambda: not site.values("SELECT id FROM jobs_active LIMIT 1"),
+            "all jobs end",
+            patience=5 * PATIENCE,
+        )
         running.stop_worker()
 
     runs = site.values("SELECT label FROM payroll_runs ORDER BY id")

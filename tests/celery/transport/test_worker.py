@@ -129,7 +129,7 @@ def test_a_child_keeps_one_connection_and_replaces_it_when_it_breaks(processes, 
     assert (tasks.add.s(1, 1) | tasks.add.s(1)).delay().get(PATIENCE) == 3
     processes.wait_until_empty()
     ended = processes.value(
-        "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity "
+        "SELECT count(pg_terminate_backend(pid, 60000)) FROM pg_stat_activity "
         "WHERE datname = current_database() AND application_name = 'shop'"
     )
 
