@@ -42,6 +42,7 @@ from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.run.pool_sizes import warn_of_small_pools
+from .worker.watchdog import empty_context
 from .worker.worker import StopReason, Worker
 
 if TYPE_CHECKING:
@@ -175,7 +176,9 @@ class EmbeddedWorker:
             signal.signal(signal.SIGTERM, handle)
 
     def _thread(self, name: str, run: Callable[[], object]) -> threading.Thread:
-        return threading.Thread(target=self._run_if_usable, args=[run], name=name, daemon=True)
+        return threading.Thread(
+            target=self._run_if_usable, args=[run], name=name, daemon=True, **empty_context()
+        )
 
     def _run_if_usable(self, run: Callable[[], object]) -> None:
         for settings in self.options.served:

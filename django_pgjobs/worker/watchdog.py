@@ -18,6 +18,7 @@ import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from contextvars import Context
 from datetime import timedelta
 from pathlib import Path
 from typing import Any, Final
@@ -31,13 +32,22 @@ CHECK_EVERY: Final = 1.0
 _on_death: Final[list[Callable[[], None]]] = []
 
 
+def empty_context() -> dict[str, Any]:
+    """Return the arguments for a thread that starts without its parent's context variables.
+
+    Free-threaded Python copies them by default. The parent may be running a request or a job,
+    whose tenant, language and trace must not pass to every job that the new thread runs.
+    """
+    return {"context": Context()} if sys.version_info >= (3, 14) else {}
+
+
 class VitalThread(threading.Thread):
     """A daemon thread that stops the worker if it dies from an error."""
 
     def __init__(
         self, target: Callable[..., object], *, name: str, args: Iterable[Any] = ()
     ) -> None:
-        super().__init__(target=target, name=name, args=args, daemon=True)
+        super().__init__(target=target, name=name, args=args, daemon=True, **empty_context())
 
     def run(self) -> None:
         """Call the target, and report any error that escapes it.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
+from contextvars import ContextVar
 
 import pytest
 
@@ -31,6 +32,17 @@ def test_the_death_of_a_vital_thread_is_noted_and_logged(caplog, target):
     assert record.levelno == logging.CRITICAL
     assert "thread=pgjobs-test" in record.getMessage()
     assert record.exc_info is not None
+
+
+def test_a_vital_thread_inherits_no_context_variables():
+    """Only free-threaded Python, or ``-X thread_inherit_context=1``, would pass them on."""
+    tenant, seen = ContextVar("tenant", default=None), []
+    tenant.set(7)
+    thread = VitalThread(lambda: seen.append(tenant.get()), name="pgjobs-test")
+    thread.start()
+    thread.join()
+
+    assert seen == [None]
 
 
 def test_without_a_worker_the_error_of_a_thread_propagates(monkeypatch):
