@@ -103,7 +103,7 @@ class PgJobsSettings:
     #: a ``"link"``. None disables tracing.
     tracing: str | None = None
     #: Maximum number of jobs per claim.
-    claim_batch_size: int = 200
+    claim_batch_size: int = 500
     #: How long an attempt counts as alive without a lease renewal, and so how long a dead worker's
     #: jobs wait before they run again. If unset, it grows to cover three heartbeats.
     lease_duration: timedelta = _LEASE
