@@ -27,7 +27,7 @@ from django_pgjobs.states import JobStatus, Outcome
 from tests import factories
 from tests.app.jobs import noop
 from tests.docs.blocks import DOCS, rows
-from tests.producer.test_waking import add_worker
+from tests.producer.test_waking import add_worker, notified
 from tests.store import calls
 
 PAST = timedelta(seconds=-1)
@@ -48,7 +48,7 @@ def woken(connect):
         if not listener.execute("SELECT worker_id FROM job_workers").fetchall():
             add_worker(listener, "a")
             listener.execute("LISTEN channel_a")
-        return bool(list(listener.notifies(timeout=0.1, stop_after=1)))
+        return bool(notified(listener))
 
     yield woken
     awake.forget()

@@ -121,7 +121,8 @@ def test_it_may_cancel_itself(told):
 
 @pytest.mark.parametrize("task", [tasks.hang, tasks.hang_async])
 def test_a_task_has_a_timeout(told, task):
-    with options(max_attempts=1, timeout=timedelta(milliseconds=50)):
+    # The traceback only names the task if it has started by then.
+    with options(max_attempts=1, timeout=timedelta(seconds=1)):
         result = run(task)
 
     assert [error.exception_class for error in result.errors] == [JobTimeout]

@@ -37,6 +37,12 @@ CLAIM = {
 }
 
 
+@pytest.fixture(autouse=True)
+def _without_dead_rows(connection):
+    """The rows that earlier tests have rolled back would count as pages too."""
+    connection.execute("TRUNCATE jobs_active")
+
+
 @pytest.fixture
 def forgotten(connect):
     """Return a connection that has been left in a transaction with a snapshot."""

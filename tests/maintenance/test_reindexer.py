@@ -12,6 +12,12 @@ from django_pgjobs.store.connections.sessions import Session
 from tests.worker.claims import fill
 
 
+@pytest.fixture(autouse=True)
+def _without_bloat(connection):
+    """The rows that earlier tests have rolled back would bloat the indexes too."""
+    connection.execute("TRUNCATE jobs_active")
+
+
 @pytest.fixture
 def reindexer():
     session = Session("default", "test reindex")

@@ -78,8 +78,8 @@ def replication_slot(connect):
 def interrupted_reindex(connect):
     with connect(autocommit=False) as reader, connect() as connection:
         reader.execute("SELECT FROM jobs_active")
-        connection.execute("SET statement_timeout = '200ms'")
-        with pytest.raises(psycopg.errors.QueryCanceled):
+        connection.execute("SET lock_timeout = '200ms'")
+        with pytest.raises(psycopg.errors.LockNotAvailable):
             connection.execute("REINDEX INDEX CONCURRENTLY jobs_active_batch")
     yield "jobs_active_batch_cc"
 
@@ -144,15 +144,17 @@ def impatient(monkeypatch):
 @pytest.mark.parametrize("cause", CAUSES, ids=lambda cause: cause.__name__)
 def test_each_finding_is_fixed_by_its_first_step(connection, connect, impatient, cause):
     check = CAUSES[cause]
+    # The tests in other databases use the same role.
+    here = f"IN DATABASE {connection.info.dbname}"
     with cause(connect) as subject:
         found = findings()[check]
         (finding,) = [one for one in found if subject in one["text"]]
 
         for command in finding["steps"][0]["sql"].split("\n"):
-            connection.execute(command)
+            connection.execute(re.sub(r"^ALTER ROLE \S+", rf"\g<0> {here}", command))
 
         assert subject not in json.dumps(findings().get(check, []))
-    connection.execute("ALTER ROLE CURRENT_USER RESET statement_timeout")
+    connection.execute(f"ALTER ROLE CURRENT_USER {here} RESET statement_timeout")
 
 
 def test_a_session_that_blocks_another_is_found(connection, connect, background, impatient):
@@ -217,8 +219,10 @@ def test_a_server_without_autovacuum(connection):
 def test_checks_can_be_skipped_and_the_output_is_text(connection):
     Partitioner(days_ahead=7, retention=None).run_once(connection, batch_size=1)
     out = io.StringIO()
+    # Connections are counted for the whole server, which other tests use too.
+    skipped = [f"--skip={check}" for check in ("autovacuum", "timeouts", "connections")]
 
-    call_command("pgjobs_doctor", "--skip", "autovacuum", "--skip", "timeouts", stdout=out)
+    call_command("pgjobs_doctor", *skipped, stdout=out)
 
     assert "[listen]" in out.getvalue()
     assert "[timeouts]" not in out.getvalue()

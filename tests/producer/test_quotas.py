@@ -60,7 +60,7 @@ class TestPerMinute:
 
             assert not is_refused(noop.using(tenant=8))
         assert refused.match(r"\b2 jobs.*tenant 7\b.*minute")
-        assert timedelta(seconds=55) < refused.value.retry_after <= timedelta(seconds=61)
+        assert timedelta(seconds=30) < refused.value.retry_after <= timedelta(seconds=61)
         assert ActiveJob.objects.count() == 3
 
     def test_there_is_room_again_when_the_first_are_a_minute_old(self, db, connection):

@@ -18,14 +18,15 @@ from tests.app.jobs import noop
 from tests.fix_database import TIMEOUT
 from tests.store.calls import claim_jobs
 
-SECOND = timedelta(seconds=1)
+#: The real clock keeps running between the steps of a test, so seconds would be too fine.
+MINUTE = timedelta(minutes=1)
 
 
 @pytest.fixture
 def index(declare):
-    """Return a job that runs five seconds after the last change of a document."""
+    """Return a job that runs five minutes after the last change of a document."""
 
-    @declare(unique_by="document", debounce=5 * SECOND, debounce_at_most=60 * SECOND)
+    @declare(unique_by="document", debounce=5 * MINUTE, debounce_at_most=60 * MINUTE)
     def index(document: int, *, version: int = 0) -> None:
         """Do nothing."""
 
@@ -44,9 +45,9 @@ def remind(declare):
 
 
 def due_in(job) -> float:
-    """Return how many seconds after its enqueue a job is due."""
+    """Return how many minutes after its enqueue a job is due."""
     row = ActiveJob.objects.get(pk=job.id)
-    return round((row.scheduled_at - row.created_at).total_seconds())
+    return round((row.scheduled_at - row.created_at) / MINUTE)
 
 
 def at_once(count, function):
@@ -68,21 +69,21 @@ class TestDebounce:
     def test_the_last_enqueue_sets_the_arguments_and_the_time(self, db, index):
         first = index.enqueue(7, version=1)
         other = index.enqueue(8)
-        advance("3s")
+        advance("3m")
         second = index.enqueue(7, version=2)
 
         assert (second.id, second.created) == (first.id, False)
         assert (due_in(first), due_in(other)) == (8, 5)
         assert enqueued(index) == [{"document": 7, "version": 2}, {"document": 8}]
-        advance("4s")
+        advance("4m")
         assert [run.job.pk for run in run_jobs()] == [other.id]
-        advance("1s")
+        advance("1m")
         assert [run.job.pk for run in run_jobs()] == [first.id]
 
     def test_it_cannot_be_pushed_back_forever(self, db, index):
         first = index.enqueue(7)
         for _ in range(20):
-            advance("4s")
+            advance("4m")
             index.enqueue(7)
 
         assert due_in(first) == 60
@@ -185,7 +186,7 @@ class TestDebounce:
 
 class TestReplace:
     def test_a_job_that_waits_gets_the_arguments_and_keeps_its_time(self, db, remind):
-        first = remind.using(delay=60 * SECOND).enqueue(7, text="a")
+        first = remind.using(delay=60 * MINUTE).enqueue(7, text="a")
 
         second = remind.using(replace=True).enqueue(7, text="b")
 
@@ -194,7 +195,7 @@ class TestReplace:
 
     def test_a_debounced_job_is_not_pushed_back(self, db, index):
         first = index.enqueue(7, version=1)
-        advance("3s")
+        advance("3m")
 
         index.using(replace=True).enqueue(7, version=2)
 
@@ -225,7 +226,7 @@ class TestReplace:
         assert [job.created for job in jobs] == [True, False]
 
     def test_invalid_combinations_are_rejected(self, db, declare, remind):
-        @declare(unique_for=SECOND)
+        @declare(unique_for=MINUTE)
         def warn() -> None:
             """Do nothing."""
 
@@ -241,15 +242,15 @@ class TestReplace:
 class TestWhatFollows:
     def test_the_expiry_is_pushed_back_with_the_job(self, index):
         for version in range(3):
-            index.using(expires=6 * SECOND).enqueue(7, version=version)
-            advance("4s")
-        advance("1s")
+            index.using(expires=6 * MINUTE).enqueue(7, version=version)
+            advance("4m")
+        advance("1m")
 
         assert [run.arguments["version"] for run in run_jobs()] == [2]
 
     def test_an_expired_job_takes_no_new_arguments_with_it(self, remind):
-        remind.using(expires=SECOND).enqueue(7)
-        advance("1m")
+        remind.using(expires=MINUTE).enqueue(7)
+        advance("1 hour")
 
         remind.using(replace=True).enqueue(7, text="new")
 

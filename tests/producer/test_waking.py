@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 from datetime import timedelta
 from time import monotonic
 
@@ -13,6 +13,7 @@ from django.test.utils import CaptureQueriesContext
 from django_pgjobs import enqueue_many, job
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.producer.waking import AWAKE_CACHE_TTL, awake
+from tests.fix_workers import PATIENCE
 
 
 @job(name="tests.waking.noop")
@@ -36,6 +37,20 @@ def add_worker(connection, name: str, *, idle: bool = True, queue: str = "defaul
     )
 
 
+def notified(listener) -> list[str]:
+    """Return the channels of the notifications that were committed since the last call."""
+    # They arrive in the order of their commits, so none is still on its way after this one.
+    listener.execute("LISTEN marker")
+    listener.execute("NOTIFY marker")
+    channels = []
+    with closing(listener.notifies(timeout=PATIENCE)) as notifications:
+        for notification in notifications:
+            if notification.channel == "marker":
+                return channels
+            channels.append(notification.channel)
+    pytest.fail("the marker did not arrive")
+
+
 @pytest.fixture
 def listen(connect):
     """Return a function that listens for workers, and returns one that lists who was notified."""
@@ -45,7 +60,7 @@ def listen(connect):
         for name in names:
             add_worker(listener, name, queue=queue)
             listener.execute(f"LISTEN channel_{name}")
-        return lambda: [n.channel for n in listener.notifies(timeout=0.2)]
+        return lambda: notified(listener)
 
     return start
 
@@ -95,7 +110,7 @@ def test_busy_workers_are_not_notified(listen, connection):
     noop.enqueue()
 
     assert heard() == []
-    assert list(connection.notifies(timeout=0.1)) == []
+    assert notified(connection) == []
 
 
 def test_workers_of_other_queues_are_not_notified(listen):

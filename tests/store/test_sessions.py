@@ -13,27 +13,29 @@ from psycopg import errors
 from django_pgjobs.store.connections.sessions import Session, SessionOptions
 from django_pgjobs.store.connections.stateless import execute_together
 
-SHORT = timedelta(seconds=0.3)
-
 
 @pytest.fixture(params=[True, False], ids=["direct", "pooled"])
 def session(request, tables):
-    """Return a session with short timeouts."""
-    session = Session(
-        "default", "pgjobs test", SessionOptions(keeps_state=request.param, response_timeout=SHORT)
-    )
+    """Return a session that only gives up on a server after a minute."""
+    options = SessionOptions(keeps_state=request.param, response_timeout=timedelta(minutes=1))
+    session = Session("default", "pgjobs test", options)
     yield session
     session.close()
 
 
 @pytest.fixture
 def silent(session, connection):
-    """Return a connection whose server process has been stopped."""
+    """Return a connection whose server process has been stopped, with a short timeout."""
     silent = session.connection
     (pid,) = silent.execute("SELECT pg_backend_pid()").fetchone()
     os.kill(pid, signal.SIGSTOP)
+    silent.response_timeout = 0.3
     yield silent
     os.kill(pid, signal.SIGCONT)
+
+
+def test_a_connection_has_the_response_timeout_of_its_session(session):
+    assert session.connection.response_timeout == 60
 
 
 def test_a_query_times_out_when_the_server_stops_responding(session, silent):

@@ -90,8 +90,10 @@ def edit(connection, done: threading.Event) -> None:
 def reap(connection, done: threading.Event) -> None:
     """Let leases expire and end their attempts."""
     while not done.is_set():
+        # Waiting for a row could deadlock with a worker that completes several jobs.
         connection.execute(
-            "UPDATE jobs_active SET lease_expires = now() WHERE status = 'running' AND id % 3 = 0"
+            "UPDATE jobs_active SET lease_expires = now() WHERE id IN (SELECT id FROM jobs_active "
+            "WHERE status = 'running' AND id % 3 = 0 FOR UPDATE SKIP LOCKED)"
         )
         reap_leases(connection, limit=100, **BACKOFF)
 

@@ -82,6 +82,7 @@ def test_a_queue_of_saturated_tenants_is_walked_round_once(connection):
     assert (claims.walks["default"].after_tenant - before) % 60 == 4 * 16 % 60
 
 
+@pytest.mark.usefixtures("_long_memory")
 def test_after_a_claim_that_met_a_cap_nothing_more_is_expected(connection):
     configure(connection, 1, cap=3)
     fill(connection, 1, 10)

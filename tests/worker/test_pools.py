@@ -13,6 +13,7 @@ from django_pgjobs.worker.attempts import Attempt
 from django_pgjobs.worker.pools.pool import PoolGroup
 from django_pgjobs.worker.pools.threads import ThreadPool
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
+from tests.fix_workers import wait_until
 
 PATIENCE = 30
 
@@ -111,8 +112,9 @@ def test_an_abandoned_thread_takes_no_more_attempts(pool, attempts, gates):
     pool.submit(attempts[1:])
 
     assert pool.begun.acquire(timeout=PATIENCE)
+    # The thread is counted until it exits, shortly after its attempt has ended.
+    wait_until(lambda: pool.stuck == 0, "the abandoned thread has exited")
     assert not pool.begun.acquire(blocking=False)
-    assert pool.stuck == 0
 
 
 def test_a_finished_attempt_cannot_be_abandoned(pool, attempts, gates):

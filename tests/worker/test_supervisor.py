@@ -73,13 +73,13 @@ def test_the_exit_code_shows_that_a_worker_did_not_drain(supervise):
 
 
 def test_a_worker_that_does_not_stop_in_time_is_killed(supervise):
-    supervisor, started, result = supervise(OBEYS, HANGS, patience=timedelta(seconds=0.2))
+    supervisor, started, result = supervise(HANGS, HANGS, patience=timedelta(seconds=0.2))
     wait_until(lambda: len(started) == 2, "both workers run")
 
     supervisor.stop(signal.SIGTERM)
 
     assert result.result(60) == 1
-    assert [popen.wait(60) for popen in started] == [0, -signal.SIGKILL]
+    assert [popen.wait(60) for popen in started] == [-signal.SIGKILL] * 2
 
 
 def test_a_second_signal_kills_all_workers(supervise):

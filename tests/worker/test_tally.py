@@ -137,6 +137,14 @@ def test_jobs_without_breaker_and_budget_cost_nothing(connection):
     assert tally.judge(claimed("ship"), ending()) == ending()
 
 
+@pytest.fixture
+def _stopped_clock(monkeypatch):
+    """Keep the second between two exchanges from passing, however slow the machine is."""
+    now = monotonic()
+    monkeypatch.setattr(tally_module, "monotonic", lambda: now)
+
+
+@pytest.mark.usefixtures("_stopped_clock")
 def test_counts_are_written_at_most_once_a_second(connection, registry):
     tally = Tally(registry, "worker-a")
     tally.exchange_if_due(connection)
@@ -147,6 +155,7 @@ def test_counts_are_written_at_most_once_a_second(connection, registry):
     assert counts(connection) == []
 
 
+@pytest.mark.usefixtures("_stopped_clock")
 def test_a_breaker_opens_with_the_failure_that_is_one_too_many(connection, registry):
     """Not a second later: fast jobs would have spent all their attempts by then."""
     tally = Tally(registry, "worker-a")
