@@ -223,15 +223,13 @@ def pause_before_the_handler(*, context: JobContext, **kwargs: object) -> None:
 
 def pausing(context: JobContext) -> Callable[..., Any]:
     """Return a wrapper of Django's that pauses around the record of the success."""
-    is_recorded = False
 
     def execute(execute: Callable[..., Any], sql: Any, *args: Any) -> Any:
-        nonlocal is_recorded
-        if "pgjobs complete_jobs" in str(sql):
+        is_record = "pgjobs complete_jobs" in str(sql)
+        if is_record:
             pause_at(context, "before the record")
-            is_recorded = True
         result = execute(sql, *args)
-        if is_recorded and str(sql).startswith("RELEASE SAVEPOINT"):
+        if is_record:
             # The next that is sent is COMMIT.
             pause_at(context, "before the commit")
         return result
