@@ -20,11 +20,15 @@ from django_pgjobs.maintenance.inspector import Inspector
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.management.role_script import role_script
 from django_pgjobs.observability import live_checks, server_checks, table_checks
-from django_pgjobs.store.maintenance.database_state import Blocker, read_database_state
+from django_pgjobs.store.maintenance.database_state import (
+    Blocker,
+    inspect_server,
+    read_database_state,
+)
 from django_pgjobs.store.monitoring.schema import find_drift
 from django_pgjobs.store.monitoring.server import read_connection_limits
 from tests import factories
-from tests.fix_database import wait_until_blocked
+from tests.fix_database import database, wait_until_blocked
 
 
 def findings(*arguments):
@@ -173,6 +177,21 @@ def test_a_session_that_blocks_another_is_found(connection, connect, background,
     connection.execute(finding["steps"][0]["sql"])
     waiting.result()
     careless.close()
+
+
+def test_locks_in_a_copy_of_the_database_are_not_reported(connection, conninfo, background):
+    """A database that was created from a template has the same table ids."""
+    name = connection.info.dbname
+    with database(conninfo, "live") as live, database(conninfo, "copy", empty=True) as copy:
+        connection.execute(f"DROP DATABASE {name}_copy")
+        connection.execute(f"CREATE DATABASE {name}_copy TEMPLATE {name}_live")
+        with psycopg.connect(copy) as patient, psycopg.connect(copy) as careless:
+            careless.execute("LOCK jobs_active")
+            background(patient.execute, "TABLE jobs_active")
+            wait_until_blocked(connection, patient)
+
+            with psycopg.connect(live) as here:
+                assert inspect_server(here)["blockers"] == []
 
 
 def test_missing_partitions_are_created_by_maintenance(connection, without_defaults):

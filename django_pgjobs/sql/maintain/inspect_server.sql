@@ -104,6 +104,7 @@ blockers AS (
             FROM pg_locks AS touched
             INNER JOIN tables ON tables.id = touched.relation
             WHERE touched.pid = waiting.pid
+                AND touched.database = (SELECT pg_database.oid FROM pg_database WHERE pg_database.datname = current_database())
         )
 )
 SELECT jsonb_build_object(
