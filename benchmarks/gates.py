@@ -1,4 +1,4 @@
-"""``gates``: what limits and groups cost, and whether blocked jobs delay others."""
+"""``gates``: what limits cost, and whether blocked jobs delay others."""
 
 from __future__ import annotations
 
@@ -67,29 +67,23 @@ def run(context: Context) -> None:
     )
 
 
-def _cases() -> dict[str, tuple[int, Callable[[int], Any]]]:
-    """Return the number of jobs of each kind, and a function that creates one."""
+def _cases() -> dict[str, Callable[[int], Any]]:
+    """Return a function that creates a job of each kind."""
     from .jobs import limited, limited_by_key, nothing  # noqa: PLC0415
 
-    grouped = nothing.using(group="one")
     return {
-        "no gate": (20_000, lambda _: nothing.prepare()),
-        "a limit": (20_000, lambda _: limited.prepare()),
-        "a limit for each of 100 keys": (20_000, lambda n: limited_by_key.prepare(key=n % 100)),
-        "a limit for each of 10,000 keys": (
-            20_000,
-            lambda n: limited_by_key.prepare(key=n % 10_000),
-        ),
-        "one group, one at a time": (2_000, lambda _: grouped.prepare()),
+        "no gate": lambda _: nothing.prepare(),
+        "a limit": lambda _: limited.prepare(),
+        "a limit for each of 100 keys": lambda n: limited_by_key.prepare(key=n % 100),
+        "a limit for each of 10,000 keys": lambda n: limited_by_key.prepare(key=n % 10_000),
     }
 
 
 def _measure_rates(context: Context, connection: psycopg.Connection[Any]) -> None:
-    cases = _cases()
+    cases, jobs = _cases(), context.pick(20_000, 4_000)
     rates: dict[str, list[float]] = {name: [] for name in cases}
     for _ in range(context.pick(3, 1)):
-        for name, (count, prepare) in cases.items():
-            jobs = count // context.pick(1, 5)
+        for name, prepare in cases.items():
             _load(connection, [prepare(number) for number in range(jobs)])
             with worker():
                 rates[name].append(finished_rate(connection, jobs, at_most=60))

@@ -127,7 +127,7 @@ PEERS: Final = (
         adapter="django_tasks",
         requirements=("dj-queue", "django>=6", "psycopg[binary]"),
         left="SELECT count(*) FROM dj_queue_jobs WHERE finished_at IS NULL",
-        settings="sync jobs, 4 threads, interval 0.1 s, LISTEN",
+        settings="sync jobs, 8 threads, interval 0.1 s, LISTEN",
     ),
 )
 

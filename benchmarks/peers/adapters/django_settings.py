@@ -38,7 +38,7 @@ BACKENDS: dict[str, dict[str, Any]] = {
             "OPTIONS": {
                 "mode": "async",
                 "workers": [
-                    {"queues": "*", "threads": 4, "polling_interval": 0.1},
+                    {"queues": "*", "threads": 8, "polling_interval": 0.1},
                 ],
             },
         },
