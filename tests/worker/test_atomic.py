@@ -6,7 +6,7 @@ from datetime import timedelta
 
 import pytest
 from django.contrib.auth.models import Group
-from django.db import transaction
+from django.db import connections, transaction
 
 from django_pgjobs import JobContext, Retry, signals
 from django_pgjobs.definitions.definition import JobDefinition
@@ -135,6 +135,22 @@ def test_a_job_cancelled_meanwhile_leaves_no_effect(run, connection):
     assert outcome.outcome == Outcome.CANCELLED
     assert Group.objects.count() == 0
     assert ActiveJob.objects.get().status == JobStatus.RUNNING
+
+
+def test_a_success_is_recorded_again_if_its_partition_was_being_attached(run):
+    failures = ["DO $$ BEGIN RAISE check_violation; END $$"] * 2
+
+    def fail_twice(execute, sql, *args):
+        return execute(failures.pop() if failures and "complete_jobs" in sql else sql, *args)
+
+    def handler():
+        Group.objects.create(name="effect")
+
+    with connections["default"].execute_wrapper(fail_twice):
+        outcome = run(handler)
+
+    assert (type(outcome), failures) == (Recorded, [])
+    assert Group.objects.count() == 1
 
 
 def test_a_broken_transaction_is_a_failure(run):

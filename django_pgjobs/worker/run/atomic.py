@@ -11,7 +11,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Final
+from typing import Final, cast
 
 from django.db import IntegrityError, connections, transaction
 
@@ -69,14 +69,17 @@ def record_success(success: Success, *, alias: str, worker_id: WorkerId) -> Reco
             it may be redriven.
     """
     written: list[EndedJob] = []
+    connection = connections[alias]
+    # Unlike atomic(), this leaves the release to the commit, which saves a round trip.
+    savepoint = connection.savepoint()
     for tries in range(1, _TRIES + 1):
         try:
-            with transaction.atomic(using=alias):
-                written = complete_jobs(connections[alias], [success], worker_id=worker_id)
+            written = complete_jobs(connection, [success], worker_id=worker_id)
             break
         except IntegrityError as error:
             if getattr(error.__cause__, "sqlstate", None) != _CHECK_VIOLATION or tries == _TRIES:
                 raise
+            connection.savepoint_rollback(cast("str", savepoint))
     if not written:
         raise LeaseLost(
             f"Job {success.id} lost its lease before its transaction could commit. The handler's "

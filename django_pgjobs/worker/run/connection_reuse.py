@@ -66,7 +66,7 @@ class _Session:
         self.connection = psycopg.Connection(used.pgconn)
         track(self.connection)
         # To Django, and to any cursor that the job has left behind, the connection is now closed.
-        used.pgconn = FinishedPGconn()  # type: ignore[assignment]
+        used.pgconn = FinishedPGconn()
         for name, value in self._attributes.items():
             setattr(self.connection, name, value)
         self.connection._adapters = AdaptersMap(self._adapters)
