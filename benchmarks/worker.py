@@ -31,10 +31,7 @@ VARIANTS: Final[Sequence[tuple[str, Sequence[str], dict[str, Any]]]] = (
     ("defaults", (), {}),
     ("1 thread", ("--concurrency=1",), {}),
     ("batch 100", (), {"CLAIM_BATCH_SIZE": 100}),
-    ("batch 500", (), {"CLAIM_BATCH_SIZE": 500}),
-    ("1 thread, batch 500", ("--concurrency=1",), {"CLAIM_BATCH_SIZE": 500}),
     ("async", (), {}),
-    ("async, batch 500", (), {"CLAIM_BATCH_SIZE": 500}),
 )
 
 

@@ -56,11 +56,11 @@ def _ours(name: str, settings: str, variables: Mapping[str, str]) -> Peer:
     )
 
 
-_TUNED: Final = {"BENCHMARK_PGJOBS": '{"CLAIM_BATCH_SIZE": 500, "CONCURRENCY": 1}'}
+_TUNED: Final = {"BENCHMARK_PGJOBS": '{"CONCURRENCY": 1}'}
 
 #: The report expects these three, in this order.
 OURS: Final = (
-    _ours("django-pgjobs", "defaults, sync jobs in 10 threads", {}),
+    _ours("django-pgjobs", "defaults: sync jobs in 10 threads, batch 500", {}),
     _ours("django-pgjobs, tuned", "sync jobs in 1 thread, batch 500", _TUNED),
     _ours(
         "django-pgjobs, tuned async",
