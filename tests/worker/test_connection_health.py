@@ -18,6 +18,7 @@ from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.store.finish import Success
 from django_pgjobs.worker.capacity import RunTime
+from django_pgjobs.worker.run import connection_cleanup
 from django_pgjobs.worker.run.connection_cleanup import QueryMonitor, close_connections
 from django_pgjobs.worker.run.deadlines import DeadlineWatch
 from django_pgjobs.worker.run.execution import Execution
@@ -235,3 +236,26 @@ def test_the_doctor_finds_a_pool_smaller_than_the_threads(configure, size, is_fo
         assert ("pool" in findings()) == is_found
     finally:
         connection.close()
+
+
+@pytest.mark.parametrize(
+    ("start", "statement", "warnings"),
+    [
+        (start_loop, "SELECT set_config('app.tenant', '7', false)", 1),
+        (start_loop, "SELECT set_config('app.tenant', '7', true)", 0),
+        (start_loop, "SET work_mem = '7MB'", 0),
+        (start_thread, "SELECT set_config('app.tenant', '7', false)", 0),
+    ],
+)
+def test_a_tenant_on_a_shared_session_gets_one_warning(
+    configure, caplog, start, statement, warnings
+):
+    def choose_tenant():
+        query(statement)
+
+    connection_cleanup._warn_of_shared_session.cache_clear()
+    with ExitStack() as stack:
+        run = start(stack)
+        assert all(isinstance(run(choose_tenant), Success) for _ in range(2))
+
+    assert caplog.text.count("row-level security") == warnings

@@ -18,10 +18,14 @@ from contextvars import Context
 from typing import Any
 
 from asgiref.sync import ThreadSensitiveContext, sync_to_async
-from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..run.connection_cleanup import clean_connections, close_connections, needs_cleaning
+from ..run.connection_cleanup import (
+    clean_connections,
+    close_connections,
+    needs_cleaning,
+    share_connections,
+)
 
 
 class Lane:
@@ -42,7 +46,7 @@ class Lane:
         """Start the thread, without connecting to a database."""
         await _run_in(self._context, self._sensitive.__aenter__())
         # Keep references to the thread's connections, so that the loop can check their state.
-        self._connections = await self._call(_all_connections)
+        self._connections = await self._call(share_connections)
 
     def context_of_job(self) -> Context:
         """Return a fresh context whose only variable selects this lane's thread."""
@@ -86,10 +90,6 @@ def _call_and_close(function: Callable[..., Any], *args: Any, **kwargs: Any) -> 
         return function(*args, **kwargs)
     finally:
         close_connections()
-
-
-def _all_connections() -> list[BaseDatabaseWrapper]:
-    return list(connections.all())
 
 
 async def _run_in(context: Context, coroutine: Coroutine[Any, Any, Any]) -> Any:

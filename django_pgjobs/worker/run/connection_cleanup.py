@@ -15,12 +15,14 @@ on connections that the handler opens itself.
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import socket
 import threading
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
+from functools import cache
 from time import monotonic
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -36,7 +38,7 @@ from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
 from ...store.monitoring.jobs import comment_of
 from .connection_reuse import close_idle_sessions, forbid_reuse, keep_session, outlasts_reset
-from .reporting import errors_logged
+from .reporting import errors_logged, log
 
 _FAILED: Final = "Could not clean up the database connections of a job"
 
@@ -60,6 +62,8 @@ class _Thread(threading.local):
     is_untouched: bool | None = None
     #: The connections that stayed open after the last job. None before the first job.
     kept: Sequence[BaseDatabaseWrapper] | None = None
+    #: Whether async jobs that run at the same time take turns on this thread's connections.
+    is_shared = False
 
     def note_connection(self, **kwargs: Any) -> None:
         """Receive ``connection_created``, which is sent in the thread that connects."""
@@ -68,6 +72,12 @@ class _Thread(threading.local):
 
 _thread: Final = _Thread()
 connection_created.connect(_thread.note_connection, weak=False)
+
+
+def share_connections() -> list[BaseDatabaseWrapper]:
+    """Note that async jobs share this thread's connections, and return them."""
+    _thread.is_shared = True
+    return list(connections.all())
 
 
 def refresh_connections() -> None:
@@ -264,19 +274,39 @@ class QueryMonitor:
             )
         connection: BaseDatabaseWrapper = context["connection"]
         connection.pgjobs_attempt = job.id, job._fence_token  # type: ignore[attr-defined]
-        if not isinstance(sql, str) or outlasts_reset(sql):
-            forbid_reuse(connection)
         if isinstance(sql, str):
-            if leaves_state(sql) and not _sets_schema_itself(connection):
-                # Mark the connection as obsolete, so that it is closed after the job.
-                connection.close_at = _SPOILED
+            _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
                 sql = f"{comment_of(job.id)} {sql}"
+        else:
+            # There is no telling what a composed query sets.
+            forbid_reuse(connection)
         try:
             return execute(sql, params, many, context)
         except Error as error:
             _note_error(connection, error)
             raise
+
+
+def _note_session_state(connection: BaseDatabaseWrapper, query: str, job: JobContext) -> None:
+    """Keep what a query changes in its session from reaching later jobs."""
+    if sets_parameter := outlasts_reset(query):
+        forbid_reuse(connection)
+    if leaves_state(query) and not _sets_schema_itself(connection):
+        connection.close_at = _SPOILED
+        if sets_parameter and _thread.is_shared:
+            _warn_of_shared_session(job.name)
+
+
+@cache
+def _warn_of_shared_session(job_name: str) -> None:
+    log(
+        logging.WARNING,
+        "The async job %s sets a parameter on a database session that other async jobs share. "
+        "They can read or change it, which defeats row-level security. Use SET LOCAL in a "
+        "transaction, or declare the job with pool='threads'.",
+        job_name,
+    )
 
 
 def _sets_schema_itself(connection: BaseDatabaseWrapper) -> bool:
