@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from fractions import Fraction
 from typing import Any, Final, cast
 
@@ -14,7 +15,7 @@ from ..definitions.definition import queue_problems
 from ..definitions.gates.limits import Limit
 from ..definitions.pools import PROCESSES, THREADS
 from ..definitions.registry import Registry
-from ..exceptions import InvalidHandler, JobTimeout, ProcessDied
+from ..exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
 from . import internals
 from .delivery import hold_replacements, run_task
 from .sending import MAX_ATTEMPTS, TaskDefinition
@@ -38,13 +39,20 @@ def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
     hold_replacements()
     hook = _settle_definition(app)
     if registry.peek(SETTLE) is None:
-        registry.add(hook)
+        _add_unless_taken(registry, hook)
     for name in names:
         if registry.peek(name) is None:
             try:
-                registry.add(definition_of(app.tasks[name], hook))
+                _add_unless_taken(registry, definition_of(app.tasks[name], hook))
             except InvalidHandler as error:
                 logger.error("The Celery task %r cannot run as a job: %s", name, error)
+
+
+def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
+    # Threads discover concurrently, so another may have just added an equivalent definition.
+    # No lock: building one may import the app's routers, and so deadlock with an import lock.
+    with suppress(DuplicateJobName):
+        registry.add(definition)
 
 
 def definition_of(task: Any, hook: TaskDefinition | None = None) -> TaskDefinition:

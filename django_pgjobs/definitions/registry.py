@@ -39,6 +39,7 @@ class Registry:
     Attributes:
         discoverer: imports the remaining modules that may declare jobs, and returns the failures,
             or None if it is too early. Runs before the first answer that could depend on them.
+            Several threads may run it at once, so it must tolerate what the others register.
         finders: each returns the definition of an unregistered name, or None. They may import.
         version: changes when a definition is added or removed, even while workers are running.
     """
@@ -268,8 +269,9 @@ class Registry:
     def _nearest(self, name: str) -> str | None:
         """Compare without modules, which would make all the jobs of one module look alike."""
         function = name.rpartition(".")[2]
-        close = nearest(function, {known.rpartition(".")[2] for known in self._definitions})
-        alike = [known for known in self._definitions if known.rpartition(".")[2] == close]
+        names = list(self._definitions)  # Another thread may be adding some.
+        close = nearest(function, {known.rpartition(".")[2] for known in names})
+        alike = [known for known in names if known.rpartition(".")[2] == close]
         return nearest(name, alike) or next(iter(alike), None)
 
     def _declared(self) -> list[JobDefinition]:

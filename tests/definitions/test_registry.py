@@ -111,6 +111,22 @@ def test_handlers_made_in_a_loop_need_names_of_their_own(empty):
         empty.add(define(make_handler("b")))
 
 
+def test_a_job_may_be_declared_while_an_unknown_name_is_explained(empty):
+    class Interrupted(str):
+        """A name that declares a job when it is compared, as another thread could."""
+
+        __slots__ = ()
+
+        def rpartition(self, separator):
+            empty.add(define(post, name="zip"))
+            return super().rpartition(separator)
+
+    empty._definitions[Interrupted("mail")] = define(send)
+
+    assert "'mail'?" in empty.explain_missing("mial")
+    assert "zip" in empty
+
+
 @pytest.mark.parametrize(
     ("name", "guess"), [("mial", " Did you mean 'mail'?"), ("other", ""), (7, "")]
 )

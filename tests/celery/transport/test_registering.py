@@ -1,0 +1,41 @@
+"""The jobs that are registered for an app's tasks."""
+
+from __future__ import annotations
+
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from django_pgjobs.celery.lifecycle import install
+from django_pgjobs.celery.settling import SETTLE
+from django_pgjobs.definitions.registry import Registry
+from django_pgjobs.worker.options import connections_needed
+from tests.fix_workers import PATIENCE
+from tests.worker.test_connections_needed import options
+
+
+@pytest.mark.parametrize("contested", [SETTLE, "shop.add"])
+def test_a_thread_may_register_a_task_that_another_has_just_found_missing(app, contested):
+    class Overtaken(Registry):
+        is_waiting = True
+
+        def add(self, definition):
+            if definition.name == contested and self.is_waiting:
+                self.is_waiting = False
+                with ThreadPoolExecutor(1) as other:
+                    other.submit(install, app, self).result(PATIENCE)
+            super().add(definition)
+
+    registry = Overtaken()
+
+    install(app, registry)
+
+    assert not registry.is_waiting
+    assert set(registry.names) == {SETTLE, *app.tasks}
+
+
+def test_the_connection_that_each_child_keeps_is_counted(app):
+    registry = Registry()
+    install(app, registry)
+
+    assert connections_needed(options(), registry, maintains=False) == 4 + 7 + 2 * 3
