@@ -52,7 +52,7 @@ Case = Callable[[], AbstractContextManager[object]]
 
 
 def run(context: Context) -> None:
-    """Measure, print and record jobs/s, and the ratio to the bare loop before and after."""
+    """Measure, print and record jobs/s, and the ratio to the bare loops of the same round."""
     names = list(context.cases)
     if "celery" in names and shutil.which("redis-server") is None:
         print("handlers: celery is left out, there is no redis-server")
@@ -65,7 +65,10 @@ def run(context: Context) -> None:
             for name in names:
                 rates[name].append(_measure_worker(CASES[name]))
                 loops.append(_measure_loop())
-                ratios[name].append(rates[name][-1] / median(loops[-2:]))
+            # One short loop is too noisy, and is slowed by whichever case came before it.
+            loop = median(loops[-len(names) - 1 :])
+            for name in names:
+                ratios[name].append(rates[name][-1] / loop)
     context.report.add("handlers", {"case": "bare loop", "jobs/s": median(loops), "ratio": 1.0})
     for name in names:
         row = {"case": name, "jobs/s": median(rates[name]), "ratio": median(ratios[name])}
