@@ -37,6 +37,11 @@ RUNS_OF_FORMAT_2 = [
     *("mail 1", "mail 2", "reminder", "import 42", "undo booking", "parent", "child"),
     *("member 1", "member 2", "callback"),
 ]
+RUNS_OF_FORMAT_3 = [
+    *RUNS_OF_FORMAT_2,
+    *("draft approval", "approval yes too", "archive surname id"),
+    *("hours 30", "hours 8", "total hours 38"),
+]
 
 
 @dataclass
@@ -100,7 +105,8 @@ class Site:
                 print(self.values("SELECT to_jsonb(job) FROM jobs_active AS job"))
         runs = self.values("SELECT label FROM payroll_runs ORDER BY id")
         if "child" in ids:
-            assert Counter(runs) == Counter(RUNS_OF_FORMAT_2)
+            expected = RUNS_OF_FORMAT_3 if "approval" in ids else RUNS_OF_FORMAT_2
+            assert Counter(runs) == Counter(expected)
             for order in (POSTS, ["parent", "child"], ["member 2", "callback"]):
                 assert [label for label in runs if label in order] == order
         else:

@@ -91,6 +91,7 @@ def test_an_upgrade_and_its_rollback_run_each_job_once(release, code_of, site, t
     assert check_invariants(site.connection) == []
 
 
+@pytest.mark.parametrize("release", RELEASES[:2], ids=str)
 def test_a_new_worker_on_an_old_schema_asks_for_its_migration(release, code_of, site):
     site.manage("migrate", code=code_of(release))
 

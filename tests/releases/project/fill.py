@@ -9,8 +9,7 @@ import json
 import os
 import subprocess
 import sys
-from datetime import UTC, datetime, timedelta
-from decimal import Decimal
+from datetime import timedelta
 from threading import Event
 from time import monotonic
 
@@ -18,7 +17,6 @@ import django
 from django.core.management import call_command
 from django.db import connection
 
-DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
 IDS = {}
 
 
@@ -80,7 +78,7 @@ def configure():
 
 
 def fill_format_1():
-    from payroll.jobs import LATER, declare, pay, transfer
+    from payroll.jobs import DETAILS, LATER, declare, pay, transfer
 
     from django_pgjobs.administration import operations
 
@@ -130,6 +128,24 @@ def fill_format_2():
     )
 
 
+def fill_format_3():
+    from celery import chord
+    from payroll import jobs, tasks
+
+    from django_pgjobs import operations
+
+    approval = enqueue(jobs.approve, "approval", arguments={"parent_id": IDS["parent"]})
+    approval.send("first", "yes")
+    operations.put_schedule(jobs.pay, name="audit", every="520w", arguments={"label": "audit"})
+    operations.pause_job(jobs.archive)
+    enqueue(jobs.archive, "archive", arguments={"columns": {"surname": "Doe", "id": 7}})
+    members = [
+        tasks.count_hours.s(30).set(task_id="counted"),
+        tasks.count_hours.s(8).set(countdown=jobs.LATER.total_seconds()),
+    ]
+    chord(members)(tasks.add_hours.s())
+
+
 def fill():
     from payroll import jobs
 
@@ -141,9 +157,11 @@ def fill():
     fill_format_1()
     if jobs.HAS_FORMAT_2:
         fill_format_2()
+    if jobs.HAS_FORMAT_3:
+        fill_format_3()
     work_until(
         "NOT EXISTS (SELECT FROM jobs_active WHERE status IN ('pending', 'running') "
-        "AND payload ->> 'label' NOT IN ('paused', 'running', 'cancelling'))"
+        "AND coalesce(payload ->> 'label', '') NOT IN ('paused', 'running', 'cancelling'))"
     )
     sql(
         "UPDATE jobs_completed SET completed_at = now() - interval '3 days' WHERE id = %s",

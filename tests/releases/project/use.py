@@ -6,15 +6,17 @@ import json
 import sys
 
 import django
-from fill import DETAILS, sql
+from fill import sql
 
 
 def read(ids):
     from django.contrib.auth.models import User
     from django.test import Client
+    from payroll.jobs import DETAILS
+    from payroll.tasks import app
 
     from django_pgjobs import get_job
-    from django_pgjobs.models import ActiveJob
+    from django_pgjobs.models import ActiveJob, CronSchedule
 
     assert get_job(ids["completed"]).result == DETAILS
     assert get_job(ids["dead"]).error == "The account is closed."
@@ -22,6 +24,9 @@ def read(ids):
     assert [one.outcome for one in ActiveJob.objects.history_of(ids["failed"]).attempts] == [
         "failed"
     ]
+    if "approval" in ids:
+        assert app.AsyncResult("counted").result == 30
+        assert CronSchedule.objects.get(name="audit").cron == "@every 3640d"
 
     client = Client()
     client.force_login(User.objects.get(username="operator"))
@@ -36,6 +41,7 @@ def unblock(ids):
     from django.contrib.auth.models import User
     from payroll import jobs
 
+    from django_pgjobs import get_job
     from django_pgjobs.administration import operations
 
     operator = User.objects.get(username="operator")
@@ -51,6 +57,10 @@ def unblock(ids):
         # The rate limit is still used up, or else the mail would be pending.
         assert sql("SELECT uses FROM room_of_limit('limit mail', now())") == [(0,)]
         sql("UPDATE limits SET per_period_override = 2")
+    if "approval" in ids:
+        assert not get_job(ids["approval"]).send("first", "no")
+        assert get_job(ids["approval"]).send("second", "too")
+        assert operations.resume_job(operator, jobs.archive)
     # An hour passes.
     sql("UPDATE jobs_active SET scheduled_at = now() WHERE scheduled_at > now()")
     sql("UPDATE jobs_active SET lease_expires = now() WHERE status = 'running'")

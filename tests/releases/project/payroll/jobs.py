@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import os
 import threading
-from datetime import timedelta
+from datetime import UTC, datetime, timedelta
+from decimal import Decimal
 
 from django.db import connection
 
@@ -12,7 +13,9 @@ import django_pgjobs
 from django_pgjobs import Breaker, JobContext, Retry, Snooze, job
 
 HAS_FORMAT_2 = hasattr(django_pgjobs, "enqueue_batch")
+HAS_FORMAT_3 = hasattr(JobContext, "step")
 LATER = timedelta(hours=1)
+DETAILS = {"net": Decimal("3100.50"), "on": datetime(2026, 1, 31, tzinfo=UTC), "$name": "Zoë"}
 
 
 def note(label):
@@ -87,3 +90,18 @@ if HAS_FORMAT_2:
             raise Snooze(LATER)
         context.save_cursor(context.cursor + 1)
         note(f"{label} {context.cursor}")
+
+
+if HAS_FORMAT_3:
+
+    @job
+    def approve(context: JobContext, *, label: str, parent_id: int):
+        details = context.step("draft", lambda: note(f"draft {label}") or DETAILS, atomic=True)
+        parent = context.wait_for_job("parent", parent_id)
+        first, second = context.receive("first"), context.receive("second")
+        assert (details, parent.status) == (DETAILS, "completed")
+        note(f"{label} {first.value} {second.value}")
+
+    @job
+    def archive(*, label: str, columns: dict):
+        note(f"{label} {' '.join(columns)}")
