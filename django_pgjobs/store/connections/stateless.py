@@ -32,6 +32,9 @@ Params = Mapping[str, Any] | Sequence[Any] | None
 
 _BEGIN: Final = "BEGIN ISOLATION LEVEL READ COMMITTED"
 
+#: A transaction that only reads never gets a serialization failure at this level.
+SET_SNAPSHOT: Final = "SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY"
+
 #: Results before the first of a statement: those of BEGIN and of the settings.
 _FIRST: Final = 2
 
@@ -72,6 +75,15 @@ class StatelessConnection(BoundedConnection):
         with super().transaction(savepoint_name, force_rollback) as transaction:
             self.execute(*settings_statement(self.settings, is_local=True))
             yield transaction
+
+    @contextmanager
+    def snapshot(self) -> Iterator[None]:
+        """Open a read-only transaction at REPEATABLE READ, with the settings."""
+        with super().transaction():
+            # The isolation level can't be changed after a query, and the settings are one.
+            self.execute(SET_SNAPSHOT)
+            self.execute(*settings_statement(self.settings, is_local=True))
+            yield
 
 
 def execute_together(

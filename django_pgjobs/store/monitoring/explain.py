@@ -34,7 +34,9 @@ def explain(
     wanted = {key: values.get(key) for key in PLACEHOLDER.findall(text) if key}
     # EXPLAIN does not accept server-side parameters.
     cursor = psycopg.ClientCursor(connection)
-    cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)
+    # Behind a pooler, only a transaction has the role and the planner settings of a worker.
+    with connection.transaction():
+        cursor.execute(f"EXPLAIN (FORMAT JSON) {text}", wanted)
     ((plans,),) = cursor.fetchall()
     plan: dict[str, Any] = plans[0]["Plan"]
     return plan

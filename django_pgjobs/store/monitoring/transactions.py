@@ -13,6 +13,7 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.errors import QueryCanceled
 from psycopg.pq import TransactionStatus
 
+from ..connections.stateless import SET_SNAPSHOT, StatelessConnection
 from ..execute import Executor, open_transaction, run
 from ..maintenance.upkeep import read_clock
 
@@ -27,12 +28,14 @@ def read_only(connection: Executor) -> Iterator[None]:
     """
     if _is_in_transaction(connection):
         yield
-        return
-    with open_transaction(connection):
-        with connection.cursor() as cursor:
-            # A transaction that only reads never gets a serialization failure at this level.
-            cursor.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY")
-        yield
+    elif isinstance(connection, StatelessConnection):
+        with connection.snapshot():
+            yield
+    else:
+        with open_transaction(connection):
+            with connection.cursor() as cursor:
+                cursor.execute(SET_SNAPSHOT)
+            yield
 
 
 def read_now(connection: Executor) -> datetime:
