@@ -341,6 +341,14 @@ def test_constraints_restored_from_a_dump_are_not_drift(connection):
         assert find_drift(connection) == []
 
 
+def test_the_name_of_the_schema_in_a_function_is_not_drift(connection):
+    # One function has the text "django_pgjobs.exceptions".
+    with connection.transaction(force_rollback=True):
+        connection.execute("ALTER SCHEMA public RENAME TO pgjobs; SET LOCAL search_path = pgjobs")
+
+        assert find_drift(connection) == []
+
+
 @pytest.mark.parametrize("command", ["pgjobs_explain", "pgjobs_stats"])
 def test_a_missing_permission_is_explained(connection, operator, command):
     connections["default"].close()

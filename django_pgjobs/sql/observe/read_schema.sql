@@ -81,5 +81,9 @@ objects AS (
 )
 SELECT objects.kind,
     objects.name::text AS name,
-    replace(objects.definition, concat(quote_ident(%(schema)s::text), '.'), '') AS definition
+    -- The server qualifies names with the schema, but returns a function's body as it was written.
+    CASE
+        WHEN objects.kind = 'function' THEN objects.definition
+        ELSE replace(objects.definition, concat(quote_ident(%(schema)s::text), '.'), '')
+    END AS definition
 FROM objects
