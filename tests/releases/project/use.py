@@ -26,7 +26,7 @@ def read(ids):
     ]
     if "approval" in ids:
         assert app.AsyncResult("counted").result == 30
-        assert CronSchedule.objects.get(name="audit").cron == "@every 3640d"
+        assert CronSchedule.objects.get(name="audit").cron_expression == "@every 3640d"
 
     client = Client()
     client.force_login(User.objects.get(username="operator"))
