@@ -210,6 +210,7 @@ class EnqueuedJob(_StateCache):
 
         Raises:
             InvalidPayload: the name is invalid, or the value can't be stored.
+            EnqueueError: a transaction is open, but not on the job's shard.
         """
         self._invalidate()
         return send_message(self.id, name, value)
