@@ -12,6 +12,7 @@ from ..definitions.steps.values import Owner, encode_limited, is_encrypted, name
 from ..exceptions import InvalidPayload
 from ..shards import ask_for, on_shard
 from ..store.steps import find_recipient, insert_message, resume_jobs
+from .transactions import check_transactions
 from .waking import wake_queues
 
 
@@ -20,6 +21,7 @@ def send_message(job_id: int, name: str, value: Any) -> bool:
 
     Raises:
         InvalidPayload: the name is invalid, or the value can't be stored.
+        EnqueueError: the caller's transaction is not on the job's shard.
     """
     text = encode_message(name, value)
     return bool(ask_for(job_id, lambda: write_message(job_id, name, text)))
@@ -38,6 +40,8 @@ def write_message(job_id: int, name: str, text: str) -> bool | None:
     job = find_recipient(connections[alias], job_id)
     if job is None:
         return None
+    if get_settings().shards:
+        check_transactions([alias], "message")
     if is_encrypted(job.job_name):
         text = Owner(job_id, job.tenant_id).seal(name, text)
     is_accepted = insert_message(connections[alias], job_id, name, text)

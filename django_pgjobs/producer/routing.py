@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager, ExitStack, nullcontext
 from functools import cache
 
-from django.db import DEFAULT_DB_ALIAS, connections, transaction
+from django.db import transaction
 
 from ..conf import get_settings, get_shards
 from ..exceptions import EnqueueError
@@ -14,6 +14,7 @@ from ..shards import on_shard, shard_for
 from ..store.enqueue import NewJob
 from .enqueued import EnqueuedJob
 from .options import current_tenant
+from .transactions import check_transactions, has_transaction
 
 
 def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
@@ -30,7 +31,7 @@ def on_common_shard(jobs: Sequence[NewJob]) -> AbstractContextManager[None]:
             "The jobs of a batch and its callbacks must be on one shard, but these belong on "
             f"{' and '.join(aliases)}. Give them the same tenant, or create one batch per shard."
         )
-    _check_transactions(aliases)
+    check_transactions(aliases)
     return on_shard(aliases[0])
 
 
@@ -45,7 +46,7 @@ def write_by_shard(
     if not get_settings().shards:
         return write(jobs)
     positions = _route(jobs)
-    _check_transactions(positions)
+    check_transactions(positions)
     written: dict[int, EnqueuedJob] = {}
     with ExitStack() as transactions:
         for alias, part in positions.items():
@@ -72,27 +73,4 @@ def _shard_of_caller() -> str:
     # The first shard last: ATOMIC_REQUESTS keeps a transaction open there for every tenant.
     first, *others = get_shards()
     candidates = [*sorted(others, key=lambda alias: alias != home), first]
-    return next(filter(_has_transaction, candidates), home)
-
-
-def _check_transactions(aliases: Iterable[str]) -> None:
-    """Reject a job that would commit at once although the caller expects a rollback to undo it."""
-    busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if _has_transaction(alias)]
-    for alias in aliases:
-        if busy and alias not in busy:
-            raise EnqueueError(
-                f"The job belongs on the shard {alias!r}, but the open transaction is on "
-                f"{busy[0]!r}, so the job would run even after a rollback. Check its tenant and "
-                f"queue, or enqueue it in transaction.atomic(using={alias!r}) or in "
-                f"transaction.on_commit(..., using={busy[0]!r})."
-            )
-
-
-def _has_transaction(alias: str) -> bool:
-    connection = connections[alias]
-    if not connection.in_atomic_block:
-        # Not get_autocommit(), which would connect to each shard.
-        return connection.connection is not None and not connection.autocommit
-    # Ignore the blocks that TestCase opens on every database, so tests fail as production would.
-    blocks = connection.atomic_blocks
-    return any(not getattr(block, "_from_testcase", False) for block in blocks)
+    return next(filter(has_transaction, candidates), home)

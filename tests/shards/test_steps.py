@@ -6,16 +6,18 @@ from datetime import timedelta
 
 import psycopg
 import pytest
+from django.db import transaction
 
-from django_pgjobs import JobContext
+from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.administration.tenant_moves import TenantMove
-from django_pgjobs.exceptions import OperationError
+from django_pgjobs.exceptions import EnqueueError, OperationError
 from django_pgjobs.models.steps import JobMessage, JobStep
+from django_pgjobs.shards import on_shard
 from django_pgjobs.store.steps import insert_message
 from django_pgjobs.testing import advance, run_jobs
 from tests.fix_database import conninfo_of
 
-from .conftest import ABROAD, layout
+from .conftest import ABROAD, down, layout
 from .jobs import where
 
 pytestmark = pytest.mark.usefixtures("shards")
@@ -85,3 +87,41 @@ def test_a_job_waits_for_a_job_on_another_shard(declare):
         run_jobs()
 
     assert job.result == "eu"
+
+
+@pytest.mark.parametrize("kind", ["job", "batch"])
+@pytest.mark.parametrize(("timeout", "arrives"), [(None, True), (3600, True), (90, False)])
+def test_an_outage_of_the_other_shard_is_part_of_the_wait(declare, kind, timeout, arrives):
+    child = where.using(tenant=ABROAD)
+    awaited = (enqueue_batch([child.prepare()]) if kind == "batch" else child.enqueue()).id
+
+    @declare(max_attempts=1)
+    def parent(context: JobContext) -> bool:
+        return getattr(context, f"wait_for_{kind}")("wait", awaited, timeout=timeout) is not None
+
+    job = parent.enqueue()
+    with down("eu"), on_shard("home"):
+        for _ in range(3):
+            run_jobs()
+            advance(60)
+        assert job.status == ("retryable" if arrives else "completed")
+    for _ in range(2):
+        run_jobs()
+        advance(60)
+
+    assert get_job(job.id).result is arrives
+
+
+@pytest.mark.parametrize("alias", ["home", "default"])
+def test_a_message_that_would_survive_a_rollback_is_rejected(flow, alias):
+    job = flow.enqueue()
+
+    with transaction.atomic(using=alias):
+        with pytest.raises(EnqueueError, match=f"'eu'.*'{alias}'"):
+            job.send("early")
+        with transaction.atomic(using="eu"):
+            assert job.send("early")
+            transaction.set_rollback(True, using="eu")
+        assert not JobMessage.objects.using("eu").exists()
+        # Like every operation, and so the admin with ATOMIC_REQUESTS, it has its own transaction.
+        assert operations.send_message(job, "early")

@@ -73,10 +73,11 @@ class BaseJobContext:
         """Wait until another job is completed, dead or cancelled, without holding a worker.
 
         Enqueue that job in a step that returns its id. Returns its status and result, or None
-        after the timeout. A job on another shard is checked once a minute.
+        after the timeout. A job on another shard is checked once a minute, and counts as
+        unfinished while that shard is down.
 
         Raises:
-            StepError: The job doesn't exist, or is in this job's group.
+            StepError: The job doesn't exist, has been deleted, or is in this job's group.
         """
         outcomes = waits.wait_for(self._open_journal(), name, "job", job_id, timeout)
         return None if outcomes is None else outcomes[0]

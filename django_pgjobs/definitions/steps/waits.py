@@ -6,6 +6,7 @@ timeouts. The sender of a message and maintenance/steps.py make the job pending 
 
 from __future__ import annotations
 
+import logging
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from typing import Any, Final, NoReturn
@@ -14,7 +15,7 @@ from django.db import OperationalError, connections, transaction
 from psycopg.errors import LockNotAvailable
 
 from ...conf import LONGEST_DURATION, get_settings
-from ...exceptions import StepError
+from ...exceptions import ShardUnavailable, StepError
 from ...outcomes import checked_delay
 from ...parsing import Duration, ParseError, parse_id, short_repr
 from ...shards import ask_for
@@ -23,6 +24,8 @@ from ...store.gates.dependencies import EndedParent
 from ...store.steps import Awaited, Step, Wait, begin_wait, close_message, read_awaited
 from ..arguments.payloads import encode
 from .journal import Journal
+
+logger = logging.getLogger("django_pgjobs.worker")
 
 #: The size limit for the outcomes of a batch.
 MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
@@ -130,16 +133,32 @@ def _close(journal: Journal, name: str) -> str | None:
     journal.suspend(name, _RETRY_TIMEOUT_AFTER)
 
 
-def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str, str | None]:
-    """Return the shard of what a step waits for, and its encoded outcomes if it has finished."""
+def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str | None, str | None]:
+    """Return the shard of what a step waits for, and its encoded outcomes if it has finished.
+
+    Both are None while it may be on an unreachable shard, so the wait goes on.
+    """
 
     def read() -> tuple[str, Awaited] | None:
         alias = get_settings().database
         awaited = read_awaited(connections[alias], journal.job_id, step)
         return (alias, awaited) if awaited.is_known else None
 
-    if (found := ask_for(awaited_id, read)) is None:
-        _refuse(step, "it doesn't exist, or is past its retention")
+    try:
+        found = ask_for(awaited_id, read)
+    except ShardUnavailable as error:
+        logger.warning(
+            "A wait could not be checked, because a shard is unreachable: id=%s shards=%s",
+            journal.job_id,
+            ",".join(error.errors),
+        )
+        return None, None
+    if found is None:
+        _refuse(
+            step,
+            "it doesn't exist, was purged, or is past its retention. To enqueue it again, redrive "
+            "this job from the step that enqueued it",
+        )
     alias, awaited = found
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")

@@ -1,0 +1,37 @@
+"""The caller's transactions, which a write on another shard can't join."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from django.db import DEFAULT_DB_ALIAS, connections
+
+from ..conf import get_shards
+from ..exceptions import EnqueueError
+
+
+def check_transactions(aliases: Iterable[str], what: str = "job") -> None:
+    """Reject a write that would commit at once although the caller expects a rollback to undo it.
+
+    Raises:
+        EnqueueError: the caller has a transaction, but not on one of these shards.
+    """
+    busy = [alias for alias in (*get_shards(), DEFAULT_DB_ALIAS) if has_transaction(alias)]
+    for alias in aliases:
+        if busy and alias not in busy:
+            raise EnqueueError(
+                f"The job belongs on the shard {alias!r}, but the open transaction is on "
+                f"{busy[0]!r}, so the {what} would survive a rollback. Check the job's tenant and "
+                f"queue, or make this call in transaction.atomic(using={alias!r}) or in "
+                f"transaction.on_commit(..., using={busy[0]!r})."
+            )
+
+
+def has_transaction(alias: str) -> bool:
+    connection = connections[alias]
+    if not connection.in_atomic_block:
+        # Not get_autocommit(), which would connect to each shard.
+        return connection.connection is not None and not connection.autocommit
+    # Ignore the blocks that TestCase opens on every database, so tests fail as production would.
+    blocks = connection.atomic_blocks
+    return any(not getattr(block, "_from_testcase", False) for block in blocks)
