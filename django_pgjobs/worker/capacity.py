@@ -70,6 +70,7 @@ class Load:
     run_time: RunTime = field(default_factory=RunTime)
     in_flight: int = 0
     moved_at: float = 0.0
+    prefetches: bool = True
 
     def add(self, jobs: int) -> None:
         """Count newly claimed jobs."""
@@ -94,6 +95,8 @@ class Load:
         That way fast jobs are claimed in batches. If a full pool makes no progress for longer than
         all its prefetched jobs should take, the average is wrong, and prefetching stops.
         """
+        if not self.prefetches:
+            return self.free
         if self.in_flight >= self.size and monotonic() - self.moved_at > PREFETCH_SECONDS:
             return 0
         wanted = prefetch_target(self.size, self.run_time.seconds)
@@ -115,10 +118,14 @@ class Capacity:
     """
 
     def __init__(
-        self, sizes: Mapping[str, int], pools_of_queues: Iterable[tuple[str, str]]
+        self,
+        sizes: Mapping[str, int],
+        pools_of_queues: Iterable[tuple[str, str]],
+        *,
+        prefetches: bool = True,
     ) -> None:
         self.is_draining = False
-        self.loads = {name: Load(size) for name, size in sizes.items()}
+        self.loads = {name: Load(size, prefetches=prefetches) for name, size in sizes.items()}
         self._pools = defaultdict[str, set[str]](set)
         self._queues = {pool: set[str]() for pool in self.loads}
         for queue, pool in pools_of_queues:

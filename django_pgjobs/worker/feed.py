@@ -203,6 +203,7 @@ class Feed:
             hooks=lambda: registry.hooks(
                 queue=settings.default_queue, max_attempts=settings.default_max_attempts
             ),
+            prefetches=settings.prefetch,
         )
 
     def _new_claimer(self) -> Claimer:

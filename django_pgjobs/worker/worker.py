@@ -87,7 +87,11 @@ class Worker:
         # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {n: size for n, size in options.sizes.items() if n in {*wanted, PROCESSES}}
         self._routing = Routing(registry, options.pool, sizes)
-        self._capacity = Capacity(sizes, self._routing.pools_of_queues(settings.default_queue))
+        self._capacity = Capacity(
+            sizes,
+            self._routing.pools_of_queues(settings.default_queue),
+            prefetches=settings.prefetch,
+        )
         self._turns = Turns(last=options.stolen_from)
         self._drained_by: set[Feed] = set()
         self._found_empty: Counter[Feed] = Counter()

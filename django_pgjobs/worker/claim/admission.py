@@ -63,6 +63,7 @@ class Admission:
         release: Requeues jobs that can neither start nor be blocked, because their row is locked
             or their cancellation was requested.
         hooks: Returns the declared hooks, which are stored before their jobs start.
+        prefetches: If False, no claim exceeds ``room``: admitted jobs would wait for a slot.
     """
 
     def __init__(
@@ -74,6 +75,7 @@ class Admission:
         room: Callable[[str], int],
         release: Callable[[list[ClaimedJob]], None],
         hooks: Callable[[], Sequence[DeclaredHook]] = list,
+        prefetches: bool = True,
     ) -> None:
         self._worker_id = worker_id
         self._unblocker = unblocker
@@ -84,6 +86,7 @@ class Admission:
         self._read_hooks = hooks
         self._read_registry()
         self._reach = 0
+        self._max_reach = _MAX_REACH if prefetches else 0
         self._short_timeout_until = 0.0
 
     def _read_registry(self) -> None:
@@ -144,7 +147,7 @@ class Admission:
         if refusals:
             self._block_jobs(connection, [job for job in jobs if job.id in refusals], refusals)
             admitted = [job for job in jobs if job.id not in refusals]
-        self._reach = 0 if admitted else min(2 * len(jobs), _MAX_REACH)
+        self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
         if self._debounced:
             update_outdated(
                 connection, [job.id for job in jobs if job.job_name in self._debounced]
