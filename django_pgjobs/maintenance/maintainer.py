@@ -288,13 +288,13 @@ class Maintainer:
     def _run_service(self, service: MaintenanceService) -> None:
         for _ in range(_MAX_STEPS):
             self.progress += 1
-            # Some services also use Django's connection, which must be to the same shard.
+            # Some services use Django's connection too, and receivers look up the current shard.
             with on_shard(self._session.alias):
                 report = service.run_once(self._session.connection, batch_size=self._batch_size)
-            if report.touched or report.notes:
-                signals.maintenance_ran.send_robust(
-                    type(service), service=service.name, report=report
-                )
+                if report.touched or report.notes:
+                    signals.maintenance_ran.send_robust(
+                        type(service), service=service.name, report=report
+                    )
             if not report.is_full or self._stopping.is_set():
                 return
 

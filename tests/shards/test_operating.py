@@ -162,6 +162,20 @@ def test_a_job_that_was_alone_on_its_shard_is_not_a_poison_pill():
     assert get_job(job.pk).status == "failed"
 
 
+def test_the_maintenance_log_names_the_shard(caplog):
+    caplog.set_level("INFO", "django_pgjobs.maintenance")
+    with on_shard("eu"):
+        factories.running_job()
+    maintainer = Maintainer.from_settings(get_shards()["eu"].settings, registry)
+    (reaper,) = [one for one in maintainer._services if one.name == "reaper"]
+    # As after a server restart, so that it reports a grace period.
+    reaper.lease = timedelta(days=3650)
+
+    assert Maintainer(maintainer._session, [reaper]).run_once() == {}
+
+    assert "shard=eu" in caplog.text
+
+
 class TestAdmin:
     def test_the_overview_shows_the_problems_of_all_shards(self, admin_client):
         fail.using(tenant=ABROAD).enqueue()
