@@ -12,10 +12,11 @@ from django.db import connections
 from django.db.models.signals import post_save, pre_save
 from django.dispatch import receiver
 
+from .conf import MAX_SHARDS, get_shards
 from .models import ActiveJob, CompletedJob, CronSchedule, JobAttempt, JobBatch, JobCursor
 from .models.internal import JobPlace
 from .store.maintenance.sequences import advance_sequence
-from .store.shards.ids import advance_fence
+from .store.shards.ids import FIRST_ID, advance_fence
 
 
 @receiver(post_save, sender=ActiveJob)
@@ -24,6 +25,11 @@ from .store.shards.ids import advance_fence
 def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
     """Prevent new jobs from reusing a loaded id."""
     if raw:
+        for alias, shard in get_shards().items():
+            # A job that has moved with its tenant keeps the id that another shard gave it.
+            is_origin = instance.id >= FIRST_ID and instance.id % MAX_SHARDS == shard.number
+            if is_origin and alias != using:
+                advance_sequence(connections[alias], "jobs_id", past=instance.id)
         advance_sequence(connections[using], "jobs_id", past=instance.id)
 
 

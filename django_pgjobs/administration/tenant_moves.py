@@ -260,6 +260,8 @@ class TenantMove:
         return moved
 
     def _transfer(self, source: BaseDatabaseWrapper, target: BaseDatabaseWrapper) -> Moved:
+        moves.disable_jit(source)
+        moves.disable_jit(target)
         # Lock the schedules first, so that none fires a job that would be left behind.
         rows = CronSchedule.objects.using(self.source).filter(tenant_id=self.tenant)
         schedule_ids = [

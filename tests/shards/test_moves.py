@@ -9,6 +9,7 @@ from io import StringIO
 
 import psycopg
 import pytest
+from django.core import serializers
 from django.core.management import CommandError, call_command
 from django.db import Error, IntegrityError, connections
 
@@ -64,6 +65,40 @@ def test_a_moved_job_is_unchanged(switch):
     assert switch().run().unfinished == 1
 
     assert ask_each(lambda: list(ActiveJob.objects.values())) == {"home": [before], "eu": []}
+
+
+def test_loading_a_moved_job_keeps_its_first_shard_from_reusing_the_id(switch, settings):
+    moved = its.enqueue()
+    switch().run()
+    dump = serializers.serialize("json", ActiveJob.objects.using("home"))
+    # As in a new database.
+    connections["eu"].cursor().execute("SELECT setval('jobs_id', %s, false)", [moved.id])
+
+    for row in serializers.deserialize("json", dump):
+        row.save(using="home")
+
+    settings.PGJOBS = layout(ABROAD)
+    assert its.enqueue().id > moved.id
+
+
+def test_rows_are_moved_without_jit_compilation(switch):
+    its.enqueue()
+    seen = set()
+
+    def note_jit(execute, sql, params, many, context):
+        if "list_links" in sql or "put_jobs" in sql:
+            database = context["connection"]
+            seen.add((database.alias, *database.connection.execute("SHOW jit").fetchone()))
+        return execute(sql, params, many, context)
+
+    source, target = connections["eu"], connections["home"]
+    for connection in (source, target):
+        connection.cursor().execute("SET jit = on")
+    with source.execute_wrapper(note_jit), target.execute_wrapper(note_jit):
+        switch().run()
+
+    assert seen == {("eu", "off"), ("home", "off")}
+    assert source.connection.execute("SHOW jit").fetchone() == ("on",)
 
 
 @pytest.mark.parametrize(("stop", "model"), [(pause, QueueConfig), (open_breaker, Breaker)])

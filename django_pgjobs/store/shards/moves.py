@@ -122,6 +122,11 @@ def lock_arrivals(connection: Executor) -> None:
     _command(connection, "SET LOCAL synchronous_commit = on")
 
 
+def disable_jit(connection: Executor) -> None:
+    """Turn off JIT until commit. Compiling for all partitions takes seconds, with rows locked."""
+    _command(connection, "SET LOCAL jit = off")
+
+
 def prepare(connection: Executor, name: str) -> None:
     """Prepare the open transaction for two-phase commit. Its locks survive even a crash."""
     _command(connection, f"PREPARE TRANSACTION {sql.quote(name)}")
