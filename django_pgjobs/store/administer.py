@@ -22,21 +22,32 @@ class UsedFiles:
 
 @dataclass(frozen=True, slots=True)
 class CancelledJob:
-    """A job that was cancelled, or a running one whose cancellation was requested."""
+    """A job that was cancelled, or a running one whose cancellation was requested.
+
+    Attributes:
+        had_ended: it was cancelled before, because of its parents.
+    """
 
     id: JobId
     tenant_id: int
     status: JobStatus
+    had_ended: bool = False
 
 
 @dataclass(frozen=True, slots=True)
 class RedrivenJob:
-    """A dead or cancelled job; ``is_redriven`` is False when its key is taken."""
+    """A dead or cancelled job.
+
+    Attributes:
+        is_redriven: False when its key is taken.
+        is_dependent: it was cancelled because of its parents.
+    """
 
     id: JobId
     tenant_id: int
     queue_name: str
     is_redriven: bool
+    is_dependent: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +170,14 @@ def cancel_jobs(
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
     params = {"ids": list(ids), "reasons": reasons, "error_class": error_class}
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
+
+
+def keep_cancelled(
+    connection: Executor, ids: Sequence[JobId], *, reason: str
+) -> list[CancelledJob]:
+    """Keep jobs from coming back with their parents. See sql/administer/keep_cancelled.sql."""
+    params = {"ids": list(ids), "reason": reason}
+    return fetch_rows(connection, "administer/keep_cancelled", params, CancelledJob)
 
 
 def redrive_jobs(connection: Executor, ids: Sequence[JobId]) -> list[RedrivenJob]:

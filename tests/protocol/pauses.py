@@ -146,8 +146,8 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     "administer/redrive_jobs": [
         lateral("start"),
         (
-            "    FROM found\n    ON CONFLICT",
-            f"    FROM found\n    WHERE {gate('found', 'found')}\n    ON CONFLICT",
+            "    WHERE found.id NOT IN",
+            f"    WHERE {gate('found', 'found')} AND found.id NOT IN",
         ),
     ],
 }

@@ -265,6 +265,23 @@ class TestRetention:
 
         assert len(worker.begin()) == 1
 
+    @pytest.mark.parametrize("has_callback", [False, True])
+    def test_a_failure_in_a_batch_is_kept_for_later_dependents(self, worker, forget, has_callback):
+        always = noop.using(delay=HOUR).prepare() if has_callback else None
+        batch = enqueue_batch([noop.prepare() for _ in range(3)], always=always)
+        first, second, third = worker.begin()
+        die(worker, first)
+        worker.end(second)
+
+        forget()
+        unwanted = noop.using(after=batch).enqueue()
+        wanted = noop.using(after_failed=batch).enqueue()
+        worker.end(third)
+
+        assert ids(worker.begin()) == [wanted.id]
+        assert fate(unwanted)[0] == "cancelled"
+        assert (batch.progress().completed, batch.progress().dead) == (2, 1)
+
     @pytest.mark.parametrize("ends", [Turns.end, die])
     def test_a_parents_outcome_is_kept_for_a_redrive(self, worker, forget, ends):
         parent = noop.enqueue()

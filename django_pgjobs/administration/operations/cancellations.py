@@ -11,7 +11,7 @@ from django.db import transaction
 
 from ... import signals
 from ...states import JobStatus
-from ...store.administer import CancelledJob, cancel_jobs
+from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
@@ -53,6 +53,9 @@ class Cancellation(IterableResult):
 def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellation:
     """Cancel unfinished jobs. The reason is stored on each job, truncated to 10,000 bytes.
 
+    A job that was cancelled because of its parents counts as cancelled by this call, and no longer
+    comes back when they are redriven.
+
     Raises:
         PermissionRequired: the actor may not cancel jobs.
         OperationError: an id isn't a positive integer, or the reason is invalid.
@@ -65,8 +68,8 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
         within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)
     )
     cancelled = [i for i in answers if answers[i].status != JobStatus.RUNNING]
-    if cancelled:
-        send_cancelled(cancelled)
+    if ended := [i for i in cancelled if not answers[i].had_ended]:
+        send_cancelled(ended)
     return Cancellation(
         cancelled=cancelled,
         requested=[i for i in answers if answers[i].status == JobStatus.RUNNING],
@@ -84,6 +87,8 @@ def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[Canc
     """Cancel the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = cancel_jobs(connection(), ids, reason=text)
+        if others := sorted(set(ids) - {job.id for job in found}):
+            found += keep_cancelled(connection(), others, reason=text)
         if found:
             record(
                 actor,

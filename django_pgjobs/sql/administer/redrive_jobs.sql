@@ -2,13 +2,13 @@
 --
 -- ids  bigint[]
 --
--- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if an
--- unfinished job holds its idempotency key. An erased job is ignored: neither it nor its hook would have arguments.
+-- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if another
+-- holds its idempotency key. An erased job is ignored: neither it nor its hook would have arguments.
 --
--- Returns `id`, `tenant_id`, `queue_name` and `is_redriven` (false: its key is taken) of each dead or
--- cancelled job whose row no other session locks.
--- Locks   jobs_completed rows, SKIP LOCKED, until commit. If an open transaction has enqueued a job
---         with the same key, this waits for that transaction to end.
+-- Returns `id`, `tenant_id`, `queue_name`, `is_redriven` (false: its key is taken) and `is_dependent` (it was
+-- cancelled because of its parents) of each dead or cancelled job whose row no other session locks.
+-- Locks   jobs_completed and job_keys rows, SKIP LOCKED, until commit. If an open transaction has enqueued
+--         a job with the same key, this waits for that transaction to end.
 -- Index   jobs_completed_pkey, in every partition
 
 -- In id order, so that two redrives of the same jobs wait for each other instead of deadlocking.
@@ -17,10 +17,13 @@ WITH found AS MATERIALIZED (
         job.completed_at,
         job.tenant_id,
         job.created_at,
+        job.scheduled_at,
+        job.expires_at,
         job.max_attempts,
         job.claims,
         job.generation,
         job.error_class,
+        job.error_class IS NOT DISTINCT FROM 'django_pgjobs.exceptions.DependencyNotMet' AS is_dependent,
         job.priority,
         job.payload_version,
         job.job_name,
@@ -40,6 +43,8 @@ WITH found AS MATERIALIZED (
             jobs_completed.completed_at,
             jobs_completed.tenant_id,
             jobs_completed.created_at,
+            jobs_completed.scheduled_at,
+            jobs_completed.expires_at,
             jobs_completed.max_attempts,
             jobs_completed.claims,
             jobs_completed.generation,
@@ -60,8 +65,37 @@ WITH found AS MATERIALIZED (
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),
+-- The keys whose unique_for period is not over. As in an enqueue, a dead or cancelled holder does not count.
+-- The lock keeps out enqueues and other redrives, and fails if one has taken the key since the snapshot.
+periods AS MATERIALIZED (
+    SELECT found.id,
+        CASE
+            WHEN (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = held.job_id) IS NOT NULL THEN true
+            WHEN (SELECT jobs_completed.status FROM jobs_completed WHERE jobs_completed.id = held.job_id LIMIT 1)
+                = 'completed' THEN true
+            ELSE NOT EXISTS (
+                SELECT FROM job_keys
+                WHERE job_keys.tenant_id = found.tenant_id
+                    AND job_keys.job_name = found.job_name
+                    AND job_keys.idempotency_key = found.idempotency_key
+                    AND job_keys.job_id = held.job_id
+                FOR UPDATE SKIP LOCKED
+            )
+        END AS is_taken
+    FROM found
+    CROSS JOIN LATERAL (
+        SELECT job_keys.job_id
+        FROM job_keys
+        WHERE job_keys.tenant_id = found.tenant_id
+            AND job_keys.job_name = found.job_name
+            AND job_keys.idempotency_key = found.idempotency_key
+            AND job_keys.expires_at > statement_timestamp()
+        LIMIT 1
+    ) AS held
+),
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
--- expires_at is dropped, or the job would expire immediately. A poison pill stays a suspect and runs alone.
+-- The job is due now, and expires_at is dropped, or it would expire immediately. Only a dependent keeps both:
+-- its turn has never come. hold_jobs then blocks it. A poison pill stays a suspect and runs alone.
 -- The job counts as not started, and regains a key that it had given up.
 returned AS (
     INSERT INTO jobs_active (
@@ -70,6 +104,7 @@ returned AS (
         tenant_id,
         created_at,
         scheduled_at,
+        expires_at,
         status,
         attempt,
         max_attempts,
@@ -91,7 +126,8 @@ returned AS (
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         found.tenant_id,
         found.created_at,
-        statement_timestamp(),
+        greatest(statement_timestamp(), CASE WHEN found.is_dependent THEN found.scheduled_at END),
+        CASE WHEN found.is_dependent THEN found.expires_at END,
         'pending',
         0,
         found.max_attempts,
@@ -116,9 +152,23 @@ returned AS (
         found.payload,
         found.meta - 'former_key'
     FROM found
+    WHERE found.id NOT IN (SELECT periods.id FROM periods WHERE periods.is_taken)
     ON CONFLICT DO NOTHING
     RETURNING id,
+        tenant_id,
+        job_name,
+        idempotency_key,
         meta ->> 'key_gate' AS key_gate
+),
+-- The job holds its key for the rest of the period, or a duplicate could follow once it has completed.
+taken AS (
+    UPDATE job_keys
+    SET job_id = returned.id
+    FROM returned
+    JOIN periods ON periods.id = returned.id
+    WHERE job_keys.tenant_id = returned.tenant_id
+        AND job_keys.job_name = returned.job_name
+        AND job_keys.idempotency_key = returned.idempotency_key
 ),
 -- Lets `replace` find the job again. Debounced jobs are excluded, because they would count as the latest.
 shared AS (
@@ -135,6 +185,7 @@ moved AS (
 SELECT found.id,
     found.tenant_id,
     found.queue_name,
-    returned.id IS NOT NULL AS is_redriven
+    returned.id IS NOT NULL AS is_redriven,
+    found.is_dependent
 FROM found
 LEFT JOIN returned ON returned.id = found.id

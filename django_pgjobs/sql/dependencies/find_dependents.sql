@@ -1,7 +1,8 @@
 -- find_dependents: find the jobs that were cancelled, directly or transitively, because the given jobs failed.
 --
--- ids    bigint[]  jobs that have just been redriven
--- limit  int       at least 1
+-- ids      bigint[]  jobs that have just been redriven
+-- without  bigint[]  dependents that cannot come back, so the search does not pass through them
+-- limit    int       at least 1
 --
 -- Returns `id` of each. Jobs that were cancelled manually are not included.
 -- Index   job_dependencies_parent, jobs_active_pkey, jobs_completed_pkey in every partition
@@ -27,6 +28,7 @@ WITH RECURSIVE dependents AS (
             WHERE jobs_completed.id = job_dependencies.job_id
             LIMIT 1
         ) = 'django_pgjobs.exceptions.DependencyNotMet'
+        AND job_dependencies.job_id <> ALL (%(without)s::bigint[])
 )
 SELECT dependents.id
 FROM dependents

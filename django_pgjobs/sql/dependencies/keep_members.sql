@@ -3,16 +3,19 @@
 -- starts_at  timestamptz  the partition's lower bound; null if unbounded
 -- ends_at    timestamptz
 --
--- Only for batches that have dependents, finished or not. Like keep_parents, it runs after delete_dependencies.
+-- A batch that has neither dependents nor unfinished members is about to be pruned. Only its failures are
+-- saved, in case it gets a dependent first. Like keep_parents, this runs after delete_dependencies.
 --
 -- Returns nothing.
 -- Locks   only the new rows.
 WITH batches AS MATERIALIZED (
     SELECT job_batches.id,
-        pgjobs_batch_has_reader(job_batches.id) AS has_reader
+        pgjobs_batch_has_reader(job_batches.id) AS has_reader,
+        EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = job_batches.id)
+            OR (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = job_batches.id ORDER BY member.id LIMIT 1)
+                IS NOT NULL AS is_needed
     FROM job_batches
     WHERE job_batches.created_at < %(ends_at)s::timestamptz
-        AND EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = job_batches.id)
 )
 INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, job_name, result)
 SELECT batches.id,
@@ -24,4 +27,5 @@ FROM jobs_completed AS member
 JOIN batches ON batches.id = member.batch_id
 WHERE member.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
     AND member.completed_at < %(ends_at)s::timestamptz
+    AND (batches.is_needed OR member.status > 'completed')
 ON CONFLICT (batch_id, job_id) DO NOTHING

@@ -93,6 +93,13 @@ parents AS MATERIALIZED (
                     LIMIT 1
                 ),
                 (
+                    SELECT kept.status
+                    FROM pgjobs_batch_outcomes AS kept
+                    WHERE kept.batch_id = named.parent_id
+                        AND kept.status > 'completed'
+                    LIMIT 1
+                ),
+                (
                     SELECT 'cancelled'::job_status
                     FROM job_batches
                     WHERE job_batches.id = named.parent_id

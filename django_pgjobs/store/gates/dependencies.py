@@ -9,7 +9,7 @@ from operator import attrgetter
 from typing import Any, Final
 
 from ..connections.arrays import bigints
-from ..execute import Executor, JobId, execute, fetch_rows, fetch_values
+from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 from .names import BATCH, JOB
 
 #: The maximum number of jobs that one call of ``resolve_dependents`` handles.
@@ -159,6 +159,11 @@ def hold_jobs(connection: Executor, ids: Sequence[JobId]) -> list[str]:
     return fetch_values(connection, "dependencies/hold_jobs", {"ids": bigints(ids)})
 
 
+def hold_dependents(connection: Executor, ids: Sequence[JobId]) -> list[str]:
+    """Make jobs wait for redriven ones; return gates. See sql/dependencies/hold_dependents.sql."""
+    return fetch_values(connection, "dependencies/hold_dependents", {"ids": bigints(ids)})
+
+
 def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
     """Mark jobs as having dependents; return locked ones. See sql/dependencies/watch_jobs.sql."""
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
@@ -202,11 +207,17 @@ def hold_cancellations(connection: Executor) -> None:
     execute(connection, "dependencies/hold_cancellations", {})
 
 
-def find_dependents(connection: Executor, ids: Sequence[JobId], *, limit: int) -> list[JobId]:
+def find_dependents(
+    connection: Executor, ids: Sequence[JobId], *, limit: int, without: Iterable[JobId] = ()
+) -> list[JobId]:
     """Return the jobs cancelled because these failed. See sql/dependencies/find_dependents.sql."""
-    return fetch_values(
-        connection, "dependencies/find_dependents", {"ids": bigints(ids), "limit": limit}
-    )
+    params = {"ids": bigints(ids), "without": bigints(without), "limit": limit}
+    return fetch_values(connection, "dependencies/find_dependents", params)
+
+
+def find_unmet(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId | None]:
+    """Map jobs that can't run to the job that failed. See sql/dependencies/find_unmet.sql."""
+    return dict(run(connection, "dependencies/find_unmet", {"ids": bigints(ids)}))
 
 
 def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:
