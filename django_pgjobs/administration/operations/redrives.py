@@ -11,12 +11,19 @@ from typing import Any, Final, Self, overload
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ...parsing import plain
 from ...producer.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
 from ...store.administer import RedrivenJob, limit_lock_wait, redrive_jobs
 from ...store.execute import JobId
 from ...store.gates.admission import assign_positions, delete_positions
-from ...store.gates.dependencies import find_dependents, hold_cancellations, hold_jobs
+from ...store.gates.dependencies import (
+    find_dependents,
+    find_unmet,
+    hold_cancellations,
+    hold_dependents,
+    hold_jobs,
+)
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
@@ -42,8 +49,10 @@ class Redrive(IterableResult):
     Attributes:
         redriven: jobs that are pending again.
         dependents: jobs that never ran because they depend on these, and now wait for them again.
-        conflicting: jobs left unchanged because an unfinished job has the same idempotency key.
-        skipped: jobs that are neither dead nor cancelled, don't exist, are locked, or were erased.
+        conflicting: jobs, including dependents, left unchanged because another job holds their
+            idempotency key: an unfinished job, or a completed one during its ``unique_for``.
+        skipped: jobs that are neither dead nor cancelled, don't exist, are locked, were erased,
+            or were cancelled because of a dependency that is still not met.
     """
 
     redriven: list[JobId]
@@ -93,7 +102,9 @@ class Redrive(IterableResult):
 def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     """Make dead and cancelled jobs pending again, with a full set of attempts.
 
-    Dependent jobs that never ran because of them are restored too, and wait for them again.
+    Dependent jobs that never ran because of them are restored too, with their start time and
+    expiry, and wait for them again. So do the jobs that their failure has unblocked, unless those
+    have started.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
@@ -104,22 +115,27 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
     wanted = wanted_ids(ids)
     with transaction.atomic(using=connection().alias):
         hold_cancellations(connection())
-        found = _redrive_unlocked(within_reach(actor, wanted))
+        chosen = within_reach(actor, wanted)
+        # These would only be cancelled again, unless they come back with a parent.
+        unmet = find_unmet(connection(), chosen)
+        found = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
         redriven = [job for job in found if job.is_redriven]
-        dependents = _redrive_dependents(redriven)
+        dependents, conflicting = _redrive_dependents([job.id for job in redriven])
         returned = [job.id for job in redriven + dependents]
         delete_positions(connection(), returned)
         assign_positions(connection(), sorted(returned))
-        unblock_after_commit(hold_jobs(connection(), returned))
+        gates = hold_dependents(connection(), returned) + hold_jobs(connection(), returned)
+        unblock_after_commit(gates)
         wake_queues(connection(), Counter(job.queue_name for job in redriven))
         if returned:
             tenants = {job.tenant_id for job in redriven + dependents}
             record(actor, "redrive jobs", ids=returned, tenants=tenants, reason=reason)
-    answered = {job.id for job in found}
+    conflicting += [job.id for job in found if not job.is_redriven]
+    answered = {*returned, *conflicting}
     return Redrive(
-        redriven=[job.id for job in redriven],
-        dependents=[job.id for job in dependents],
-        conflicting=[job.id for job in found if not job.is_redriven],
+        redriven=[job.id for job in redriven] + [job.id for job in dependents if job.id in unmet],
+        dependents=[job.id for job in dependents if job.id not in unmet],
+        conflicting=sorted(set(conflicting)),
         skipped=[job_id for job_id in wanted if job_id not in answered],
     )
 
@@ -158,10 +174,24 @@ def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
     return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []
 
 
-def _redrive_dependents(redriven: list[RedrivenJob]) -> list[RedrivenJob]:
-    ids = [job.id for job in redriven]
-    dependents = find_dependents(connection(), ids, limit=_MAX_DEPENDENTS) if ids else []
-    return [job for job in _redrive_unlocked(dependents) if job.is_redriven] if dependents else []
+def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId]]:
+    """Bring back the dependents of redriven jobs. Also return those whose keys are taken.
+
+    If one can't come back, this starts over without it: the jobs behind it have to stay too.
+    """
+    missed: set[JobId] = set()
+    conflicting: list[JobId] = []
+    while behind := find_dependents(connection(), ids, without=missed, limit=_MAX_DEPENDENTS):
+        with transaction.atomic(using=connection().alias):
+            # A job may have been cancelled manually since the search.
+            found = [job for job in _redrive_unlocked(behind) if job.is_dependent]
+            left = set(behind) - {job.id for job in found if job.is_redriven}
+            if not left:
+                return found, conflicting
+            transaction.set_rollback(True, using=connection().alias)
+        missed |= left
+        conflicting += [job.id for job in found if not job.is_redriven]
+    return [], conflicting
 
 
 @overload
@@ -222,6 +252,7 @@ def iter_redrives(
         PermissionRequired: the actor may not redrive jobs.
     """
     require(actor, REDRIVE_JOB)
+    rate = plain(rate)
     size = batch_size or (BATCH if rate is None else max(1, round(rate)))
     parts = (
         redrive(actor, part, reason=reason) for part in find_batches(actor, wanted, size=size)
