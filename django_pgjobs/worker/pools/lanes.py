@@ -11,28 +11,45 @@ See https://docs.djangoproject.com/en/stable/topics/async/#async-safety
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
-from contextvars import Context
-from typing import Any
+import logging
+import threading
+from collections.abc import Callable
+from concurrent.futures import Executor, Future, ThreadPoolExecutor
+from contextvars import Context, ContextVar
+from functools import partial
+from queue import SimpleQueue
+from time import monotonic
+from typing import Any, Final
 
-from asgiref.sync import ThreadSensitiveContext, sync_to_async
+from asgiref.sync import SyncToAsync, ThreadSensitiveContext, sync_to_async
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from ..attempts import Attempt
 from ..run.connection_cleanup import (
     clean_connections,
     close_connections,
     needs_cleaning,
     share_connections,
 )
+from ..run.reporting import errors_logged, log
+from ..watchdog import VitalThread, stack_of_thread
+
+#: With more abandoned threads than this, the worker has to restart. Each may hold connections.
+MAX_ABANDONED: Final = 16
+
+#: Seconds. A shorter call is probably about to return, even if its job has ended.
+_STUCK_AFTER: Final = 1.0
+
+_caller: Final[ContextVar[Attempt | None]] = ContextVar("pgjobs_lane_caller", default=None)
+
+_Call = tuple[Future[Any], Callable[[], Any], Attempt | None]
 
 
-class Lane:
+class Lane(Executor):
     """A thread for ORM calls, and the context that selects it. Use only from the event loop.
 
     The calls of handlers that share a lane interleave, so a transaction must start and finish
-    within one call.
+    within one call. Unlike that of asgiref's own executor, the thread can be replaced.
     """
 
     def __init__(self) -> None:
@@ -41,16 +58,61 @@ class Lane:
         self._sensitive: Any = ThreadSensitiveContext()
         self._connections: list[BaseDatabaseWrapper] = []
         self._cleaning: asyncio.Task[None] | None = None
+        self._calls: SimpleQueue[_Call | None] = SimpleQueue()
+        # The last one takes the calls. The others are abandoned.
+        self._threads: list[threading.Thread] = []
+        # The attempt whose call is running, and since when.
+        self._current: tuple[Attempt, float] | None = None
+        self._replacing = threading.Lock()
 
-    async def open(self) -> None:
+    @property
+    def abandoned(self) -> int:
+        """The number of replaced threads whose calls have not returned. Safe in any thread."""
+        return len(self._threads[:-1])
+
+    def open(self) -> None:
         """Start the thread, without connecting to a database."""
-        await _run_in(self._context, self._sensitive.__aenter__())
-        # Keep references to the thread's connections, so that the loop can check their state.
-        self._connections = await self._call(share_connections)
+        self._context.run(SyncToAsync.thread_sensitive_context.set, self._sensitive)
+        executors: Any = SyncToAsync.context_to_thread_executor
+        executors[self._sensitive] = self
+        with self._replacing:
+            self._add_thread()
 
-    def context_of_job(self) -> Context:
-        """Return a fresh context whose only variable selects this lane's thread."""
-        return self._context.copy()
+    def context_of_job(self, attempt: Attempt) -> Context:
+        """Return a fresh context whose variables only send an attempt's calls to this lane."""
+        context = self._context.copy()
+        context.run(_caller.set, attempt)
+        return context
+
+    def submit(self, function: Any, /, *args: Any, **kwargs: Any) -> Future[Any]:
+        """Run ``function`` in the thread, after the earlier calls. asgiref calls this."""
+        future: Future[Any] = Future()
+        self._calls.put((future, partial(function, *args, **kwargs), _caller.get()))
+        return future
+
+    def replace_if_stuck(self, is_over: Callable[[Attempt], bool]) -> None:
+        """Abandon the thread if it is in a long call of an attempt that is over.
+
+        Cancelling a task doesn't interrupt its call, which would block all the calls behind it.
+        """
+        if (current := self._current) is None:
+            return
+        attempt, since = current
+        if monotonic() - since < _STUCK_AFTER or not is_over(attempt):
+            return
+        with self._replacing, errors_logged("Could not replace a stuck sync_to_async thread"):
+            if self._current is not current:
+                return
+            stack = stack_of_thread(self._threads[-1].ident)
+            self._add_thread()
+            log(
+                logging.WARNING,
+                "thread abandoned because a sync_to_async call outlived its job: id=%s name=%s. "
+                "Stack:\n%s",
+                attempt.job.id,
+                attempt.job.job_name,
+                stack,
+            )
 
     def clean_if_needed(self) -> None:
         """Start resetting the connections before or after a handler, if needed. Does not wait."""
@@ -59,13 +121,11 @@ class Lane:
             self._cleaning = asyncio.create_task(self._clean(), context=self._context.copy())
 
     async def close(self) -> None:
-        """Close the connections and stop the thread.
-
-        If the process is exiting, the thread is already gone and calls raise RuntimeError.
-        """
-        with suppress(RuntimeError):
-            await self._call(close_connections)
-            await _run_in(self._context, self._sensitive.__aexit__(None, None, None))
+        """Close the connections and stop the thread."""
+        SyncToAsync.context_to_thread_executor.pop(self._sensitive, None)
+        closed = self.submit(close_connections)
+        self._calls.put(None)
+        await asyncio.wrap_future(closed)
 
     async def _clean(self) -> None:
         try:
@@ -73,8 +133,41 @@ class Lane:
         finally:
             self._cleaning = None
 
-    async def _call(self, function: Callable[[], Any]) -> Any:
-        return await _run_in(self._context.copy(), sync_to_async(function)())
+    def _add_thread(self) -> None:
+        thread = VitalThread(self._run, name="pgjobs-async-orm")
+        thread.start()
+        self._threads.append(thread)
+        self._current, self._connections = None, []
+
+    def _run(self) -> None:
+        thread = threading.current_thread()
+        with self._replacing:
+            # Keep references to the thread's connections, so that the loop can check their state.
+            self._connections = share_connections()
+        while self._threads[-1] is thread:
+            if not self._run_next(thread):
+                return
+        close_connections()
+        self._threads.remove(thread)
+
+    def _run_next(self, thread: threading.Thread) -> bool:
+        """Wait for a call and run it. Return False if the lane is closed."""
+        if (call := self._calls.get()) is None:
+            return False
+        future, function, attempt = call
+        if not future.set_running_or_notify_cancel():
+            return True
+        self._current = None if attempt is None else (attempt, monotonic())
+        try:
+            settle = partial(future.set_result, function())
+        except BaseException as error:
+            settle = partial(future.set_exception, error)
+        # Before the handler goes on, so that its ending can't make an idle thread look stuck.
+        with self._replacing:
+            if self._threads[-1] is thread:
+                self._current = None
+        settle()
+        return True
 
 
 class ClosingExecutor(ThreadPoolExecutor):
@@ -90,7 +183,3 @@ def _call_and_close(function: Callable[..., Any], *args: Any, **kwargs: Any) -> 
         return function(*args, **kwargs)
     finally:
         close_connections()
-
-
-async def _run_in(context: Context, coroutine: Coroutine[Any, Any, Any]) -> Any:
-    return await asyncio.get_running_loop().create_task(coroutine, context=context)

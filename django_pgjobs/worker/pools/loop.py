@@ -20,7 +20,7 @@ from ..run.endings import released
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import stack_of_task
 from ..watchdog import VitalThread, stack_of_thread
-from .lanes import ClosingExecutor, Lane
+from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -49,7 +49,8 @@ class LoopPool:
         longest_block: How long a handler may block the loop.
         on_overdue: Called with an attempt whose handler is still running after the grace period.
         on_stuck: Called once when the loop has been blocked for too long, with the attempt that
-            blocks it, if known. Also called, with None, if the loop dies.
+            blocks it, if known. Also called, with None, if the loop dies or too many
+            ORM threads have been abandoned.
     """
 
     def __init__(
@@ -79,6 +80,7 @@ class LoopPool:
         self._abandoned: set[Attempt] = set()
         self._outcomes: list[tuple[Attempt, AttemptOutcome]] = []
         self._is_ending = False
+        self._is_stuck = False
         self._loop: asyncio.AbstractEventLoop
         self._free = asyncio.Event()
         self._thread = VitalThread(self._run, name="pgjobs-loop")
@@ -93,7 +95,8 @@ class LoopPool:
     @property
     def is_busy(self) -> bool:
         """Whether a handler is running, or is keeping the loop's thread from exiting."""
-        return bool(self._running) or (self._is_ending and self._thread.is_alive())
+        is_running = bool(self._running) or any(lane.abandoned for lane in self._lanes)
+        return is_running or (self._is_ending and self._thread.is_alive())
 
     @property
     def stuck(self) -> int:
@@ -191,14 +194,26 @@ class LoopPool:
     # Called in the loop's thread.
 
     def sweep(self) -> None:
-        """Requeue attempts whose tasks were cancelled before their first step.
+        """Free stuck lanes, and requeue attempts whose tasks were cancelled before they began.
 
         Such a task never runs ``work``. Polling is cheaper than a done callback on every task.
         """
+        for lane in self._lanes:
+            lane.replace_if_stuck(self._is_over)
+        if not self._is_stuck and sum(lane.abandoned for lane in self._lanes) > MAX_ABANDONED:
+            self._is_stuck = True
+            logger.error("too many sync_to_async calls are stuck, stopping the worker")
+            self._on_stuck(None)
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
                 self._note(attempt, released(attempt))
                 self._finish_all([(one, released(one)) for one in attempt.together[1:]])
+
+    def _is_over(self, attempt: Attempt) -> bool:
+        """Whether an attempt has ended, or its handler can only be cleaning up."""
+        left = attempt.context.time_left
+        is_late = left is not None and left < timedelta(0)
+        return is_late or attempt in self._interrupted or attempt not in self._running
 
     def _run(self) -> None:
         runner = asyncio.Runner(loop_factory=lambda: self._loop)
@@ -234,7 +249,7 @@ class LoopPool:
 
     async def _main(self) -> None:
         for lane in self._lanes:
-            await lane.open()
+            lane.open()
         self._turns = itertools.cycle(self._lanes)
         self._fill()
         await self._free.wait()
@@ -250,8 +265,10 @@ class LoopPool:
                 self._last_activity = monotonic()
 
     def _start(self, attempt: Attempt, lane: Lane) -> None:
+        lane.replace_if_stuck(self._is_over)
         lane.clean_if_needed()
-        task = self._loop.create_task(self._run_attempt(attempt), context=lane.context_of_job())
+        context = lane.context_of_job(attempt)
+        task = self._loop.create_task(self._run_attempt(attempt), context=context)
         self._running[attempt] = task, lane
 
     async def _run_attempt(self, attempt: Attempt) -> None:
