@@ -19,6 +19,7 @@ of the connections. Both also run chunks: several jobs in one handler call. A jo
 from __future__ import annotations
 
 import asyncio
+import decimal
 from collections.abc import Callable
 from contextvars import copy_context
 from datetime import timedelta
@@ -134,6 +135,8 @@ class Execution(Steps):
         attempt: Attempt,
         execute: Callable[[JobDefinition, Attempt], T],
     ) -> T:
+        # The decimal context is changed in place, so a copy of the variables would share it.
+        decimal.setcontext(decimal.getcontext().copy())
         if (timeout := definition.effective_timeout) is None:
             with sentry_scope(definition, attempt):
                 return execute(definition, attempt)
