@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 from collections import Counter
+from collections.abc import Callable
 from typing import Any, Final, NoReturn
 
 from .errors import ParseError, gettext_noop
@@ -22,11 +23,16 @@ _TOKEN: Final = re.compile(
 )
 
 
-def parse_json(text: str) -> Any:
+def parse_json(text: str, *, parse_float: Callable[[str], Any] | None = None) -> Any:
     """Read JSON. An error gives the line, the column and the cause."""
     repaired = _TOKEN.sub(_repair, text.lstrip("\ufeff"))
     try:
-        return json.loads(repaired, object_pairs_hook=_build_dict, parse_constant=_reject)
+        return json.loads(
+            repaired,
+            object_pairs_hook=_build_dict,
+            parse_float=parse_float,
+            parse_constant=_reject,
+        )
     except json.JSONDecodeError as error:
         raise ParseError(
             gettext_noop(

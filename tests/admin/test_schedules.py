@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from datetime import datetime, timedelta
+from decimal import Decimal
 
 import pytest
 from django.contrib.admin.models import LogEntry
@@ -97,6 +98,18 @@ def test_a_likely_mistake_is_saved_and_flagged(operator, changes, value):
     assert value in messages_of(response)[0]
     assert escape(value) in page_of(operator, CronSchedule.objects.get())
     assert escape(value) in operator.get(url("cronschedule")).content.decode()
+
+
+def test_the_form_keeps_the_digits_of_a_decimal(operator):
+    @job(name="tests.priced")
+    def priced(price: Decimal) -> None:
+        """Do nothing."""
+
+    changes = {"job_name": "tests.priced", "payload": '{"price": 1.10}'}
+
+    operator.post(url("cronschedule", "add"), SCHEDULE | changes)
+
+    assert CronSchedule.objects.get().payload == {"price": {"$decimal": "1.10"}}
 
 
 def test_the_form_reads_ordinary_input(operator, settings):

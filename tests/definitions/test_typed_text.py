@@ -178,3 +178,26 @@ def test_a_job_without_a_declaration_is_enqueued_by_its_name():
     code = code_of("shop.gone", None, {"order-id": 7}, tenant=0)
 
     assert code == "from django_pgjobs import enqueue\n\nenqueue('shop.gone', {'order-id': 7})"
+
+
+@pytest.mark.parametrize(
+    ("annotation", "text", "expected"),
+    [
+        (list[Decimal], "[1.10, 2]", [Decimal("1.10"), Decimal(2)]),
+        (
+            dict[str, Decimal | None],
+            '{"a": 0.1234567890123456789012}',
+            {"a": Decimal("0.1234567890123456789012")},
+        ),
+        (list[int], "[12345678901234567891.0]", [12345678901234567891]),
+        (list[int | float], "[1.0, 1.10]", [1.0, 1.1]),
+    ],
+    ids=["list", "dict", "int", "float"],
+)
+def test_a_number_in_json_keeps_its_digits(annotation, text, expected):
+    assert repr(read_argument(taking(annotation), "value", text)) == repr(expected)
+
+
+def test_a_huge_exponent_is_not_expanded():
+    with pytest.raises(ParseError, match="inf"):
+        read_argument(taking(list[int]), "value", "[1e5000]")

@@ -19,7 +19,7 @@ from ...definitions.arguments.encryption import (
     encrypted_names,
     upcast_arguments,
 )
-from ...definitions.arguments.payloads import decode_payload, encode_payload
+from ...definitions.arguments.payloads import decode_payload, decode_stored, encode_payload
 from ...definitions.arguments.typed_text import read_arguments, read_json
 from ...definitions.definition import MAX_NAME_BYTES
 from ...definitions.registry import registry
@@ -190,7 +190,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
         try:
             arguments = decode_payload(json.dumps(payload))
             if "payload" in self.changed_data:
-                arguments = read_arguments(definition.schema or definition.function, arguments)
+                # Not from the JSON above, which has lost the digits of decimals.
+                typed = {name: decode_stored(payload[name]) for name in arguments}
+                arguments = read_arguments(definition.schema or definition.function, typed)
             arguments = definition.bind((), arguments)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.

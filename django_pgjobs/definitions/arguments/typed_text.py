@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import inspect
 import json
+import math
 import re
 import sys
 import types
@@ -25,7 +26,6 @@ from django.utils.timezone import get_current_timezone
 from ... import parsing
 from ...exceptions import UndecodablePayload
 from ...parsing import ParseError
-from ...parsing import parse_json as read_json
 from ...parsing.errors import clean_text, gettext_noop
 from .payloads import decode_stored, encode_value
 
@@ -33,6 +33,24 @@ __all__ = ["read_argument", "read_arguments", "read_json", "text_of"]
 
 _LISTS: Final = (list, Sequence, Collection, Iterable)
 _NULLS: Final = ("null", "None")
+
+
+class _TypedFloat(float):
+    """A number from JSON that remembers its digits, in case the handler wants a Decimal."""
+
+    text: str
+
+
+def read_json(text: str) -> Any:
+    """Read JSON for ``read_arguments``, or raise ParseError."""
+    return parsing.parse_json(text, parse_float=_keep_digits)
+
+
+def _keep_digits(text: str) -> float:
+    number = _TypedFloat(text)
+    number.text = text
+    # Beyond the range of floats, the exponent may be too large to calculate with.
+    return number if 0 < abs(number) < math.inf or "e" not in text.lower() else float(text)
 
 
 def text_of(value: Any) -> str:
@@ -122,6 +140,8 @@ def _convert(value: Any, annotation: Any) -> Any:
 
 
 def _read(value: Any, options: list[Any]) -> Any:
+    if isinstance(value, _TypedFloat) and float in options:
+        return float(value)
     if type(value) in options and (type(value) is not datetime or value.tzinfo):
         return value
     if types.NoneType in options and isinstance(value, str) and value.strip() in _NULLS:
@@ -138,6 +158,8 @@ def _read(value: Any, options: list[Any]) -> Any:
 
 def _read_as(value: Any, annotation: Any) -> Any:
     kind, members = get_origin(annotation) or annotation, get_args(annotation)
+    if isinstance(value, _TypedFloat) and kind in (Decimal, int):
+        return _READERS[kind](Decimal(value.text))
     if kind in _READERS:
         return _READERS[kind](value)
     if kind is Literal or _is_enum(kind):
