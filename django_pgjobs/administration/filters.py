@@ -11,6 +11,7 @@ from django.utils import timezone
 
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
+from ..parsing import make_plain
 from ..states import FINAL, JobStatus
 from ..store.administer import (
     FoundJobs,
@@ -92,6 +93,7 @@ class UnfinishedFilter:
     until: datetime | None = None
 
     def __post_init__(self) -> None:
+        make_plain(self)
         _check(self, {status.value for status in JobStatus if status not in FINAL} | {None})
 
     def find(
@@ -140,6 +142,7 @@ class UnsuccessfulFilter:
     until: datetime | None = None
 
     def __post_init__(self) -> None:
+        make_plain(self)
         _check(self, {JobStatus.DEAD.value, JobStatus.CANCELLED.value})
         _check_text("fingerprint", self.fingerprint)
 

@@ -11,6 +11,7 @@ from ..definitions.definition import is_text
 from ..definitions.registry import registry
 from ..exceptions import OperationError
 from ..models import Limit
+from ..parsing import plain
 from ..store.gates.admission import declare_limits
 from ..suggestions import suggest
 from .actors import Actor, require
@@ -26,6 +27,7 @@ _COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_perio
 def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) -> None:
     """Set ``concurrency``, ``per_period`` or both. None restores the declared number."""
     require(actor, CHANGE_LIMIT)
+    numbers = {option: plain(number) for option, number in numbers.items()}
     for option, number in numbers.items():
         if number is not None and not (type(number) is int and 0 <= number < 2**31):
             raise OperationError(f"{option} must be a whole number from 0 up, not {number!r}.")

@@ -10,6 +10,7 @@ from django.db import connections, transaction
 from ..conf import get_settings
 from ..definitions.definition import priority_problems
 from ..exceptions import OperationError
+from ..parsing import plain
 from ..store.administer import PrioritizedJob, prioritize_jobs
 from ..store.execute import JobId
 from .actors import Actor, require
@@ -43,6 +44,7 @@ def prioritize(actor: Actor, ids: Iterable[int], priority: int) -> Prioritizatio
         OperationError: an id isn't a positive integer, or the priority is out of range.
     """
     require(actor, RESCHEDULE_JOB)
+    priority = plain(priority)
     for problem in priority_problems(priority):
         raise OperationError(problem)
     wanted = wanted_ids(ids)

@@ -10,7 +10,7 @@ from typing import Any, ClassVar, cast
 
 from ..conf import get_settings
 from ..exceptions import InvalidHandler, InvalidPayload
-from ..parsing import convert_durations
+from ..parsing import convert_durations, make_plain, plain
 from ..store.enqueue import KeyPolicy
 from ..suggestions import suggest
 from .arguments.protection import encrypt_option, encrypt_problems
@@ -23,7 +23,7 @@ from .arguments.signatures import (
 )
 from .chunk_options import signature_of_jobs
 from .gates.breakers import Breaker, RetryBudget, breaker_of, budget_of
-from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of, plain
+from .gates.keys import encoded_arguments, encoded_defaults, named_key, names_of
 from .gates.limits import Limit, limits_of
 from .gates.uniqueness import policy_of, unique_names
 from .retries import BackoffPolicy, Exceptions, exceptions_of
@@ -118,9 +118,8 @@ class JobDefinition:
     is_foreign: ClassVar[bool] = False
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "name", plain(self.name))
+        make_plain(self)
         object.__setattr__(self, "former_names", _plain_names(self.former_names))
-        object.__setattr__(self, "queue", plain(self.queue))
         check_function(self.name, self.function)
         signature, context_parameter = _signature_of(self)
         check_signature(self.name, signature)

@@ -11,12 +11,14 @@ from .durations import Duration, convert_durations, parse_duration
 from .errors import ParseError, short_repr
 from .json_text import parse_json
 from .lists import parse_id, parse_ids, parse_list
+from .plain_values import make_plain, plain, plain_label
 from .scalars import parse_boolean, parse_decimal, parse_integer, parse_size
 
 __all__ = [
     "Duration",
     "ParseError",
     "convert_durations",
+    "make_plain",
     "parse_boolean",
     "parse_date",
     "parse_datetime",
@@ -30,5 +32,7 @@ __all__ = [
     "parse_size",
     "parse_time",
     "parse_time_zone",
+    "plain",
+    "plain_label",
     "short_repr",
 ]

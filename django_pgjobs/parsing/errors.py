@@ -6,6 +6,7 @@ import reprlib
 import unicodedata
 from typing import Final
 
+from django.utils.functional import Promise
 from django.utils.translation import gettext
 
 #: The most characters of a value that an error message quotes.
@@ -56,6 +57,9 @@ def short_repr(value: object) -> str:
     except ValueError:
         # Python refuses to print an integer with thousands of digits.
         return f"<a very large {type(value).__name__}>"
+    if isinstance(value, Promise):
+        # It looks like a string, which makes "must be a string" confusing.
+        text = f"the lazy text {text}"
     return text if len(text) <= MAX_QUOTED else f"{text[: MAX_QUOTED - 3]}..."
 
 

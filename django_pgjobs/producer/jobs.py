@@ -24,7 +24,7 @@ from ..definitions.attempts.context import JobContext
 from ..definitions.definition import JobDefinition, is_text
 from ..definitions.registry import registry
 from ..exceptions import InvalidOption, InvalidPayload
-from ..parsing import short_repr
+from ..parsing import plain_label, short_repr
 from ..store.enqueue import NewJob
 from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
 from .enqueued import Batch, EnqueuedJob
@@ -186,6 +186,7 @@ def enqueue_batch(
         TypeError: a job is not a result of ``prepare``. Nothing was written.
         InvalidOption: the name cannot be stored. Nothing was written.
     """
+    name = plain_label(name)
     if not isinstance(name, str) or (name and not is_text(name, MAX_BATCH_NAME_BYTES)):
         raise InvalidOption(
             f"The name of a batch must be text of at most {MAX_BATCH_NAME_BYTES:,} bytes without "

@@ -12,12 +12,20 @@ from typing import Any, Final, Literal, TypeAlias, TypedDict, get_args
 
 from django.conf import settings
 from django.utils import timezone
+from django.utils.functional import Promise
 
 from ..conf import LONGEST_DURATION, find_function
 from ..definitions.definition import expiry_problems, is_text, override_problems
-from ..definitions.gates.keys import plain
 from ..exceptions import InvalidOption
-from ..parsing import Duration, ParseError, parse_datetime, parse_duration, short_repr
+from ..parsing import (
+    Duration,
+    ParseError,
+    parse_datetime,
+    parse_duration,
+    plain,
+    plain_label,
+    short_repr,
+)
 from ..store.gates.dependencies import Dependency
 from ..suggestions import suggest
 from .enqueued import Batch, EnqueuedJob
@@ -167,7 +175,7 @@ def current_tenant(path: str | None) -> int:
     """
     if path is None:
         return 0
-    tenant: int | None = find_function("CURRENT_TENANT", path)()
+    tenant: int | None = plain(find_function("CURRENT_TENANT", path)())
     for problem in _tenant_problems(tenant):
         raise InvalidOption(f"PGJOBS['CURRENT_TENANT'] returned an invalid value: {problem}")
     return tenant or 0
@@ -199,9 +207,9 @@ def aware(value: datetime) -> datetime:
 
 
 def _tuple_of_tags(tags: Any) -> tuple[str, ...]:
-    if isinstance(tags, str) or not isinstance(tags, Iterable):
+    if isinstance(tags, str | Promise) or not isinstance(tags, Iterable):
         raise InvalidOption(f"tags must be a list of strings, not {short_repr(tags)}.")
-    found = tuple(islice(tags, MAX_TAGS + 1))
+    found = tuple(map(plain_label, islice(tags, MAX_TAGS + 1)))
     if len(found) > MAX_TAGS:
         raise InvalidOption(f"A job can have at most {MAX_TAGS:,} tags. Put other data in meta.")
     return found

@@ -7,6 +7,7 @@ from datetime import timedelta
 from typing import Final
 
 from ...exceptions import OperationError
+from ...parsing import make_plain
 from ...store.administer import Ends
 from ..operations.selection import BATCH
 
@@ -30,6 +31,9 @@ class Pace:
     rate: float | None = None
     trial: int = 0
     tolerance: float | None = None
+
+    def __post_init__(self) -> None:
+        make_plain(self)
 
 
 ALL_AT_ONCE: Final = Pace()

@@ -6,6 +6,7 @@ from typing import Final
 
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
+from ...parsing import plain_label
 from ..actors import Actor, name_of
 
 _REASON_BYTES: Final = 10_000
@@ -26,7 +27,7 @@ def check_reason(reason: str) -> None:
     Raises:
         OperationError: it isn't valid text, or it is too long.
     """
-    if reason and not is_text(reason, _REASON_BYTES):
+    if reason and not is_text(plain_label(reason), _REASON_BYTES):
         raise OperationError(
             f"The reason must be text of at most {_REASON_BYTES:,} bytes without NUL characters, "
             f"not {reason[:40]!r}."

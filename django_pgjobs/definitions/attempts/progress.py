@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from time import monotonic
 from typing import Any, Final
 
-from ...parsing import short_repr
+from ...parsing import plain, plain_label, short_repr
 from .errors import storable
 
 #: Maximum message length, in characters.
@@ -79,7 +79,9 @@ class Progress:
             TypeError: a value is of the wrong type.
             ValueError: a number is not finite, or beyond 10^15.
         """
-        _check(current, total, message)
+        current = _number(current)
+        total = None if total is None else _number(total)
+        message = message if type(message) is str else _text(message)
         if current != self._latest[0]:
             self._moved_at = monotonic()
         self._latest = (current, total, message)
@@ -97,14 +99,22 @@ class Progress:
         return json.dumps(values)
 
 
-def _check(current: float, total: float | None, message: str) -> None:
-    for number in (current,) if total is None else (current, total):
+def _number(value: Any) -> float:
+    number: float = value
+    if type(number) not in (int, float):
+        # NumPy's float64 is a subclass of float.
+        number = float(value) if isinstance(value, float) else plain(value)
         if type(number) not in (int, float):
-            raise TypeError(f"Progress must be an int or float, not {short_repr(number)}.")
-        # This also rejects NaN and infinity.
-        if not -_LARGEST <= number <= _LARGEST:
-            raise ValueError(
-                f"Progress must be a number of at most 10^15, not {short_repr(number)}."
-            )
-    if not isinstance(message, str):
-        raise TypeError(f"A progress message must be a string, not {short_repr(message)}.")
+            raise TypeError(f"Progress must be an int or float, not {short_repr(value)}.")
+    # This also rejects NaN and infinity.
+    if not -_LARGEST <= number <= _LARGEST:
+        raise ValueError(f"Progress must be a number of at most 10^15, not {short_repr(value)}.")
+    return number
+
+
+def _text(value: object) -> str:
+    # Now, because the heartbeat's thread doesn't have the job's language.
+    text = plain_label(value)
+    if not isinstance(text, str):
+        raise TypeError(f"A progress message must be a string, not {short_repr(value)}.")
+    return text

@@ -8,8 +8,8 @@ from datetime import timedelta
 from typing import TYPE_CHECKING, Any, Final
 
 from ...exceptions import InvalidHandler
-from ...parsing import Duration, convert_durations, short_repr
-from .keys import names_of, plain, shared_key
+from ...parsing import Duration, convert_durations, make_plain, short_repr
+from .keys import names_of, shared_key
 
 #: How long outcome counts are kept.
 LONGEST_PERIOD: Final = timedelta(hours=1)
@@ -70,7 +70,7 @@ class Breaker:
         ) -> None: ...
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "name", plain(self.name))
+        make_plain(self)
         object.__setattr__(self, "by", names_of(self.by))
         for problem in convert_durations(self, "period", "cooldown") or _problems(self):
             raise InvalidHandler(f"Invalid breaker {self.name!r}: {problem}")
@@ -113,6 +113,7 @@ class RetryBudget:
         ) -> None: ...
 
     def __post_init__(self) -> None:
+        make_plain(self)
         problems = convert_durations(self, "period")
         problems += _period_problems(self.period) + _count_problems("minimum", self.minimum)
         if not _is_number(self.ratio) or not 0 < self.ratio <= _MOST:

@@ -24,11 +24,6 @@ _ENCODER: Final = json.JSONEncoder(ensure_ascii=False, sort_keys=True, separator
 _ID: Final = re.compile("0|[1-9][0-9]{0,18}")
 
 
-def plain(value: Any) -> Any:
-    """Convert a str subclass to ``str``. An f-string would show an enum member's name."""
-    return str.__str__(value) if isinstance(value, str) else value
-
-
 def names_of(value: Any) -> Any:
     """Normalize one argument name or an iterable of them to a tuple."""
     if isinstance(value, str):

@@ -10,10 +10,10 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
-from ...parsing import short_repr
+from ...parsing import make_plain, short_repr
 from ...store.gates.admission import DeclaredLimit
 from ...store.gates.names import LIMIT
-from .keys import decoded, names_of, plain, shared_key
+from .keys import decoded, names_of, shared_key
 
 _MAX_INTEGER: Final = 2**31 - 1
 _MAX_NAME_LENGTH: Final = 255
@@ -66,7 +66,7 @@ class Limit:
     _original: int | None = field(default=None, repr=False, compare=False)
 
     def __post_init__(self) -> None:
-        object.__setattr__(self, "name", plain(self.name))
+        make_plain(self)
         object.__setattr__(self, "by", names_of(self.by))
         for problem in _problems(self):
             raise InvalidHandler(f"Invalid limit {self.name!r}: {problem}")

@@ -9,7 +9,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from ...exceptions import InvalidPayload, InvalidSchedule
-from ...parsing import convert_durations
+from ...parsing import convert_durations, make_plain
 from ...schedule_policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
@@ -65,6 +65,7 @@ class ScheduleOptions:
     expires: timedelta | None = None
 
     def __post_init__(self) -> None:
+        make_plain(self)
         for problem in convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problem)
         expression, timezone = read_timing(expression_of(self), self.timezone)
