@@ -29,6 +29,7 @@ from ..store.keys import (
     lock_duplicates,
     release_keys,
     replace_jobs,
+    share_keys,
     wait_for_duplicates,
 )
 from .after_commit import unblock_after_commit
@@ -198,6 +199,13 @@ def _resolve(
     if holders:
         # These inserts cannot wait: until the commit, others still see the old holders.
         release_keys(connection, holders.values())
+        # So that if_started still finds a job that outlasts the one that took its key.
+        gates = {
+            job_id: key_gate(jobs[index])
+            for index, job_id in holders.items()
+            if not jobs[index].is_debounced
+        }
+        share_keys(connection, gates)
         found |= _insert(connection, jobs, list(holders), duplicates)
     return found
 

@@ -30,12 +30,14 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     """
     if options.dependencies:
         # It must not be merged with a job that could run before its parents have finished.
-        if options.idempotency_key and definition.key_policy:
+        if options.idempotency_key and definition.debounce is not None:
             raise InvalidOption(
-                f"{definition.name} has unique_for or debounce, which don't apply to a job that "
-                "waits for others. Pass either idempotency_key or after, not both."
+                f"{definition.name} has debounce, which doesn't apply to a job that waits for "
+                "others. Pass either idempotency_key or after, not both."
             )
-        if not options.idempotency_key and not definition.key_policy:
+        if options.idempotency_key:
+            job.key_policy = definition.key_policy
+        elif not definition.key_policy:
             job.key_gate = key_gate(job, definition.unique_key_of(job.payload))
         return
     job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)

@@ -146,6 +146,19 @@ class TestDebounce:
         with pytest.raises(InvalidOption, match=r"idempotency_key.*after"):
             index.using(after=noop.enqueue(), idempotency_key="k").enqueue(7)
 
+    def test_unique_for_can_and_then_applies_to_that_key(self, db, declare):
+        @declare(unique_for=60 * MINUTE)
+        def pay() -> None: ...
+
+        approval = noop.using(delay=MINUTE).enqueue()
+        approved = pay.using(after=approval, idempotency_key="march")
+        first = approved.enqueue()
+
+        assert run_jobs() == []
+        advance(MINUTE)
+        assert len(run_jobs()) == 2
+        assert approved.enqueue().id == first.id
+
     def test_no_transaction_waits_for_another_and_no_change_is_missed(self, tables, index):
         """Two with the same keys in opposite order would deadlock if they did."""
 
@@ -219,6 +232,15 @@ class TestReplace:
         assert [job.created for job in jobs] == [True, False, False]
         assert first.id != jobs[0].id
         assert [one["text"] for one in enqueued(remind)] == ["a", "d"]
+
+    def test_the_first_job_still_counts_as_started_after_the_second_has_gone(self, db, remind):
+        first = remind.enqueue(7, text="a")
+        claim_jobs(connections["default"])
+        remind.using(replace=True).enqueue(7, text="b").cancel()
+
+        third = remind.using(replace=True, if_started="skip").enqueue(7, text="c")
+
+        assert (third.id, third.outcome) == (first.id, "found")
 
     def test_an_explicit_key_is_sufficient(self, db):
         jobs = [noop.using(idempotency_key="k", replace=True).enqueue() for _ in range(2)]
