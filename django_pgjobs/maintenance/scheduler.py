@@ -89,7 +89,7 @@ class Scheduler:
             if isinstance(decision, Decision)
             for firing in self._firings(schedule, decision)
         ]
-        firings, held = split_unique(connection, firings)
+        firings, held, holders = split_unique(connection, firings)
         fired = fire_unique(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)
@@ -100,7 +100,10 @@ class Scheduler:
         if skipped:
             skip_slots(connection, skipped, now=now)
         last_jobs = {slot.schedule_id: slot.job_id for slot in fired}
-        advances = [_advance(*pair, last_jobs.get(pair[0].id)) for pair in decisions]
+        advances = [
+            _advance(schedule, decision, last_jobs.get(schedule.id), holders.get(schedule.id))
+            for schedule, decision in decisions
+        ]
         advance_schedules(connection, advances, now=now)
         if self.listen:
             pending = Counter(slot.queue_name for slot in fired if slot.is_pending)
@@ -191,7 +194,10 @@ def _decide(schedule: DueSchedule, unfinished: set[JobId]) -> Decision | Invalid
 
 
 def _advance(
-    schedule: DueSchedule, decision: Decision | InvalidSchedule, job_id: JobId | None
+    schedule: DueSchedule,
+    decision: Decision | InvalidSchedule,
+    job_id: JobId | None,
+    holder_id: JobId | None,
 ) -> Advance:
     if isinstance(decision, InvalidSchedule):
         return Advance(
@@ -207,4 +213,6 @@ def _advance(
         next_run_at=decision.next_run_at,
         queued_slot_at=decision.queue,
         job_id=job_id,
+        # With queue_one, a later tick would wait for the duplicate and then repeat its work.
+        holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
     )

@@ -10,16 +10,17 @@ from typing import Any
 import psycopg
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ..store.execute import JobId
 from ..store.schedules import FiredSlot, Firing, find_held_slots, fire_slots
 
 
 def split_unique(
     connection: psycopg.Connection[Any], firings: Sequence[Firing]
-) -> tuple[list[Firing], list[Firing]]:
-    """Return the ticks to fire, and those that would duplicate an unfinished job."""
+) -> tuple[list[Firing], list[Firing], dict[int, JobId]]:
+    """Return the ticks to fire, those that would duplicate a job, and that job by schedule id."""
     if not any(firing.idempotency_key for firing in firings):
-        return list(firings), []
-    held = {slot.position for slot in find_held_slots(connection, firings)}
+        return list(firings), [], {}
+    held = {slot.position: slot.job_id for slot in find_held_slots(connection, firings)}
     seen: set[tuple[int, str]] = set()
     parts: tuple[list[Firing], list[Firing]] = ([], [])
     for position, firing in enumerate(firings, 1):
@@ -27,7 +28,7 @@ def split_unique(
         parts[position in held or key in seen].append(firing)
         if key:
             seen.add(key)
-    return parts
+    return *parts, {firings[position - 1].schedule_id: job for position, job in held.items()}
 
 
 def fire_unique(

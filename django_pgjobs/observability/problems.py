@@ -120,7 +120,9 @@ class Problem:
 
     def __str__(self) -> str:
         texts = " ".join(one.text for one in self.consequences[:_CONSEQUENCES_AT_MOST])
-        result = texts and _("As a result:")
+        # Problems with the same key are grouped too, although none causes another.
+        is_similar = texts and self.consequences[0].key == self.key
+        result = texts and (_("Similarly:") if is_similar else _("As a result:"))
         return " ".join(filter(None, (self.text, result, texts, self.detail)))
 
 

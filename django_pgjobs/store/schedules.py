@@ -88,6 +88,7 @@ class Advance:
     next_run_at: datetime
     queued_slot_at: datetime | None = None
     job_id: JobId | None = None
+    holder_id: JobId | None = None
     problem: str = ""
 
 
@@ -178,6 +179,7 @@ def advance_schedules(
         "next_run_at": [advance.next_run_at for advance in advances],
         "queued_slot_at": [advance.queued_slot_at for advance in advances],
         "job_ids": [advance.job_id for advance in advances],
+        "holder_ids": [advance.holder_id for advance in advances],
         "problems": [advance.problem for advance in advances],
         "now": now,
     }

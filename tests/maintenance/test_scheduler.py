@@ -12,6 +12,7 @@ from django_pgjobs.definitions.schedules.slots import Defaults
 from django_pgjobs.maintenance.scheduler import Scheduler, SlotPruner
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.enqueue import enqueue_job
+from django_pgjobs.store.monitoring.stuck import list_skipped_schedules
 from tests import factories
 from tests.invariants import check_invariants
 from tests.store.calls import claim_jobs, complete
@@ -510,6 +511,30 @@ class TestUniqueJobs:
         jobs = ActiveJob.objects.values_list("tenant_id", "idempotency_key")
         assert sorted(jobs) == [(0, "*"), (7, "*")]
         assert sorted(records(connection)) == [("01:00", "skipped"), ("01:00", "slot")]
+
+    @pytest.mark.parametrize("overlap", ["allow", "skip"])
+    def test_the_job_that_holds_the_key_is_reported(self, connection, at, overlap):
+        schedule = hourly(job_name="tests.known", overlap=overlap)
+        long_ago = datetime(2020, 1, 1, tzinfo=UTC)
+        holder = factories.pending_job(
+            job_name="tests.known", idempotency_key="*", scheduled_at=long_ago
+        )
+
+        for hours in (1, 2, 3):
+            at(hours * HOUR)
+
+        (skipped,) = list_skipped_schedules(connection, skips=3, limit=10)
+        schedule.refresh_from_db()
+        assert (skipped.job_id, schedule.last_run_at) == (holder.pk, None)
+
+    def test_a_tick_is_not_queued_behind_a_duplicate(self, connection, at):
+        hourly(job_name="tests.known", overlap="queue_one")
+        factories.pending_job(job_name="tests.known", idempotency_key="*")
+
+        for hours in (1, 2):
+            at(hours * HOUR)
+
+        assert records(connection) == [("01:00", "skipped"), ("02:00", "skipped")]
 
     def test_of_several_ticks_at_once_the_first_fires(self, connection, at):
         hourly(job_name="tests.known", catch_up="catch_up")

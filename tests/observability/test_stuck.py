@@ -350,6 +350,7 @@ class TestASchedule:
             skipped_schedule(site, running_for())
 
         assert tree_of(site) == [("skipped_schedule", ["skipped_schedule"])]
+        assert "As a result" not in str(problems_of(site)[0])
 
     def test_whose_job_was_renamed(self, site):
         name = f"{noop.name}_old"

@@ -38,7 +38,6 @@ CROSS JOIN LATERAL (
 ) AS skipped
 WHERE schedule.enabled
     AND schedule.removed_at IS NULL
-    AND schedule.overlap <> 'allow'
     AND skipped.count >= %(skips)s::integer
 ORDER BY skipped.since
 LIMIT %(limit)s::integer
