@@ -10,6 +10,7 @@ from typing import Any, Final, cast
 
 from celery.utils.time import rate
 
+from ..administration.erased_tasks import SETTLE
 from ..definitions.attempts.context import JobContext
 from ..definitions.definition import queue_problems
 from ..definitions.gates.limits import Limit
@@ -19,7 +20,7 @@ from ..exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDi
 from . import internals
 from .delivery import hold_replacements, run_task
 from .sending import MAX_ATTEMPTS, TaskDefinition
-from .settling import SETTLE, SETTLE_QUEUE, settle_task
+from .settling import SETTLE_QUEUE, settle_task
 
 __all__ = ["TaskDefinition", "definition_of", "pool_of", "register"]
 

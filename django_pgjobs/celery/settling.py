@@ -9,8 +9,11 @@ from __future__ import annotations
 from typing import Any, Final
 
 from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
-from celery.exceptions import WorkerLostError
+from celery import states
+from celery.app.task import Context
+from celery.exceptions import TaskRevokedError, WorkerLostError
 
+from ..administration.erased_tasks import OUTLINE, REASON, outline_of
 from ..definitions.arguments.encryption import stored_arguments
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.errors import class_path
@@ -23,20 +26,30 @@ from . import internals
 from .delivery import Delivery, report_undecodable
 from .messages import task_id_of
 
-#: The name of the hook, and its queue, which every worker serves.
-SETTLE: Final = "django_pgjobs.celery.settle"
+#: The hook's queue, which every worker serves.
 SETTLE_QUEUE: Final = "pgjobs.celery"
 
 
 def settle_task(app: Any, context: JobContext) -> None:
     """Report the end of the job whose hook is running."""
     job = _find_ended(context)
-    if job is None or (task_id := task_id_of(job.meta)) is None:
+    if job is None:
+        return
+    is_erased = OUTLINE in (job.meta or ()) or (job.error_message or "").endswith(REASON)
+    outline = outline_of(job) if is_erased else None
+    if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
     task = app.tasks.get(job.job_name)
     backend = (task or app).backend
     if internals.has_succeeded(backend, task_id):
         # Its worker was lost, or its job cancelled, just after it had returned.
+        return
+    if outline and ("chain" in outline or OUTLINE in job.meta):
+        # Even if the message is still there: result_extended would store its arguments.
+        request = Context({**outline, "args": (), "kwargs": {}})
+        # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
+        revoked = TaskRevokedError("erased")
+        backend.mark_as_failure(task_id, revoked, request=request, state=states.REVOKED)
         return
     arguments: dict[str, Any] = {}
     try:

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+from django_pgjobs.administration.erased_tasks import SETTLE
 from django_pgjobs.celery.lifecycle import install
-from django_pgjobs.celery.settling import SETTLE
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.options import connections_needed
 from tests.fix_workers import PATIENCE
