@@ -36,11 +36,11 @@ from ..models.steps import VALUE_COLUMNS, JobMessage, JobStep
 from ..store.administer import erase_attempts, erase_jobs, erase_text
 from ..store.connections.hidden_values import bound_on_server
 from ..store.execute import JobId
-from ..store.gates.hooks import find_hook_jobs
 from ..terminal import count_for_progress, note_progress
 from .actors import Actor, require
 from .all_shards import on_all_shards
 from .audit import record
+from .erased_tasks import REASON, find_erasable_hooks, keeping_outlines
 from .operations import cancel
 from .operations.reasons import check_reason
 from .operations.selection import BATCH, batched
@@ -176,7 +176,8 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
     for part in batched(ids, BATCH):
         # A job may have been redriven meanwhile.
         done.running += _unfinished(part)
-        _erase_finished(actor, part, reason, done)
+        with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
+            _erase_finished(actor, part, reason, done)
         note_progress("Jobs erased", done.jobs, len(ids))
     with transaction.atomic(using=connection.alias):
         _delete_schedules(search.find(CronSchedule), done)
@@ -200,8 +201,7 @@ def count(*persons: Person) -> int:
     require_all_rows()
     search = _Search(persons, None)
     jobs = {*search.find(ActiveJob), *search.find(CompletedJob)}
-    hooks = find_hook_jobs(connections[get_settings().database], jobs)
-    return len({*jobs, *hooks}) + len(search.find(CronSchedule))
+    return len({*jobs, *find_erasable_hooks(jobs)}) + len(search.find(CronSchedule))
 
 
 def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
@@ -213,10 +213,10 @@ def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId],
         found |= new
         for part in batched(sorted(new), BATCH):
             if unfinished := _unfinished(part):
-                cancel(actor, unfinished, reason="Data is erased.")
+                cancel(actor, unfinished, reason=REASON)
                 running.update(_unfinished(unfinished))
         # In this order, a job that finishes in between is reported, so its hook is never missed.
-        ids = hooks = find_hook_jobs(connections[get_settings().database], new)
+        ids = hooks = find_erasable_hooks(new, scrub=True)
         parents |= hooks
     # A hook has no tags, so the next erasure can find a running one only through its parent.
     kept = running
