@@ -20,7 +20,7 @@ import signal
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import timedelta
 from importlib import import_module
@@ -30,7 +30,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from asgiref.sync import async_to_sync
 from django.core.signals import request_started
-from django.db import OperationalError
+from django.db import OperationalError, connections
 
 from .conf import get_settings
 from .definitions.registry import registry
@@ -183,7 +183,7 @@ class EmbeddedWorker:
     def _run_if_usable(self, run: Callable[[], object]) -> None:
         for settings in self.options.served:
             # If the database is down, the worker and maintenance wait for it themselves.
-            with suppress(OperationalError):
+            with suppress(OperationalError), closing(connections[settings.database]):
                 if problem := explain_unusable(settings.database):
                     logger.error("the embedded worker cannot run jobs. %s", problem)
                     return

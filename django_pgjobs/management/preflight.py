@@ -124,8 +124,9 @@ def warn_of_other_schedules(alias: str, registry: Registry) -> None:
         logger.info("Could not compare the schedules with the database: %s", first_line(error))
         return
     finally:
-        # The process doesn't otherwise use Django's connections.
-        connections[alias].close()
+        # The process doesn't otherwise use Django's connections, but call_command's caller may.
+        if not connections[alias].in_atomic_block:
+            connections[alias].close()
     names = [*changes.created, *changes.changed, *changes.restored, *changes.taken]
     if names:
         logger.warning(

@@ -23,22 +23,17 @@ def explain_unusable(alias: str) -> str | None:
     Raises:
         django.db.OperationalError: the server cannot be reached.
     """
-    missing = missing_migrations(alias)
-    if missing:
-        return explain_missing(alias, missing)
     connection = connections[alias]
-    try:
-        if problem := explain_misnumbered(alias):
-            return problem
-        if hiding := find_hiding(connection, created_names()):
-            return (
-                f"The search_path resolves {', '.join(hiding)} instead of the django_pgjobs "
-                f"objects with the same names. {REMEDY}"
-            )
-        hidden = hidden_tables(connection)
-    finally:
-        connection.close()
-    if hidden:
+    if missing := list_unapplied(connection):
+        return explain_missing(alias, missing)
+    if problem := explain_misnumbered(alias):
+        return problem
+    if hiding := find_hiding(connection, created_names()):
+        return (
+            f"The search_path resolves {', '.join(hiding)} instead of the django_pgjobs "
+            f"objects with the same names. {REMEDY}"
+        )
+    if hidden := hidden_tables(connection):
         return (
             f"Row-level security may hide rows of {', '.join(hidden)} from this process. Jobs "
             "that it cannot see would silently never run. Give its role a policy that covers all "
@@ -72,21 +67,12 @@ def explain_missing(alias: str, missing: list[str]) -> str:
     )
 
 
-def missing_migrations(alias: str) -> list[str]:
+def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
     """Return the names of our migrations that have not been applied, in order.
 
     Raises:
         django.db.OperationalError: the server cannot be reached.
     """
-    connection = connections[alias]
-    try:
-        return list_unapplied(connection)
-    finally:
-        connection.close()
-
-
-def list_unapplied(connection: BaseDatabaseWrapper) -> list[str]:
-    """Like ``missing_migrations``, but leave the connection open."""
     executor = MigrationExecutor(connection)
     ours = [node for node in executor.loader.graph.leaf_nodes() if node[0] == _APP]
     plan = executor.migration_plan(ours)
@@ -100,7 +86,7 @@ def require_schema(alias: str) -> None:
         CommandError: they don't, or the server is unreachable.
     """
     try:
-        missing = missing_migrations(alias)
+        missing = list_unapplied(connections[alias])
     except OperationalError as error:
         raise CommandError(
             f"The database {alias!r} cannot be reached: {first_line(error)}"
