@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from datetime import timedelta
 from functools import partial
 from importlib.util import find_spec
 from typing import Any
@@ -59,6 +60,7 @@ def check_settings(
     problems += _problems_of_outbox(settings.outbox)
     problems += _problems_of_storage(settings.payload_storage)
     problems += _problems_of_celery(settings.celery_app)
+    problems += _problems_of_retention(settings.history_retention)
     problems += _problems_of_shards()
     if any(problem.is_serious() for problem in problems):
         return problems
@@ -71,6 +73,20 @@ def check_celery_tasks(
 ) -> list[CheckMessage]:
     """Check the Celery app, if it sends its tasks through our transport."""
     return list_celery_problems()
+
+
+def _problems_of_retention(retention: timedelta | None) -> list[CheckMessage]:
+    # Zero is no mistaken unit.
+    if not retention or retention >= timedelta(hours=1):
+        return []
+    return [
+        Warning(
+            f"PGJOBS['HISTORY_RETENTION'] is only {retention.total_seconds():g} seconds, so "
+            "the job history, including dead jobs, is deleted almost at once.",
+            hint='A number without a unit means seconds, and "m" means minutes. Write "30 days".',
+            id="pgjobs.W005",
+        )
+    ]
 
 
 def _problems_of_shards() -> list[CheckMessage]:

@@ -85,6 +85,15 @@ def test_a_database_that_is_not_postgresql_is_an_error(settings, add_alias):
     assert_reported("pgjobs.E003", "DATABASES['files']", "sqlite3", "PGJOBS['DATABASE']")
 
 
+@pytest.mark.parametrize(
+    ("retention", "ids"), [("30", ["pgjobs.W005"]), ("3M", ["pgjobs.W005"]), ("1h", []), (0, [])]
+)
+def test_a_retention_with_a_mistaken_unit_is_a_warning(settings, retention, ids):
+    settings.PGJOBS = {"HISTORY_RETENTION": retention}
+
+    assert [id_ for id_, _, _ in found()] == ids
+
+
 def test_another_database_without_a_router_is_a_warning(settings, add_alias):
     add_alias("jobs", "django.db.backends.postgresql")
     settings.PGJOBS = {"DATABASE": "jobs"}

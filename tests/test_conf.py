@@ -138,6 +138,9 @@ def test_a_duration_may_be_seconds_or_text(key, value):
         ("DEFAULT_QUEUE", "shop:default", "shop:default"),
         ("JOB_MODULES", "a.jobs, b.jobs,", ("a.jobs", "b.jobs")),
         ("JOB_MODULES", ["a.jobs", " b.jobs", "", None], ("a.jobs", "b.jobs")),
+        ("ALERT_EMAILS", "a@x.org; b@x.org;", ("a@x.org", "b@x.org")),
+        ("ALERT_EMAILS", ["a@x.org;b@x.org"], ("a@x.org", "b@x.org")),
+        ("ALERT_EMAILS", ['"Ops; EU" <a@x.org>'], ('"Ops; EU" <a@x.org>',)),
         ("ENCRYPTION_KEYS", "new=,old=\n", ("new=", "old=")),
         # The id of a key, which is stored with the arguments, is a hash of its exact text.
         ("ENCRYPTION_KEYS", ["key=\n"], ("key=\n",)),

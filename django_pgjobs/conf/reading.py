@@ -47,6 +47,8 @@ def _read(name: str, kind: str, value: Any) -> Any:
         return parsing.parse_size(value)
     if kind in _READERS:
         return _READERS[kind](value)
+    if name == "alert_emails":
+        return _split_addresses(_read_list(name, value))
     if kind.startswith("tuple"):
         return _read_list(name, value)
     if kind.startswith("Mapping"):
@@ -65,6 +67,14 @@ def _read_list(name: str, value: Any) -> Any:
     if name == "encryption_keys":
         return tuple(items)
     return tuple(one.strip() if isinstance(one, str) else one for one in items)
+
+
+def _split_addresses(items: Any) -> Any:
+    """Separate addresses that are joined with semicolons, as mail programs write them."""
+    if not (isinstance(items, tuple) and all(isinstance(one, str) for one in items)):
+        return items
+    parts = (part for one in items for part in one.split(";", one.count("@") - 1))
+    return tuple(part.strip("; ") for part in parts)
 
 
 def _read_dict(kind: str, value: Any) -> Any:
