@@ -14,6 +14,7 @@ from ..conf import get_settings
 from ..models import TenantConfig
 from ..store.shards.ids import list_held_tenants
 from .common.base import BIGINT, ConfigAdmin
+from .common.integer_field import IntegerField
 from .common.lists import ListPage
 from .lazy import views
 
@@ -21,28 +22,28 @@ from .lazy import views
 class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
     """Tenant settings, validated against the same ranges as the table's constraints."""
 
-    max_concurrent_jobs = forms.IntegerField(
+    max_concurrent_jobs = IntegerField(
         label=gettext_lazy("Max concurrent jobs"),
         help_text=gettext_lazy("Leave empty for no cap."),
         required=False,
         min_value=0,
         max_value=2**31 - 1,
     )
-    max_enqueue_per_minute = forms.IntegerField(
+    max_enqueue_per_minute = IntegerField(
         label=gettext_lazy("Max enqueues per minute"),
         help_text=gettext_lazy("Leave empty for no limit. Only enforced if quotas are enabled."),
         required=False,
         min_value=0,
         max_value=2**31 - 1,
     )
-    quota_weight = forms.IntegerField(
+    quota_weight = IntegerField(
         label=gettext_lazy("Quota weight"),
         help_text=gettext_lazy("The tenant's relative share of the workers, from 1 to 1000."),
         initial=10,
         min_value=1,
         max_value=1000,
     )
-    priority_boost = forms.IntegerField(
+    priority_boost = IntegerField(
         label=gettext_lazy("Priority boost"),
         help_text=gettext_lazy("From -10 to 10. Each step doubles or halves the tenant's share."),
         initial=0,
@@ -58,7 +59,7 @@ class TenantForm(forms.ModelForm):  # type: ignore[type-arg]
 class FindForm(forms.Form):
     """The form that looks up a tenant's settings by id."""
 
-    tenant = forms.IntegerField(min_value=BIGINT.start, max_value=BIGINT.stop - 1)
+    tenant = IntegerField(min_value=BIGINT.start, max_value=BIGINT.stop - 1)
 
 
 @admin.register(TenantConfig)

@@ -210,6 +210,8 @@ def test_a_tenant_is_added_changed_and_deleted(operator):
         {"priority_boost": "-11"},
         {"tenant_id": "9" * 30},
         {"tenant_id": "abc"},
+        {"tenant_id": "12.000"},
+        {"max_concurrent_jobs": "1.000"},
     ],
 )
 def test_out_of_range_tenant_settings_are_rejected(operator, changes):

@@ -27,6 +27,7 @@ from ...conf import get_settings
 from ...definitions.definition import is_text
 from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
+from .integer_field import IntegerField
 from .links import admin_url
 from .shards import View, on_its_shard
 
@@ -66,7 +67,11 @@ class GuardedAdmin(Admin):
     change_form_template = "pgjobs/form.html"
     object_history_template = "pgjobs/form.html"
     delete_confirmation_template = "pgjobs/form.html"
-    formfield_overrides: ClassVar[Any] = {models.TextField: {"widget": AdminTextInputWidget}}
+    formfield_overrides: ClassVar[Any] = {
+        models.TextField: {"widget": AdminTextInputWidget},
+        models.IntegerField: {"form_class": IntegerField},
+        models.BigIntegerField: {"form_class": IntegerField},
+    }
 
     #: Lookups that the URL may contain in addition to those of the page's filters.
     allowed_lookups: ClassVar[frozenset[str]] = frozenset()

@@ -17,6 +17,7 @@ from ...administration.operations import wanted_ids
 from ...exceptions import OperationError
 from ...observability.durations import local_time
 from ..common.base import BIGINT, is_storable
+from ..common.integer_field import IntegerField
 from ..common.links import id_in
 from ..common.shards import PARAMETER
 from .base import reason_field
@@ -38,8 +39,8 @@ class FilterForm(forms.Form):
 
     job = forms.CharField(required=False, max_length=255, strip=False)
     queue = forms.CharField(required=False, max_length=63, strip=False)
-    tenant = forms.IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
-    batch = forms.IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
+    tenant = IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
+    batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
     status = forms.CharField(required=False, max_length=9, strip=False)
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
     since = forms.DateTimeField(required=False, validators=[_check_time])

@@ -11,6 +11,7 @@ from django.utils.translation import gettext_lazy
 
 from ...models import Limit
 from ..common.base import ConfigAdmin
+from ..common.integer_field import IntegerField
 from ..common.lists import ListPage
 from ..lazy import views
 
@@ -18,8 +19,8 @@ if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
 
 
-def _override(label: _StrOrPromise) -> forms.IntegerField:
-    return forms.IntegerField(
+def _override(label: _StrOrPromise) -> IntegerField:
+    return IntegerField(
         label=label,
         help_text=gettext_lazy("Leave empty to use the value in the code. 0 blocks all jobs."),
         required=False,

@@ -22,6 +22,7 @@ from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
 from ...shards import on_shard
 from ..common.base import BIGINT, LinkedAdmin
+from ..common.integer_field import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm, reason_field
 from ..jobs.clone_form import ArgumentsForm
@@ -52,7 +53,7 @@ class PauseJobForm(forms.Form):
 class EnqueueForm(forms.Form):
     """Asks for the options of a new job."""
 
-    tenant = forms.IntegerField(
+    tenant = IntegerField(
         label=gettext_lazy("Tenant"),
         required=False,
         min_value=BIGINT.start,

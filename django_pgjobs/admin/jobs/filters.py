@@ -19,6 +19,7 @@ from ...definitions.registry import registry
 from ...models import CompletedJob
 from ...states import JobStatus
 from ..common.base import BIGINT
+from ..common.integer_field import IntegerField
 from .search import Search, SearchError, parse
 
 PERIODS: Final = {
@@ -123,7 +124,7 @@ class JobFilterForm(forms.Form):
     )
     queue = NameField(required=False, label=_("Queue"))
     job = NameField(required=False, label=_("Job"))
-    tenant = forms.IntegerField(
+    tenant = IntegerField(
         required=False,
         label=_("Tenant"),
         min_value=BIGINT.start,
