@@ -22,10 +22,11 @@ from ...celery.messages import task_id_of
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models.jobs import BaseJob
-from ...observability.diagnosis import explain_erasure
+from ...observability.redrives import explain_refusal
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
+from ..common.integer_field import IntegerField
 from ..common.links import admin_url
 from ..confirmations.base import Confirmation, ReasonForm
 from .clone_form import CloneForm
@@ -48,7 +49,7 @@ class TimeForm(forms.Form):
 class PriorityForm(forms.Form):
     """Asks for a job's new priority."""
 
-    priority = forms.IntegerField(
+    priority = IntegerField(
         label=gettext_lazy("Priority"),
         min_value=PRIORITIES.start,
         max_value=PRIORITIES.stop - 1,
@@ -152,10 +153,10 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
     """Return the result of a job's redrive, or raise OperationError."""
-    if done.conflicting:
-        raise OperationError(_("An unfinished job has the same idempotency key."))
-    if done.skipped and (reason := explain_erasure(job)):
+    if not done.redriven and (reason := explain_refusal(job)):
         raise OperationError(reason)
+    if job.pk in done.conflicting:
+        raise OperationError(_("An unfinished job has the same idempotency key."))
     if done.redriven and get_job(job.pk).status == JobStatus.CANCELLED:
         raise OperationError(_("The job was cancelled again. Redrive the jobs it depends on."))
     return Result(_("The job was redriven.") if done.redriven else "", job.pk)
