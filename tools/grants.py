@@ -158,8 +158,8 @@ def statements_of(role: str) -> set[str]:
     by_function = _statements_by_function()
     found: set[str] = set()
     paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
-    # A role that sends Celery tasks may start a chord, and read or delete results.
-    paths |= set((PACKAGE / "celery").glob("result*.py"))
+    # A role that sends Celery tasks may start a chord, revoke tasks, and read or delete results.
+    paths |= {*(PACKAGE / "celery").glob("result*.py"), PACKAGE / "celery" / "revoking.py"}
     if "alerts" in ROLES[role][1]:
         _add_with_siblings(PACKAGE / "observability" / "health.py", paths)
     for path in paths:
@@ -333,7 +333,10 @@ def derive(connection: psycopg.Connection[Any]) -> str:
             rights.update(planner.explain(_numbered(name)))
         if role == "admin":
             _add_pages(rights)
-        if role != "producer":
+        if role == "producer":
+            # What get_job() reads through the ORM.
+            rights.columns["jobs_completed", "SELECT"] |= {"job_name", "tenant_id"}
+        else:
             # They check whether the migrations have been applied.
             rights.columns[_MIGRATIONS, "SELECT"].add(_ANY)
         parts.append(f"\n-- {role}: {purpose}.\n" + "".join(_lines(role, rights, planner)))

@@ -11,10 +11,12 @@ from django.db.models import QuerySet
 
 from .. import operations
 from ..conf import get_settings
+from ..exceptions import OperationError
 from ..models import ActiveJob
 from ..shards import ask_each
 from ..states import JobStatus
 from ..store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
+from ..store.roles import may_cancel
 from . import internals
 from .messages import STAMPS, TASK_ID, hash_stamps, task_id_of
 
@@ -69,10 +71,21 @@ def _record(keys: list[str]) -> None:
 
 
 def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
-    """Cancel the jobs that wait. Kill those that are running, or return their task ids."""
-    _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
+    """Cancel the jobs that wait. Kill those that are running, or return their task ids.
+
+    Raises:
+        OperationError: One is running, and this database role may not kill it.
+    """
+    # With any other role, the worker that claims a job finds the revocation and cancels it.
+    if is_operator := may_cancel(connections[get_settings().database]):
+        _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
+        if running and not is_operator:
+            raise OperationError(
+                f"This database role can't terminate the running job {running[0][0]}. Omit "
+                "terminate=True, or use a role with the privileges of pgjobs_roles --admin."
+            )
         for job_id, _ in running:
             operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
     return [task_id for _, meta in running if (task_id := task_id_of(meta))]

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import base64
+from contextlib import suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import Any, Final
 
-from django.db import connections
+import psycopg
+from django.db import connections, transaction
 from kombu.utils import json
+from psycopg.pq import TransactionStatus
 
 from ..conf import get_settings, get_shards
 from ..definitions.attempts.context import running_job
@@ -19,6 +22,7 @@ from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.options import EnqueueOptions, current_tenant
 from ..shards import shard_for
 from ..store.enqueue import NewJob
+from ..store.roles import read_tenant_setting, set_tenant_setting
 from . import waiting
 from .connections import call_in_thread, is_in_test, without_connecting
 from .messages import STAMPS, TASK_ID, stamps_of
@@ -96,11 +100,33 @@ class Outgoing:
         job = self.to_job()
         alias = shard_for(tenant=job.tenant_id, queue=job.queue)
         if self.options.is_immediate(job.job_name) and _is_in_transaction():
-            call_in_thread(lambda: enqueue_one(job))
+            tenant = _tenant_setting(alias, job)
+            call_in_thread(lambda: _enqueue_as(tenant, alias, job))
             return
         with without_connecting(alias):
             enqueue_one(job)
         waiting.note_sent(connections[alias], str(self.headers["id"]))
+
+
+def _tenant_setting(alias: str, job: NewJob) -> str:
+    """Return the caller's tenant for row-level security, or the job's if it can't be read.
+
+    An error report is often sent from a transaction that has failed, and runs no more queries.
+    """
+    # Not Django's wrapper, which refuses queries as soon as an exception has left a block.
+    if (connection := connections[alias].connection) is None:
+        return ""
+    if connection.info.transaction_status in {TransactionStatus.IDLE, TransactionStatus.INTRANS}:
+        with suppress(psycopg.Error):
+            return read_tenant_setting(connection)
+    return str(job.tenant_id)
+
+
+def _enqueue_as(tenant: str, alias: str, job: NewJob) -> None:
+    with transaction.atomic(using=alias):
+        if tenant:
+            set_tenant_setting(connections[alias], tenant)
+        enqueue_one(job)
 
 
 def _is_in_transaction() -> bool:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import time
 from asyncio import sleep
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
 
@@ -27,6 +27,7 @@ from ..store.enqueue import NewJob
 from ..store.execute import JobId
 from ..store.gates.dependencies import BatchProgress, count_batch
 from .messages import send_message
+from .privileges import may_read_details
 
 if TYPE_CHECKING:
     from ..operations import Actor
@@ -41,15 +42,16 @@ Outcome: TypeAlias = Literal["created", "found", "replaced", "added"]
 
 @dataclass(frozen=True, slots=True)
 class JobState:
-    """A snapshot of a job."""
+    """A snapshot of a job. Without ``has_details``, it lacks the progress, result and error."""
 
     name: str
     tenant_id: int
     status: JobStatus
-    progress: JobProgress | None
-    result: Any
-    error: str | None
     database: str
+    has_details: bool = False
+    progress: JobProgress | None = None
+    result: Any = None
+    error: str | None = None
 
 
 class _StateCache:
@@ -121,17 +123,17 @@ class EnqueuedJob(_StateCache):
     @property
     def progress(self) -> JobProgress | None:
         """The latest report from ``context.progress()``, or None unless the job is running."""
-        return self._read().progress
+        return self._read_details().progress
 
     @property
     def result(self) -> Any:
         """The handler's return value, or None unless the job is completed."""
-        return self._read().result
+        return self._read_details().result
 
     @property
     def error(self) -> str | None:
         """The message of the last error, or None if the job completed or has had no error."""
-        return self._read().error
+        return self._read_details().error
 
     def refresh(self) -> None:
         """Reload the job from the database.
@@ -232,6 +234,12 @@ class EnqueuedJob(_StateCache):
             self.refresh()
         return self._state
 
+    def _read_details(self) -> JobState:
+        if not self._read().has_details:
+            # The database refuses this, unless the privileges were granted meanwhile.
+            self._remember(_read_state(self.id, needs_details=True))
+        return self._state
+
     def _poll(self) -> bool:
         self.refresh()
         if not self.is_finished and not connections[self._read().database].get_autocommit():
@@ -296,32 +304,44 @@ class Batch:
         return await sync_to_async(self.progress, thread_sensitive=True)()
 
 
-def _read_state(job_id: int) -> JobState:
-    state = ask_for(job_id, lambda: _find_state(job_id))
+def _read_state(job_id: int, *, needs_details: bool = False) -> JobState:
+    state = ask_for(job_id, lambda: _find_state(job_id, needs_details=needs_details))
     if state is None:
         raise JobNotFound(
             f"There is no job {job_id}. Either the transaction that enqueued it was rolled back "
-            "or is still open, or it finished longer ago than PGJOBS['HISTORY_RETENTION'].",
+            "or is still open, it finished longer ago than PGJOBS['HISTORY_RETENTION'], or "
+            "row-level security hides it.",
             job_id=job_id,
         )
     return state
 
 
-def _find_state(job_id: int) -> JobState | None:
+def _find_state(job_id: int, *, needs_details: bool) -> JobState | None:
     # Models aren't loaded yet when this module is imported.
-    from ..models.jobs import find_error, find_job  # noqa: PLC0415
+    from ..models.jobs import ActiveJob, CompletedJob, find_among, find_error  # noqa: PLC0415
 
-    job = find_job(job_id, without=("payload", "meta"))
-    if job is None:
+    alias = get_settings().database
+    has_details = needs_details or may_read_details(connections[alias])
+    # No other columns, so that a web process needs no access to the arguments.
+    details = {
+        ActiveJob: ("progress", "claims", "generation"),
+        CompletedJob: ("result", "error_message", "error_class"),
+    }
+    tables = {
+        model: model.objects.only("job_name", "tenant_id", "status", *names * has_details)
+        for model, names in details.items()
+    }
+    if (job := find_among(tables, job_id)) is None:
         return None
-    return JobState(
-        name=job.job_name,
-        tenant_id=job.tenant_id,
-        status=JobStatus(job.status),
+    state = JobState(job.job_name, job.tenant_id, JobStatus(job.status), alias)
+    if not has_details:
+        return state
+    return replace(
+        state,
+        has_details=True,
         progress=progress_of(getattr(job, "progress", None)),
         result=decode_stored(getattr(job, "result", None)),
         error=find_error(job),
-        database=get_settings().database,
     )
 
 

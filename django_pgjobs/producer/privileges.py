@@ -1,4 +1,4 @@
-"""Privileges of the producer's database role: one that may only enqueue doesn't unblock jobs."""
+"""Privileges of the producer's database role, which may be allowed little more than to enqueue."""
 
 from __future__ import annotations
 
@@ -9,9 +9,11 @@ import psycopg
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.gates.admission import may_unblock
+from ..store.roles import may_read_results
 
-#: The answer for each connection.
+#: The answers for each connection.
 _known: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
+_readers: WeakKeyDictionary[psycopg.Connection[Any], bool] = WeakKeyDictionary()
 
 
 def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
@@ -21,3 +23,15 @@ def may_unblock_jobs(wrapper: BaseDatabaseWrapper) -> bool:
     if connection not in _known:
         _known[connection] = may_unblock(wrapper)
     return _known[connection]
+
+
+def may_read_details(wrapper: BaseDatabaseWrapper) -> bool:
+    """Return whether this role may read the progress, results and errors of jobs."""
+    wrapper.ensure_connection()
+    connection = wrapper.connection
+    if connection not in _readers:
+        wrapper.validate_no_broken_transaction()
+        # Not through Django, or a test's count of queries would depend on the tests before it.
+        with wrapper.wrap_database_errors:
+            _readers[connection] = may_read_results(connection)
+    return _readers[connection]

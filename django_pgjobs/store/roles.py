@@ -1,0 +1,25 @@
+"""What the connection's database role may do, and the tenant that row-level security shows it."""
+
+from __future__ import annotations
+
+from .execute import Executor, execute, fetch_values
+
+
+def may_cancel(connection: Executor) -> bool:
+    """Return whether this role may cancel jobs. See sql/roles/may_cancel.sql."""
+    return any(fetch_values(connection, "roles/may_cancel", {}))
+
+
+def may_read_results(connection: Executor) -> bool:
+    """Return whether this role may read results. See sql/roles/may_read_results.sql."""
+    return any(fetch_values(connection, "roles/may_read_results", {}))
+
+
+def read_tenant_setting(connection: Executor) -> str:
+    """Return ``app.tenant_id``, or an empty string. See sql/roles/read_tenant_setting.sql."""
+    return "".join(fetch_values(connection, "roles/read_tenant_setting", {}))
+
+
+def set_tenant_setting(connection: Executor, tenant: str) -> None:
+    """Set ``app.tenant_id`` for this transaction. See sql/roles/set_tenant_setting.sql."""
+    execute(connection, "roles/set_tenant_setting", {"tenant": tenant})
