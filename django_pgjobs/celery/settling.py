@@ -35,8 +35,8 @@ def settle_task(app: Any, context: JobContext) -> None:
     job = _find_ended(context)
     if job is None:
         return
-    is_erased = OUTLINE in (job.meta or ()) or (job.error_message or "").endswith(REASON)
-    outline = outline_of(job) if is_erased else None
+    is_erased = OUTLINE in (job.meta or ())
+    outline = outline_of(job) if is_erased or (job.error_message or "").endswith(REASON) else None
     if (task_id := outline["id"] if outline else task_id_of(job.meta)) is None:
         return
     task = app.tasks.get(job.job_name)
@@ -44,13 +44,17 @@ def settle_task(app: Any, context: JobContext) -> None:
     if internals.has_succeeded(backend, task_id):
         # Its worker was lost, or its job cancelled, just after it had returned.
         return
-    if outline and ("chain" in outline or OUTLINE in job.meta):
+    if outline and (is_erased or "chain" in outline):
         # Even if the message is still there: result_extended would store its arguments.
         request = Context({**outline, "args": (), "kwargs": {}})
         # Unlike mark_as_revoked(), this also ends the rest of a chain, which a chord may wait for.
         revoked = TaskRevokedError("erased")
         backend.mark_as_failure(task_id, revoked, request=request, state=states.REVOKED)
-        return
+    else:
+        _report(app, backend, context, job, task_id)
+
+
+def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task_id: str) -> None:
     arguments: dict[str, Any] = {}
     try:
         arguments = stored_arguments(job)
