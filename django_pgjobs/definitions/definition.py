@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import inspect
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
+from functools import cache
 from typing import Any, ClassVar, cast
 
 from ..conf import get_settings
@@ -239,6 +241,24 @@ class JobDefinition:
         # The schema may have fields that the handler does not take.
         return valid if valid.keys() == arguments.keys() else self._rebound(valid)
 
+    def bind_again(self, arguments: dict[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+        """Like ``bind``, for a copy of ``stored`` arguments that may have been edited.
+
+        The schema has already converted those. An unchanged one is kept if each pass of the schema
+        changes it again, like a conversion from dollars to cents.
+        """
+        valid = self.bind((), arguments)
+        kept = {
+            name: value
+            for name, value in arguments.items()
+            if name in stored and stored[name] == value and valid.get(name, value) != value
+        }
+        if kept:
+            with suppress(InvalidPayload):
+                twice = self.bind((), valid)
+                kept = {name: kept[name] for name in kept if twice.get(name) != valid[name]}
+        return valid | kept
+
     def find_argument_error(self, arguments: dict[str, Any]) -> InvalidPayload | None:
         """Return the error for keyword arguments that the handler does not accept, or None."""
         try:
@@ -307,12 +327,20 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
         if dataclasses.is_dataclass(schema):
             valid = schema(**arguments)
             return {field.name: getattr(valid, field.name) for field in dataclasses.fields(schema)}
-        dumped: dict[str, Any] = schema.model_validate(arguments).model_dump()
+        # Otherwise a field with an alias ignores its name, and silently gets its default.
+        options = {"by_name": True} if _validates_by_name(schema) else {}
+        dumped: dict[str, Any] = schema.model_validate(arguments, **options).model_dump()
     except (TypeError, ValueError) as error:
         raise InvalidPayload(
             f"The arguments of {name} do not satisfy {schema.__name__}: {_without_values(error)}"
         ) from None
     return dumped
+
+
+@cache
+def _validates_by_name(schema: Any) -> bool:
+    """Return whether a model has this option of pydantic 2.11."""
+    return "by_name" in inspect.signature(schema.model_validate).parameters
 
 
 def _without_values(error: Exception) -> str:

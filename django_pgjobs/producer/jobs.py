@@ -147,6 +147,15 @@ def enqueue(
     return request.enqueue(**_by_name(name, arguments))
 
 
+def enqueue_copy(
+    name: str, arguments: Mapping[str, Any], stored: Mapping[str, Any], **options: Any
+) -> EnqueuedJob:
+    """Like ``enqueue``, for a copy of a job's ``stored`` arguments, which may have been edited."""
+    definition, checked = registry.get(name), EnqueueOptions().changed(**options)
+    bound = definition.bind_again(_by_name(name, arguments), stored)
+    return enqueue_one(new_job(definition, checked, bound))
+
+
 def enqueue_many(jobs: Iterable[PreparedJob]) -> list[EnqueuedJob]:
     """Enqueue many jobs in one bulk insert. After an error, none of them is enqueued.
 
