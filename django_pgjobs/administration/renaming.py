@@ -83,7 +83,8 @@ def _renamed(
             # It came from the old job's unique_by, not from the caller.
             key = None
         options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
-        bound = target.bind((), arguments)
+        is_converted = source is not None and source.schema is target.schema
+        bound = target.bind_again(arguments, arguments if is_converted else {})
         if is_trial and files_of(job.payload):
             # Building the row would write its large arguments to the storage.
             return RenamedJob(JobId(job.pk), job.tenant_id, "", None, key)
