@@ -62,7 +62,7 @@ def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> boo
 def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "") -> Redrive:
     """Redrive a dead or cancelled job, and run a step and all later ones again.
 
-    Their effects are not undone. Waits among them start over, and wait for new messages.
+    Their effects are not undone. Waits among them start over. Only unread messages are kept.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
