@@ -190,8 +190,8 @@ class EnqueuedJob(_StateCache):
         """Retry a dead or cancelled job. See ``operations.redrive``.
 
         Returns:
-            False if it is neither dead nor cancelled, was erased, or an unfinished job holds its
-            key.
+            False if it is neither dead nor cancelled, was erased, another job holds its key, or
+            its dependencies are still not met.
         """
         from ..operations import redrive  # noqa: PLC0415
 
