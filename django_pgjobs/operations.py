@@ -201,7 +201,7 @@ def move_matching(
 def clone(
     job: OneJob, arguments: Mapping[str, Any] | None = None, *, user: Actor = None
 ) -> EnqueuedJob:
-    """Enqueue a copy of a job, optionally with different ``arguments``."""
+    """Enqueue a copy of a job that can start now. ``arguments`` replaces all of its arguments."""
     return cloning.clone(user, read_id(job), arguments)
 
 

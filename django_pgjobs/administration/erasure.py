@@ -134,7 +134,8 @@ class Erasure:
         attempts: the number of attempts whose errors were removed.
         schedules: the number of schedules deleted.
         entries: the number of audit log entries erased.
-        running: jobs that are still running and were asked to stop. Erase again after they finish.
+        running: jobs that are running and were asked to stop, or that another transaction has
+            locked, so they weren't cancelled. Erase again.
         declared: schedules that can't be deleted because they are declared in code.
         unreadable: jobs and schedules whose arguments couldn't be decrypted for the search, as in
             "job 7". Erase again from a process that has their key.

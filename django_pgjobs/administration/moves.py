@@ -11,6 +11,7 @@ from typing import Final, Self
 from django.db import transaction
 from django.utils.translation import gettext_noop
 
+from ..conf import get_settings
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..definitions.definition import JobDefinition, queue_problems
 from ..exceptions import OperationError
@@ -30,6 +31,7 @@ from .job_names import JobOrName, load_job
 from .operations.reasons import check_reason
 from .operations.redrives import KeyLocked, keys_unlocked
 from .operations.selection import connection, find_batches, retry_locked, wanted_ids, within_reach
+from .reencryption import encrypt_steps
 from .renaming import DUPLICATE, plan_renames
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
@@ -76,7 +78,7 @@ def move(
 
     They keep their id, time, priority, attempts, group, batch and dependencies. Quotas don't
     apply, because no job is added. A job that a worker postponed because it couldn't run it
-    becomes due.
+    becomes due. If ``job`` has ``max_attempts=1``, their next attempt is the last.
 
     Raises:
         PermissionRequired: the actor may not move jobs.
@@ -196,13 +198,20 @@ def _rename(jobs: Sequence[ActiveJob], target: JobDefinition) -> dict[JobId, str
     if not _try_to_rename(rows, target):
         # Another transaction is enqueueing one of the keys. Find out which.
         refused |= {row.id: DUPLICATE for row in rows if not _try_to_rename([row], target)}
+    encrypt_steps([row.id for row in rows if row.id not in refused])
     return refused
 
 
 def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
     try:
         with keys_unlocked():
-            rename_jobs(connection(), rows, name=target.name, version=target.payload_version)
+            rename_jobs(
+                connection(),
+                rows,
+                name=target.name,
+                version=target.payload_version,
+                runs_once=(target.max_attempts or get_settings().default_max_attempts) == 1,
+            )
     except KeyLocked:
         return False
     return True

@@ -86,6 +86,11 @@ def reencrypt() -> Reencryption:
     return Reencryption(changed, len(done.unreadable), done.outdated)
 
 
+def encrypt_steps(ids: list[int]) -> None:
+    """Encrypt the step results and messages of unfinished jobs, if their job names require it."""
+    _reencrypt_steps(ActiveJob, ids, _Pass())
+
+
 @dataclass(slots=True)
 class _Pass:
     """The counts of one pass over the tables."""

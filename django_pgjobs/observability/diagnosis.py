@@ -11,9 +11,8 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ..definitions.arguments.payloads import ERASED
 from ..models import ActiveJob, CompletedJob, JobBatch
-from ..models.jobs import BaseJob, find_job
+from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
 from ..store.gates.names import BREAKER, PAUSE
@@ -33,6 +32,7 @@ from .obstacles import (
     find_unknown,
     take_snapshot,
 )
+from .redrives import advise_redrive, find_failed_parent
 from .steps import explain_wait, find_wait
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
@@ -151,7 +151,7 @@ def _check(
 ) -> tuple[list[Condition], int | None]:
     """Return a job's conditions, and the id of another job that has to finish first."""
     if isinstance(job, CompletedJob) or job.status == JobStatus.RUNNING:
-        return [], None
+        return [], find_failed_parent(job)
     time = [*find_expiry(snapshot, job)]
     held, next_id = _find_blocker(snapshot, job)
     if job.scheduled_at > snapshot.now and (wait := find_wait(job)):
@@ -240,17 +240,7 @@ def _explain_finished(snapshot: Snapshot, job: CompletedJob) -> str:
         if job.status == JobStatus.DEAD
         else _("Job #%(job)d was cancelled at %(time)s. %(error)s.")
     )
-    again = _("To run it again: manage.py pgjobs_redrive %(job)d") % values
-    return f"{text % values} {explain_erasure(job) or again}"
-
-
-def explain_erasure(job: BaseJob) -> str:
-    """Say that a job can't be redriven if it was erased. Otherwise return an empty string."""
-    if not isinstance(job, CompletedJob):
-        return ""
-    row = CompletedJob.objects.filter(pk=job.pk, completed_at=job.completed_at)
-    is_erased = row.filter(payload__has_key=ERASED).exists()
-    return _("Its arguments were erased, so it can't be redriven.") if is_erased else ""
+    return f"{text % values} {advise_redrive(job)}"
 
 
 def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:

@@ -19,6 +19,7 @@ from ..suggestions import nearest
 from .durations import duration
 from .lateness import is_unknown_job
 from .problems import Kind, Problem, Subject, counted, describe, key_of
+from .redrives import warn_of_work
 
 #: Workers discover a new queue within seconds and report it in their next heartbeat.
 UNSERVED_AFTER: Final = timedelta(minutes=1)
@@ -204,11 +205,7 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
         in_release(latest.release) if latest else "",
-        ngettext(
-            "Fix the cause, then redrive the job.",
-            "Fix the cause, then redrive the jobs.",
-            jobs.jobs,
-        ),
+        *_advice_on_dead_jobs(jobs),
         kind=Kind.DEAD_JOBS,
         key=key_of("error", jobs.job_name, jobs.fingerprint or ""),
         message=latest.message if latest else "",
@@ -218,6 +215,19 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         tenants=jobs.tenants,
         age=jobs.first_age,
     )
+
+
+def _advice_on_dead_jobs(jobs: DeadJobs) -> list[str]:
+    if not jobs.is_redrivable:
+        text = _(
+            "A redrive would run nothing: the arguments were erased, or a duplicate has "
+            "completed. To dismiss this problem, purge the dead jobs."
+        )
+        return [text]
+    text = ngettext(
+        "Fix the cause, then redrive the job.", "Fix the cause, then redrive the jobs.", jobs.jobs
+    )
+    return [text, warn_of_work(jobs.error_class)]
 
 
 def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:

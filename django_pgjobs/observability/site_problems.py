@@ -72,6 +72,7 @@ def unresponsive_worker_problem(
         again % {"time": duration(worker.lease_left)}
         if worker.lease_left
         else _("Its jobs will be retried automatically."),
+        _("A job with no attempts left becomes dead instead."),
         start % {"queues": ", ".join(f"'{name}'" for name in unserved)} if unserved else "",
         kind=Kind.UNRESPONSIVE_WORKER,
         sequels=(Kind.NO_WORKERS, *(key_of("queue", one) for one in unserved)) if unserved else (),

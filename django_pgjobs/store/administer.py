@@ -207,7 +207,7 @@ def move_jobs(connection: Executor, ids: Sequence[JobId], queue: str) -> None:
 
 
 def rename_jobs(
-    connection: Executor, jobs: Sequence[RenamedJob], *, name: str, version: int
+    connection: Executor, jobs: Sequence[RenamedJob], *, name: str, version: int, runs_once: bool
 ) -> None:
     """Give locked jobs another job name. See sql/administer/rename_jobs.sql."""
     params = {
@@ -217,6 +217,7 @@ def rename_jobs(
         "idempotency_keys": [job.idempotency_key for job in jobs],
         "job_name": name,
         "payload_version": version,
+        "runs_once": runs_once,
     }
     execute(connection, "administer/rename_jobs", params)
 

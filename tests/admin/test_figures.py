@@ -121,7 +121,7 @@ def test_a_callback_that_cannot_run_is_shown_as_cancelled(admin_client):
     again = admin_client.post(f"{url('completedjob')}{summary.pk}/redrive/", follow=True)
 
     assert "</a> (cancelled)" in page.text
-    assert "cancelled again" in again.text
+    assert "still not met" in again.text
 
 
 def test_pages_and_actions_work_without_time_zones(connection, admin_client, settings, request):

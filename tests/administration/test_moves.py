@@ -20,6 +20,7 @@ from django_pgjobs.definitions.attempts.errors import NEEDS_NEWER_CODE
 from django_pgjobs.definitions.registry import registry
 from django_pgjobs.exceptions import OperationError, PermissionRequired
 from django_pgjobs.models import ActiveJob, AuditEntry, BulkAct, QueueConfig
+from django_pgjobs.models.steps import JobStep
 from django_pgjobs.testing import run_jobs
 from tests import factories
 from tests.acceptance.jobs import quick
@@ -245,6 +246,26 @@ def test_encrypted_arguments_stay_encrypted(declare, settings):
     assert operations.move(job, job=new).moved == [job.id]
     assert "AT61" not in str(row(job).payload)
     assert [run.result for run in run_jobs()] == ["AT61"]
+
+
+def test_step_results_are_encrypted_with_the_arguments(declare, settings):
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new_key()]}
+    job = declare(name="plain")(first).enqueue(iban="AT61")
+    step = {"name": "pay", "kind": "step", "position": 1, "claim": 1, "result": '"DE89 3704"'}
+    JobStep.objects.create(job_id=job.id, tenant_id=0, started_at=row(job).created_at, **step)
+
+    operations.move(job, job=declare(name="new", encrypt="iban")(second))
+
+    assert "DE89 3704" not in JobStep.objects.get().result
+
+
+@pytest.mark.parametrize(("declared", "expected"), [(1, [1, 3]), (2, [5, 5])])
+def test_a_job_that_must_not_run_twice_gets_one_more_attempt(declare, declared, expected):
+    jobs = [factories.pending_job(max_attempts=5), factories.failed_job(attempt=2, max_attempts=5)]
+
+    operations.move([job.id for job in jobs], job=declare(max_attempts=declared)(first))
+
+    assert [row(job).max_attempts for job in jobs] == expected
 
 
 def test_arguments_without_their_key_are_refused(settings):

@@ -137,15 +137,16 @@ class ScenarioPlayer:
         _wait_briefly(lambda: release(self.tenant) or not self._jobs(ActiveJob), 1.0)
 
     def cancel(self, number):
-        self._cancel(pick(self._jobs(ActiveJob), number))
+        self._cancel(time(), pick(self._jobs(ActiveJob), number))
 
     def cancel_running(self, number):
+        began = time()
         running = _wait_briefly(lambda: self._jobs(ActiveJob, status="running"), 0.3)
-        self._cancel(pick(running, number))
+        self._cancel(began, pick(running, number))
 
-    def _cancel(self, job):
+    def _cancel(self, began, job):
+        """Cancel a job that was unfinished after ``began``. Its parent may have cancelled it."""
         if job:
-            began = time()
             answer = operations.cancel(None, [job])
             if not answer.skipped:
                 was_running = bool(answer.requested)

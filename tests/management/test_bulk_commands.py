@@ -30,9 +30,19 @@ def test_jobs_are_redriven_by_id():
 
     assert run("pgjobs_redrive", dead.id, completed.id) == [
         "redriven: 1",
-        f"skipped (erased, or neither dead nor cancelled): 1: {completed.id}",
+        f"skipped (erased, dependency not met, or neither dead nor cancelled): 1: {completed.id}",
     ]
     assert ActiveJob.objects.get().id == dead.id
+
+
+def test_a_locked_job_that_was_not_cancelled_is_named(connection, capsys):
+    locked, completed = factories.pending_job(), factories.completed_job()
+
+    with connection.transaction():
+        connection.execute("SELECT FROM jobs_active FOR UPDATE")
+        run("pgjobs_cancel", locked.id, completed.id)
+
+    assert capsys.readouterr().err.endswith(f": {locked.id}\n")
 
 
 def test_jobs_are_redriven_by_filter_at_a_rate():
@@ -42,7 +52,7 @@ def test_jobs_are_redriven_by_filter_at_a_rate():
 
     assert run("pgjobs_redrive", "--job", "a", "--rate", 1000) == [
         "redriven: 1",
-        f"conflicting (an unfinished job holds the idempotency key): 1: {jobs[1].id}",
+        f"conflicting (another job holds the idempotency key): 1: {jobs[1].id}",
     ]
 
 

@@ -172,7 +172,7 @@ def test_a_person_is_found_by_a_tag_or_an_argument(tables, capsys):
 def test_a_running_job_is_asked_to_stop_and_erased_the_next_time(tables):
     running = factories.running_job(payload={"customer_id": 42})
 
-    with pytest.raises(CommandError, match=f"running.*: {running.id}"):
+    with pytest.raises(CommandError, match=f": {running.id}.*running"):
         call_command("pgjobs_erase", argument=[("customer_id", 42)])
 
     assert ActiveJob.objects.get().cancel_requested

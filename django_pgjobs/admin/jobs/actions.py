@@ -153,7 +153,7 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
     """Return the result of a job's redrive, or raise OperationError."""
-    if not done.redriven and (reason := explain_refusal(job)):
+    if job.pk not in done.redriven and (reason := explain_refusal(job)):
         raise OperationError(reason)
     if job.pk in done.conflicting:
         raise OperationError(_("An unfinished job has the same idempotency key."))

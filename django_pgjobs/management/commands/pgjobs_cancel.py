@@ -11,10 +11,12 @@ from django.core.management.base import CommandError
 from ...administration.filters import UnfinishedFilter
 from ...administration.operations import Cancellation, cancel, force_stop, iter_cancellations
 from ...exceptions import OperationError
+from ...models import ActiveJob
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
+from ..names import list_ids
 
 
 class Command(MatchingCommand[UnfinishedFilter, Cancellation]):
@@ -84,3 +86,5 @@ class Command(MatchingCommand[UnfinishedFilter, Cancellation]):
         if done.skipped:
             lines.append(f"skipped (finished, not found or locked): {len(done.skipped)}")
         self.write(done, lines, options)
+        if locked := ActiveJob.objects.filter(pk__in=done.skipped).values_list("pk", flat=True):
+            self.warn(f"Locked jobs were not cancelled. Try again: {list_ids(sorted(locked))}")

@@ -113,8 +113,8 @@ class Command(ShardCommand):
         if done.running:
             ids = ", ".join(map(str, done.running))
             raise CommandError(
-                f"These jobs are still running and were asked to stop: {ids}. Run this command "
-                "again after they finish."
+                f"These jobs were not erased: {ids}. Each is running and was asked to stop, or is "
+                "locked by another transaction and may still run. Run this command again."
             )
 
 

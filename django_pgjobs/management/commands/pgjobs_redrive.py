@@ -50,8 +50,9 @@ class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
         done = Redrive.sum(results)
         lines = [f"redriven: {len(done.redriven)}"]
         for label, ids in (
-            ("conflicting (an unfinished job holds the idempotency key)", done.conflicting),
-            ("skipped (erased, or neither dead nor cancelled)", done.skipped),
+            ("dependents (they wait for those again)", done.dependents),
+            ("conflicting (another job holds the idempotency key)", done.conflicting),
+            ("skipped (erased, dependency not met, or neither dead nor cancelled)", done.skipped),
         ):
             if ids:
                 lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")

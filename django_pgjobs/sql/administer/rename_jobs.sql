@@ -6,6 +6,7 @@
 -- idempotency_keys  text[]
 -- job_name          text
 -- payload_version   smallint
+-- runs_once         boolean   the new job has max_attempts=1, so the next attempt is the last
 --
 -- Limits, breakers and pauses belong to the old name, so a job that one of them blocks becomes pending.
 -- The worker that claims it checks those of the new name.
@@ -21,6 +22,7 @@ UPDATE jobs_active AS job
 SET job_name = %(job_name)s::text,
     payload = given.payload,
     payload_version = %(payload_version)s::smallint,
+    max_attempts = CASE WHEN %(runs_once)s::boolean THEN least(job.max_attempts, job.attempt + 1) ELSE job.max_attempts END,
     meta = given.meta,
     idempotency_key = given.idempotency_key,
     status = CASE WHEN job.held_by ~ '^(limit|breaker|job-pause) ' THEN 'pending' ELSE job.status END,

@@ -18,6 +18,7 @@ class DeadJobs:
         tenants: how many tenants they belong to; 0 if the project has no tenants.
         first_age: the time since the first of them died.
         last_age: the time since the last of them died.
+        is_redrivable: False if each was erased, or a completed job holds its key.
     """
 
     fingerprint: str | None
@@ -27,6 +28,7 @@ class DeadJobs:
     tenants: int
     first_age: timedelta
     last_age: timedelta
+    is_redrivable: bool = True
 
 
 @dataclass(frozen=True, slots=True)

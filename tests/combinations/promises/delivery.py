@@ -109,6 +109,16 @@ def job_does_not_start_early(history):
                 yield life, source
 
 
+def dependent_keeps_its_start_time(history):
+    """A job that comes back with a redriven parent does not start before its delay is over."""
+    for job, (first, *later) in history.jobs.items():
+        is_chosen = history.events("redrive", job=job, cause=job)
+        if not is_chosen and first.creator.kind.uniqueness != "debounce":
+            for life in later:
+                if life.runs and life.started < first.began + (first.creator.delay or 0):
+                    yield (life,)
+
+
 def expired_job_never_starts(history):
     """A job that has not started by the time it expires never starts."""
     for life, *_ in history.jobs.values():
@@ -187,4 +197,5 @@ def _cancelled_by_the_package(history):
 def _may_expire(history, life):
     if life.creator.kind.uniqueness == "debounce":
         return any(one.expires for one in history.enqueues_with_key(life.creator))
-    return life.creator.expires and life.generation == 0
+    # A job that comes back with its parent keeps its expiry.
+    return life.creator.expires and (life.generation == 0 or life.creator.wants)

@@ -50,6 +50,18 @@ def completed_job_counts_for_its_period(history):
                     yield life, enqueue
 
 
+def completed_job_keeps_duplicates_from_being_redriven(history):
+    """Until the period is over, a redrive leaves the duplicates of a completed job alone."""
+    for life in history.lives:
+        enqueue = life.creator
+        if life.generation and enqueue.kind.uniqueness == "unique_for" and enqueue.takes_key:
+            for other in history.lives_with_key(enqueue):
+                is_kept = history.backdated.get(other.job, inf) > life.committed
+                counts = other.creator.takes_key and other.status == "completed" and is_kept
+                if counts and other.gone < life.began:
+                    yield other, life
+
+
 def bulk_writes_one_of_equal_jobs(history):
     """Of equal jobs in a bulk one is written: with debounce and replace the last, else the
     first."""

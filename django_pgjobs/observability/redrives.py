@@ -1,0 +1,87 @@
+"""What to know before a redrive: whether it would run the job, and whether it may repeat work."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from django.db import connections
+from django.db.models.functions import Now
+from django.utils.translation import gettext as _
+
+from ..conf import get_settings
+from ..definitions.arguments.payloads import ERASED
+from ..exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
+from ..models import ActiveJob, CompletedJob
+from ..models.internal import JobKey
+from ..models.jobs import BaseJob
+from ..states import JobStatus
+from ..store.gates.dependencies import find_unmet
+
+#: After these errors, it is unknown how far the handler got.
+_INTERRUPTIONS: Final = frozenset(
+    f"{error.__module__}.{error.__qualname__}"
+    for error in (JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied)
+)
+
+
+def warn_of_work(error_class: str | None, *, was_stopped: bool = False) -> str:
+    """Warn if a handler was interrupted by this error, or stopped. Otherwise return nothing."""
+    text = _("The handler may already have done its work. Check that before you redrive.")
+    return text if was_stopped or error_class in _INTERRUPTIONS else ""
+
+
+def advise_redrive(job: CompletedJob) -> str:
+    """Say how to run a dead or cancelled job again, or why a redrive wouldn't."""
+    if refusal := explain_refusal(job):
+        return refusal
+    # A redrive clears started_at, but not the claims.
+    has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
+    warning = warn_of_work(
+        job.error_class, was_stopped=job.status == JobStatus.CANCELLED and has_run
+    )
+    again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
+    return f"{warning} {again}".lstrip()
+
+
+def explain_refusal(job: BaseJob) -> str:
+    """Say why a redrive would leave a job alone. Otherwise return an empty string."""
+    if CompletedJob.objects.filter(pk=job.pk, payload__has_key=ERASED).exists():
+        return _("Its arguments were erased, so it can't be redriven.")
+    if unmet := find_unmet(connections[get_settings().database], [job.pk]):
+        (failed_id,) = unmet.values()
+        text = _("A redrive would not run it, because its dependencies are still not met.")
+        failed = CompletedJob.objects.filter(pk=failed_id or 0).exclude(payload__has_key=ERASED)
+        if failed.exists():
+            return f"{text} " + _("It comes back with job #%(job)d.") % {"job": failed_id}
+        return f"{text} " + _("To run it anyway, enqueue it again.")
+    if holder := _find_holder(job):
+        text = _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
+        return text % {"job": holder}
+    return ""
+
+
+def find_failed_parent(job: BaseJob) -> int | None:
+    """Return the id of a job whose failure has cancelled this one, and still would."""
+    if job.status != JobStatus.CANCELLED:
+        return None
+    failed = find_unmet(connections[get_settings().database], [job.pk])
+    return next(iter(failed.values()), None)
+
+
+def _find_holder(job: BaseJob) -> int | None:
+    """Return the id of a duplicate that is unfinished, or has completed within its unique_for."""
+    row = CompletedJob.objects.filter(pk=job.pk)
+    # A job that was replaced after it had started regains its key with a redrive.
+    keys = row.values_list("idempotency_key", "meta__former_key").first() or ()
+    if not (key := next(filter(None, keys), None)):
+        return None
+    same = {"tenant_id": job.tenant_id, "job_name": job.job_name, "idempotency_key": str(key)}
+    periods = JobKey.objects.filter(**same, expires_at__gt=Now())
+    completed = CompletedJob.objects.filter(
+        pk__in=list(periods.values_list("job_id", flat=True)), status=JobStatus.COMPLETED
+    )
+    unfinished = ActiveJob.objects.filter(**same)
+    return (
+        unfinished.values_list("pk", flat=True).first()
+        or completed.values_list("pk", flat=True).first()
+    )
