@@ -6,12 +6,15 @@ from datetime import timedelta
 
 import pytest
 from django.contrib.auth.models import User
+from django.db import connection as django_connection
 
 from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.steps.values import Owner
 from django_pgjobs.exceptions import OperationError, PermissionRequired, UndecodablePayload
 from django_pgjobs.maintenance.partitions import Partitioner
+from django_pgjobs.maintenance.steps import Resumer
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
 from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.operations import Person
@@ -189,6 +192,27 @@ def test_a_redrive_continues_and_a_clone_starts_over(flow, calls):
     operations.clone(job)
     run_jobs()
     assert calls == ["first", "first"]
+
+
+def test_a_job_that_cannot_decrypt_its_message_keeps_its_delay(flow, settings):
+    old, new = new_key(), new_key()
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [old]}
+    job = flow(encrypt=True).enqueue()
+    run_jobs()
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new, old]}
+    job.send("answer", SECRET)
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [old]}
+    run_jobs(raise_errors=False)
+
+    assert not Resumer().run_once(django_connection, batch_size=10).notes
+    assert SECRET not in stored()
+
+    settings.PGJOBS = {"ENCRYPTION_KEYS": [new, old]}
+    advance(60)
+    run_jobs()
+    assert job.status == "completed"
+    step = JobStep.objects.get(name="answer")
+    assert Owner(job.id, 0).read(step.name, step.result) == SECRET
 
 
 def test_a_failure_hook_runs_only_when_the_job_is_dead(flow, declare, calls):

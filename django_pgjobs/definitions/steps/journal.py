@@ -129,9 +129,11 @@ class Journal:
             self._is_current = False
             raise
 
-    def finish(self, step: Step, text: str, started: float | None = None) -> Step:
-        """Record and return a finished step. ``text`` is its encoded result."""
-        step = self._save(step, text, started)
+    def finish(
+        self, step: Step, text: str, started: float | None = None, *, is_sealed: bool = False
+    ) -> Step:
+        """Record and return a finished step. ``text`` is its encoded, or encrypted, result."""
+        step = self._save(step, text, started, is_sealed=is_sealed)
         self._note(step)
         return step
 
@@ -211,9 +213,12 @@ class Journal:
     def _transaction(self, *, if_true: bool) -> AbstractContextManager[Any]:
         return transaction.atomic(using=self._context.database) if if_true else nullcontext()
 
-    def _save(self, step: Step, text: str, started: float | None) -> Step:
-        stored = self._owner.seal(step.name, text) if is_encrypted(self._context.name) else text
-        step = replace(step, result=stored)
+    def _save(
+        self, step: Step, text: str, started: float | None, *, is_sealed: bool = False
+    ) -> Step:
+        if not is_sealed and is_encrypted(self._context.name):
+            text = self._owner.seal(step.name, text)
+        step = replace(step, result=text)
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
         # After a failure, the step and the reset of the attempts must survive a crash together.
         with self._transaction(if_true=self._context.attempt > 1):

@@ -15,7 +15,7 @@ from django.db import OperationalError, connections, transaction
 from psycopg.errors import LockNotAvailable
 
 from ...conf import LONGEST_DURATION, get_settings
-from ...exceptions import ShardUnavailable, StepError
+from ...exceptions import EncryptionKeyMissing, ShardUnavailable, StepError
 from ...outcomes import checked_delay
 from ...parsing import Duration, ParseError, parse_id, short_repr
 from ...shards import ask_for
@@ -72,7 +72,12 @@ def receive(journal: Journal, name: str, timeout: Duration | None) -> Message:
             if (message := wait.message) is None:
                 _suspend_until_deadline(journal, step, wait)
                 message = _close(journal, name)
-            text = "null" if message is None else encode(journal.unseal(name, message))
+            try:
+                text = "null" if message is None else encode(journal.unseal(name, message))
+            except EncryptionKeyMissing:
+                # The job is requeued with a delay, which an open wait would end at once.
+                journal.finish(step, message or "null", is_sealed=True)
+                raise
             step = journal.finish(replace(step, timed_out=message is None), text)
     return Message(not step.timed_out, journal.read(step))
 
