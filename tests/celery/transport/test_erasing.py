@@ -9,10 +9,13 @@ from django.db import connection
 from django_pgjobs import operations
 from django_pgjobs.administration import erasure
 from django_pgjobs.administration.erased_tasks import REASON
+from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.testing import run_jobs
+from tests.admin.conftest import url
 
 from . import tasks
+from .test_roles import acting_as
 
 pytestmark = pytest.mark.django_db
 
@@ -123,3 +126,16 @@ def test_a_task_id_with_the_text_is_erased_too():
     operations.erase(operations.Person(text=EMAIL))
 
     assert "jobs_completed" not in tables_with(EMAIL)
+
+
+def test_the_admin_role_can_erase_an_encrypted_task(settings, admin_client):
+    settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": True, "ENCRYPTION_KEYS": [new_key()]}
+    result = (waiting() | tasks.keep.s()).delay()
+    job = ActiveJob.objects.get()
+
+    with acting_as("admin"):
+        operations.erase(operations.Person(text=EMAIL))
+
+    assert admin_client.get(url("completedjob", "change", job.pk)).status_code == 200
+    run_jobs()
+    assert result.state == "REVOKED"
