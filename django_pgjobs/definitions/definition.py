@@ -328,7 +328,7 @@ def _apply_schema(name: str, schema: type[Any], arguments: dict[str, Any]) -> di
             valid = schema(**arguments)
             return {field.name: getattr(valid, field.name) for field in dataclasses.fields(schema)}
         # Otherwise a field with an alias ignores its name, and silently gets its default.
-        options = {"by_name": True} if _validates_by_name(schema) else {}
+        options = {"by_name": True} if _validates_by_name(cast(Any, schema)) else {}
         dumped: dict[str, Any] = schema.model_validate(arguments, **options).model_dump()
     except (TypeError, ValueError) as error:
         raise InvalidPayload(

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import datetime, timedelta
 from heapq import merge
 from typing import Any, Final
@@ -130,8 +131,14 @@ def _bind(
 
 
 def _is_enqueued(request: JobRequest[...], wanted: Mapping[str, Any]) -> bool:
+    converted = None
+    if request.definition.schema is not None:
+        # What an enqueue with exactly these arguments would store.
+        with suppress(InvalidPayload):
+            converted = request.definition.bind((), dict(wanted))
     return any(
-        all(name in found and found[name] == value for name, value in wanted.items())
+        found == converted
+        or all(name in found and found[name] == value for name, value in wanted.items())
         for found in map(stored_arguments, _unfinished(request))
     )
 

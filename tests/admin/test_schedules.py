@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from datetime import datetime, timedelta
 from decimal import Decimal
 
@@ -16,6 +17,7 @@ from django_pgjobs.definitions.schedules.previews import preview
 from django_pgjobs.models import ActiveJob, CronSchedule
 from django_pgjobs.store.schedules import fire_slots, skip_slots
 from tests import factories
+from tests.definitions.test_schemas import Sale
 from tests.store.calls import firing
 
 from .conftest import messages_of, url
@@ -110,6 +112,20 @@ def test_the_form_keeps_the_digits_of_a_decimal(operator):
     operator.post(url("cronschedule", "add"), SCHEDULE | changes)
 
     assert CronSchedule.objects.get().payload == {"price": {"$decimal": "1.10"}}
+
+
+def test_saving_a_schedule_does_not_convert_its_arguments_again(operator):
+    @job(name="tests.sell", schema=Sale)
+    def sell(price, count=1, total=0): ...
+
+    values = SCHEDULE | {"job_name": "tests.sell", "payload": '{"price": 2}'}
+    operator.post(url("cronschedule", "add"), values)
+    row = CronSchedule.objects.get()
+
+    values |= {"name": "renamed", "payload": json.dumps(row.payload)}
+    operator.post(url("cronschedule", "change", row.pk), values)
+
+    assert CronSchedule.objects.get(name="renamed").payload["price"] == {"$decimal": "200"}
 
 
 def test_the_form_reads_ordinary_input(operator, settings):

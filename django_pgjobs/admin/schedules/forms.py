@@ -193,7 +193,9 @@ class ScheduleForm(forms.ModelForm):  # type: ignore[type-arg]
                 # Not from the JSON above, which has lost the digits of decimals.
                 typed = {name: decode_stored(payload[name]) for name in arguments}
                 arguments = read_arguments(definition.schema or definition.function, typed)
-            arguments = definition.bind((), arguments)
+            is_same_job = self.instance.job_name == definition.name and not self._problem
+            stored = decode_payload(json.dumps(self._payload)) if is_same_job else {}
+            arguments = definition.bind_again(arguments, stored)
             limit = get_settings().max_payload_bytes
             # bind() may have converted the arguments according to the job's schema.
             encoded = json.loads(encode_payload(arguments, max_bytes=limit))
