@@ -11,7 +11,7 @@ from django.utils import timezone
 
 from ..definitions.definition import is_text
 from ..exceptions import OperationError
-from ..parsing import make_plain
+from ..parsing import from_project_time, make_plain
 from ..states import FINAL, JobStatus
 from ..store.administer import (
     FoundJobs,
@@ -214,7 +214,8 @@ def _check(wanted: UnfinishedFilter | UnsuccessfulFilter, statuses: Set[str | No
         known = ", ".join(sorted(status for status in statuses if status))
         raise OperationError(f"status must be one of {known}, not {wanted.status!r}.")
     for name in ("since", "until"):
-        instant = getattr(wanted, name)
+        instant = from_project_time(getattr(wanted, name))
+        object.__setattr__(wanted, name, instant)
         if instant is not None and not (
             isinstance(instant, datetime) and timezone.is_aware(instant)
         ):

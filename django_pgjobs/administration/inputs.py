@@ -8,7 +8,14 @@ from typing import TypeAlias, TypeVar
 
 from ..exceptions import OperationError
 from ..models import ActiveJob, CompletedJob
-from ..parsing import ParseError, parse_datetime, parse_duration, parse_id, parse_ids
+from ..parsing import (
+    ParseError,
+    from_project_time,
+    parse_datetime,
+    parse_duration,
+    parse_id,
+    parse_ids,
+)
 from ..producer.enqueued import EnqueuedJob
 from .filters import UnfinishedFilter, UnsuccessfulFilter
 
@@ -43,7 +50,10 @@ def read_id(value: object) -> int:
 
 def read_time(value: datetime | str | None) -> datetime | None:
     """Parse text. A datetime is checked by the operation itself."""
-    return _read(parse_datetime, value) if isinstance(value, str) else value
+    instant: datetime | None = (
+        _read(parse_datetime, value) if isinstance(value, str) else from_project_time(value)
+    )
+    return instant
 
 
 def read_duration(value: object) -> timedelta:

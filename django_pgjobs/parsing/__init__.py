@@ -6,7 +6,7 @@ with the cause. Each reader also accepts a value that already has the right type
 
 from __future__ import annotations
 
-from .datetimes import parse_date, parse_datetime, parse_time, parse_time_zone
+from .datetimes import from_project_time, parse_date, parse_datetime, parse_time, parse_time_zone
 from .durations import Duration, convert_durations, parse_duration
 from .errors import ParseError, short_repr
 from .json_text import parse_json
@@ -18,6 +18,7 @@ __all__ = [
     "Duration",
     "ParseError",
     "convert_durations",
+    "from_project_time",
     "make_plain",
     "parse_boolean",
     "parse_date",

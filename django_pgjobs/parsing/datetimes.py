@@ -7,10 +7,11 @@ from contextlib import suppress
 from datetime import UTC, date, datetime, time, timedelta, timezone, tzinfo
 from difflib import get_close_matches
 from functools import cache
-from typing import Final, Literal
+from typing import Any, Final, Literal
 from zoneinfo import ZoneInfo, available_timezones
 
-from django.utils.timezone import get_current_timezone
+from django.conf import settings
+from django.utils.timezone import get_current_timezone, get_default_timezone
 
 from .durations import parse_duration
 from .errors import ParseError, clean_text, gettext_noop
@@ -81,6 +82,13 @@ def parse_datetime(
         return _localize(datetime.combine(day, clock), zone, suffix, value)
     except OverflowError:
         raise ParseError(gettext_noop("%(value)s is out of range."), value) from None
+
+
+def from_project_time(value: Any) -> Any:
+    """Make a naive datetime aware if ``USE_TZ`` is off. Other values are left to validation."""
+    if isinstance(value, datetime) and value.utcoffset() is None and not settings.USE_TZ:
+        return value.replace(tzinfo=get_default_timezone()).astimezone(UTC)
+    return value
 
 
 def parse_date(value: object) -> date:

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
-from django.db.models import Max, Min, Q, QuerySet
+from django.db.models import Aggregate, Max, Min, Q, QuerySet, TextField
+from django.db.models.functions import Cast
 
 from ..conf import get_settings
 from ..definitions.registry import registry
@@ -43,17 +44,23 @@ def fire_schedules(
         ),
         listen=False,
     )
-    now = read_clock(connection).now
+    now = read_clock(connection).now.astimezone(UTC)
     # A schedule that has never been looked at is active since a time on the server's clock.
-    left_at = rows.exclude(next_run_at=None).aggregate(latest=Max("active_since"))["latest"]
+    left_at = _read_time(rows.exclude(next_run_at=None), Max("active_since"))
     start: datetime = max(now - elapsed, left_at or now - elapsed)
     rows.update(active_since=start, next_run_at=start)
     fired: list[JobId] = []
     with _alone(rows):
-        while (due := rows.aggregate(next=Min("next_run_at"))["next"]) <= start + duration:
+        while (due := _read_time(rows, Min("next_run_at"))) and due <= start + duration:
             fired += scheduler.run_once(connection, batch_size=_ALL, now=due).touched
     rows.update(active_since=start + duration)
     return fired, start + duration - now
+
+
+def _read_time(rows: QuerySet[CronSchedule], aggregate: Aggregate) -> datetime | None:
+    # As text: without USE_TZ, the ORM's naive time is ambiguous in the hour that DST repeats.
+    text = rows.aggregate(time=Cast(aggregate, TextField()))["time"]
+    return None if text is None else datetime.fromisoformat(text).astimezone(UTC)
 
 
 def find_schedules(schedule: JobRequest[...] | str) -> list[int]:

@@ -6,7 +6,9 @@ from hashlib import blake2b
 from typing import Any, Self
 
 import psycopg
+from django.conf import settings
 from django.db import connections
+from psycopg.types.datetime import TimestamptzLoader
 
 from ..conf import get_shards
 from ..store.connections.placeholders import numbered
@@ -54,7 +56,11 @@ class _LentConnection:
     def cursor(self) -> psycopg.Cursor[Any]:
         """Return a cursor."""
         kind = _PreparingCursor if self._keeps_state else _Cursor
-        return kind(self._connection)
+        cursor = kind(self._connection)
+        if not settings.USE_TZ:
+            # Django's loader would drop the time zone, which a worker's own sessions keep.
+            cursor.adapters.register_loader("timestamptz", TimestamptzLoader)
+        return cursor
 
 
 class _Cursor(psycopg.ClientCursor[Any]):
