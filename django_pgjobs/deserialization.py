@@ -6,9 +6,10 @@ share, and fencing tokens and group positions have sequences of their own.
 
 from __future__ import annotations
 
+import warnings
 from typing import Any
 
-from django.db import connections
+from django.db import DatabaseError, connections
 from django.db.models.signals import post_save, pre_save
 from django.dispatch import receiver
 
@@ -29,8 +30,21 @@ def advance_ids(*, instance: Any, raw: bool, using: str, **kwargs: Any) -> None:
             # A job that has moved with its tenant keeps the id that another shard gave it.
             is_origin = instance.id >= FIRST_ID and instance.id % MAX_SHARDS == shard.number
             if is_origin and alias != using:
-                advance_sequence(connections[alias], "jobs_id", past=instance.id)
+                _advance_origin(alias, instance.id)
         advance_sequence(connections[using], "jobs_id", past=instance.id)
+
+
+def _advance_origin(alias: str, job_id: int) -> None:
+    try:
+        advance_sequence(connections[alias], "jobs_id", past=job_id)
+    except DatabaseError:
+        # The dump must load anyway. Python shows this once, not for each job.
+        warnings.warn(
+            f"The shard {alias!r} is down or not migrated, and may reuse the ids of jobs that "
+            "were moved from it. Load this data again before anything enqueues there.",
+            RuntimeWarning,
+            stacklevel=1,
+        )
 
 
 @receiver(post_save, sender=ActiveJob)

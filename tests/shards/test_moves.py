@@ -34,7 +34,7 @@ from django_pgjobs.sql import statement
 from django_pgjobs.store.shards.moves import list_prepared
 from django_pgjobs.testing import advance, make_job, run_jobs
 
-from .conftest import ABROAD, layout
+from .conftest import ABROAD, down, layout
 from .jobs import fail, gather, hourly, resume, where
 
 pytestmark = pytest.mark.usefixtures("shards")
@@ -79,6 +79,19 @@ def test_loading_a_moved_job_keeps_its_first_shard_from_reusing_the_id(switch, s
 
     settings.PGJOBS = layout(ABROAD)
     assert its.enqueue().id > moved.id
+
+
+def test_a_moved_job_is_loaded_with_a_warning_if_its_first_shard_is_down(switch):
+    moved = its.enqueue()
+    switch().run()
+    dump = serializers.serialize("json", ActiveJob.objects.using("home"))
+    ActiveJob.objects.using("home").update(priority=5)
+    (row,) = serializers.deserialize("json", dump)
+
+    with down("eu"), pytest.warns(RuntimeWarning, match="'eu'"):
+        row.save(using="home")
+
+    assert ActiveJob.objects.using("home").get(pk=moved.id).priority == 0
 
 
 def test_rows_are_moved_without_jit_compilation(switch):
