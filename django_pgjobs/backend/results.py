@@ -19,7 +19,7 @@ from ..compat import (
     normalize_json,
 )
 from ..definitions.arguments.encryption import stored_arguments
-from ..definitions.arguments.payloads import decode_stored
+from ..definitions.arguments.payloads import decode_stored, is_erased
 from ..definitions.attempts.context import JobContext, claimed_meta
 from ..definitions.attempts.errors import class_path
 from ..outcomes import Cancel
@@ -132,7 +132,7 @@ def find_result(job_id: int) -> TaskResult[..., Any]:
         job.id,
         status,
         job.created_at,
-        stored_arguments(job),
+        {} if is_erased(job.payload) else stored_arguments(job),
         attempts=[(attempt.worker_id, attempt.started_at) for attempt in attempts],
         errors=[_error_of(failure) for failure in failures],
         finished_at=getattr(job, "completed_at", None),

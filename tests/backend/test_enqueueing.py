@@ -13,6 +13,7 @@ from django.test import override_settings
 from django.utils import timezone
 
 from django_pgjobs import Cancel, enqueue
+from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.backend import PgJobsBackend
 from django_pgjobs.backend.results import running_result
 from django_pgjobs.backend.tasks import changed
@@ -305,6 +306,14 @@ class TestResult:
         assert (result.status, result.attempts) == (TaskResultStatus.FAILED, 0)
         assert [error.exception_class for error in result.errors] == [Cancel]
         assert "somebody" in result.errors[0].traceback
+
+    def test_erased(self):
+        result = tasks.echo.enqueue("jane@example.com")
+        erase(None, Person(text="jane@example.com"))
+
+        found = tasks.echo.get_result(result.id)
+
+        assert (found.status, found.args, found.kwargs) == (TaskResultStatus.FAILED, [], {})
 
     def test_of_a_queue_that_was_removed_from_the_backend(self):
         result = tasks.echo.using(queue_name="mail").enqueue()
