@@ -10,6 +10,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..administration.actors import shown
+from ..definitions.registry import registry
 from ..exceptions import StorageUnavailable
 from ..store.monitoring.errors import DeadJobs, RefusedJobs
 from ..store.monitoring.queues import QueueState, QueueWait
@@ -189,7 +190,10 @@ def renamed_job_advice(name: str) -> str:
         'If the job was renamed, declare it with former_names=["%(name)s"], or move the waiting '
         "jobs: manage.py pgjobs_move --job %(name)s --to-job NAME"
     )
-    return text % {"name": name}
+    advice = text % {"name": name}
+    if any(one.is_foreign for one in registry):
+        return f"{advice} " + _("Neither works for a Celery task: declare it under its old name too.")
+    return advice
 
 
 def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem:

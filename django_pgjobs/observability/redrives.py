@@ -34,6 +34,11 @@ def advise_redrive(job: CompletedJob) -> str:
     """Say how to run a dead or cancelled job again, or why a redrive wouldn't."""
     if refusal := explain_refusal(job):
         return refusal
+    if _is_interrupted_task(job):
+        return _(
+            "The Celery task was already running, and may have finished. Don't redrive it if its "
+            "result is SUCCESS: the tasks that follow it would run twice."
+        )
     # A redrive clears started_at, but not the claims.
     has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
     warning = warn_of_work(
@@ -41,6 +46,14 @@ def advise_redrive(job: CompletedJob) -> str:
     )
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
     return f"{warning} {again}".lstrip()
+
+
+def _is_interrupted_task(job: CompletedJob) -> bool:
+    """Return whether a running Celery task was cancelled, which doesn't stop its chain."""
+    # A task that was revoked or had expired cancels its own job, with an error.
+    if job.status != JobStatus.CANCELLED or job.locked_at is None or job.error_class:
+        return False
+    return CompletedJob.objects.filter(pk=job.pk, meta__has_key="celery").exists()
 
 
 def explain_refusal(job: BaseJob) -> str:
