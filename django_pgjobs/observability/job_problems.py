@@ -192,7 +192,7 @@ def renamed_job_advice(name: str) -> str:
     )
     advice = text % {"name": name}
     if any(one.is_foreign for one in registry):
-        return f"{advice} " + _("Neither works for a Celery task: declare it under its old name too.")
+        advice += " " + _("For a Celery task, declare it under its old name instead.")
     return advice
 
 
