@@ -50,7 +50,7 @@ class Event:
             "subject": self.key,
             "data": self.data,
         }
-        if self.key is None:
+        if self.key is None or self.key == "":
             del attributes["subject"]
         return json.dumps(
             attributes, cls=DjangoJSONEncoder, ensure_ascii=False, separators=(",", ":")

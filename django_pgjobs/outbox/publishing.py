@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import Any
+from uuid import UUID
 
 from django.utils import timezone
 
@@ -82,9 +83,14 @@ def new_event(
         address=where,
         type=event_type,
         time=timezone.now(),
-        key=key,
+        key=_as_text(key),
         data=data,
     )
+
+
+def _as_text(key: object) -> object:
+    """Convert a primary key to a string, which CloudEvents and the brokers require."""
+    return str(key) if isinstance(key, int | UUID) else key
 
 
 def _other_host(target: Target | AsyncTarget, address: str) -> str | None:

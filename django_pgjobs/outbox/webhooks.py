@@ -98,7 +98,10 @@ class Webhooks(Target):
         url = address or self.address
         if url is None or urlsplit(url).scheme not in {"http", "https"} or not self.host_of(url):
             raise ValueError(f"the address must be an http:// or https:// URL, not {url!r}.")
-        return url
+        # Raises ValueError for an invalid port.
+        _ = urlsplit(url).port
+        # urlsplit() ignores leading spaces, but urllib3 doesn't.
+        return url.lstrip()
 
     def host_of(self, address: str) -> str | None:
         """Return the URL's host. Each host has its own circuit breaker."""

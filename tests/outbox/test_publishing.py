@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import sys
 from base64 import b64encode
+from uuid import UUID
 
 import pytest
 from django.core.exceptions import ImproperlyConfigured
@@ -96,6 +97,26 @@ def test_events_of_a_key_are_sent_one_after_the_other(configure):
     run_jobs()
 
     assert [[event.data for event in call] for call in shelf.calls] == [[0, 1], [2]]
+
+
+@pytest.mark.parametrize("key", [0, 7, UUID(int=7), "order 7", ""])
+def test_a_key_is_sent_as_a_nonempty_string(configure, key):
+    shelf = configure()
+    publish("orders.placed", 1, to="shelf", key=key)
+
+    run_jobs()
+
+    ((event,),) = shelf.calls
+    assert event.key == str(key)
+    assert json.loads(event.as_json()).get("subject") == (str(key) or None)
+
+
+@pytest.mark.parametrize("port", ["415070", "http"])
+def test_a_url_with_an_invalid_port_is_rejected(configure, port):
+    configure(BACKEND=WEBHOOKS)
+
+    with pytest.raises(InvalidOption, match="'shelf'"):
+        new_event("paid", 1, to="shelf", address=f"http://127.0.0.1:{port}/")
 
 
 def test_each_host_has_its_own_order(configure):

@@ -180,6 +180,14 @@ def test_receivers_with_either_secret_can_verify_them(send, receiver, secret):
     assert job.status == "completed"
 
 
+def test_a_space_before_the_url_is_ignored(configure, receiver):
+    configure()
+
+    (job,) = deliver(f" {receiver.url(204)}")
+
+    assert job.status == "completed"
+
+
 @pytest.mark.parametrize(
     ("header", "seconds"),
     [("120", 120), (format_datetime(datetime(2999, 1, 1, tzinfo=UTC), usegmt=True), 3600)],
