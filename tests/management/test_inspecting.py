@@ -41,6 +41,15 @@ def test_jobs_of_both_tables_are_listed_newest_first():
     assert re.fullmatch(rf"{dead.id} +dead +finished \S+ \S+ +mail +7 +{dead.job_name} .*", line)
 
 
+def test_a_job_that_finishes_between_the_queries_is_listed_once():
+    job = factories.pending_job()
+    factories.completed_job(id=job.id)
+
+    (listed,) = json.loads(run("pgjobs_list", "--json"))
+
+    assert (listed["id"], listed["status"]) == (job.id, "completed")
+
+
 def test_a_job_is_shown_with_its_arguments_and_attempts():
     job = factories.dead_job(payload={"order": 17}, attempt=2)
 

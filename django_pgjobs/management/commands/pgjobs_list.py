@@ -92,7 +92,8 @@ def _newest(options: dict[str, Any]) -> list[ActiveJob | CompletedJob]:
             large = (field.name for field in model._meta.fields if field.name in LARGE)
             found.append(jobs.defer(*large).order_by("-pk")[: options["limit"]])
     newest = merge(*found, key=lambda job: job.pk, reverse=True)
-    return list(islice(newest, options["limit"]))
+    # A job that finished between the two queries is in both. The later row wins.
+    return list(islice({job.pk: job for job in newest}.values(), options["limit"]))
 
 
 def _read_errors(jobs: list[ActiveJob | CompletedJob]) -> dict[int, str | None]:
