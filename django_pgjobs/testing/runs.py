@@ -20,6 +20,7 @@ from ..definitions.steps.journal import Journal
 from ..exceptions import AttemptError, LeaseLost, StorageUnavailable, UnknownJob
 from ..models import ActiveJob, CompletedJob
 from ..models.jobs import find_job
+from ..parsing.errors import shorten
 from ..shards import ask_for, shards_in_reach
 from ..states import Outcome
 from ..store.finish import AttemptOutcome, Ending
@@ -263,8 +264,9 @@ def _collect_errors() -> Iterator[dict[int, BaseException]]:
 
 
 def _explain(run: JobRun) -> str:
+    arguments = shorten(repr(run.arguments))
     return (
-        f"Raised by attempt {run.attempt} of {run.name}, enqueued with {run.arguments!r}. "
+        f"Raised by attempt {run.attempt} of {run.name}, enqueued with {arguments}. "
         "Use run_jobs(raise_errors=False) to return the error instead of raising it."
     )
 

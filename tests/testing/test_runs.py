@@ -146,6 +146,15 @@ def test_a_failure_fails_the_test_at_the_line_of_the_handler():
         assert value in note
 
 
+def test_a_failure_does_not_quote_large_arguments_in_full():
+    fail.enqueue(message="y" * 10_000)
+
+    with pytest.raises(Broken) as caught:
+        run_jobs()
+
+    assert len(caught.value.__notes__[0]) < 1000
+
+
 def test_a_failure_can_be_inspected():
     fail.enqueue(message="no")
     noop.enqueue()
