@@ -47,7 +47,8 @@ class Person:
     Attributes:
         tag: a job tag, as in ``using(tags=["customer:42"])``.
         arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
-            date, time or email address matches in any ordinary spelling.
+            date, time or email address matches in any ordinary spelling. The top level of an
+            outbox event's data counts as arguments too.
         text: case-insensitive text anywhere in a job, such as an email address.
 
     Raises:
@@ -90,8 +91,10 @@ class Erasure:
         running: jobs that are running and were asked to stop, or that another transaction has
             locked, so they weren't cancelled. Erase again.
         declared: schedules that can't be deleted because they are declared in code.
-        unreadable: jobs and schedules whose arguments couldn't be decrypted for the search, as in
-            "job 7". Erase again from a process that has their key.
+        unreadable: jobs and schedules whose arguments couldn't be read for the search, as in
+            "job 7". Unless a file is lost, erase again from a process that has their key.
+        lost_files: for each argument file of those jobs that was deleted or changed, a message
+            that names the job and the file. Restore the file or purge the job.
     """
 
     jobs: int = 0
@@ -101,6 +104,7 @@ class Erasure:
     running: list[JobId] = field(default_factory=list)
     declared: list[str] = field(default_factory=list)
     unreadable: list[str] = field(default_factory=list)
+    lost_files: list[str] = field(default_factory=list)
 
 
 @on_all_shards
@@ -142,6 +146,7 @@ def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Er
             details = {"schedules": done.schedules, "entries": done.entries}
             record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
     done.unreadable = sorted(search.unreadable)
+    done.lost_files = sorted(search.lost_files)
     return done
 
 

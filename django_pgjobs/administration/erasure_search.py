@@ -18,7 +18,7 @@ from django.db.models.functions import Cast
 
 from ..conf import get_settings
 from ..definitions.arguments.encryption import CIPHERTEXT, MARK, decrypt_arguments
-from ..definitions.arguments.files import FILE_MARK, read_files
+from ..definitions.arguments.files import FILE_MARK, read_remaining_files
 from ..definitions.arguments.payloads import encode
 from ..definitions.steps.values import Owner
 from ..exceptions import (
@@ -46,6 +46,10 @@ _WINDOW: Final = 10_000
 
 #: The payload key under which a ``django.tasks`` task stores its keyword arguments.
 _TASK_KWARGS: Final = "kwargs"
+
+#: The jobs that deliver outbox events, and the payload key of an event's data.
+_EVENT_JOBS: Final = ("django_pgjobs.outbox.send", "django_pgjobs.outbox.asend")
+_EVENT_DATA: Final = "data"
 
 #: The columns that may contain personal data.
 _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
@@ -77,11 +81,12 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
 
 @dataclass
 class Search:
-    """A full scan for a person's data, which remembers the rows that it couldn't decrypt."""
+    """A full scan for a person's data, which remembers the rows that it couldn't read."""
 
     persons: tuple[Person, ...]
     tenants: Tenants
     unreadable: set[str] = field(default_factory=set)
+    lost_files: set[str] = field(default_factory=set)
 
     @cached_property
     def arguments(self) -> list[tuple[str, Spellings]]:
@@ -132,10 +137,15 @@ class Search:
         return conditions
 
     def _find_arguments(self, rows: models.QuerySet[Any]) -> Iterator[Any]:
-        """Yield the ids of the rows that have one of the arguments in another spelling."""
+        """Yield the ids of the rows that have one of the arguments, in any spelling."""
+        places = (
+            (rows, F("payload")),
+            (rows, KeyTransform(_TASK_KWARGS, "payload")),
+            (rows.filter(job_name__in=_EVENT_JOBS), KeyTransform(_EVENT_DATA, "payload")),
+        )
         for name, wanted in self.arguments:
-            for parent in (F("payload"), KeyTransform(_TASK_KWARGS, "payload")):
-                values = rows.annotate(_value=KeyTransform(name, parent))
+            for candidates, parent in places:
+                values = candidates.annotate(_value=KeyTransform(name, parent))
                 found = values.filter(_value__isnull=False).values_list("pk", "_value")
                 yield from (pk for pk, value in found if wanted.matches(value))
 
@@ -153,9 +163,8 @@ class Search:
     def _is_about(self, row: ActiveJob | CompletedJob | CronSchedule) -> bool:
         """Return whether a row's encrypted arguments or argument files match the person."""
         try:
-            payload = decrypt_arguments(
-                read_files(row.payload), job_name=row.job_name, tenant_id=row.tenant_id
-            )
+            remaining, lost = read_remaining_files(row.payload)
+            payload = decrypt_arguments(remaining, job_name=row.job_name, tenant_id=row.tenant_id)
         except StorageUnavailable as error:
             raise OperationError(
                 f"Job {row.pk} can't be searched. {error} Run the erasure again later."
@@ -164,7 +173,18 @@ class Search:
             kind = "schedule" if isinstance(row, CronSchedule) else "job"
             self.unreadable.add(f"{kind} {row.pk}")
             return False
-        if any(_has_argument(payload, *argument) for argument in self.arguments):
+        if self._matches(payload, row.job_name):
+            return True
+        for problem in lost:
+            self.unreadable.add(f"job {row.pk}")
+            self.lost_files.add(f"Job {row.pk}: {problem}")
+        return False
+
+    def _matches(self, payload: Any, job_name: str) -> bool:
+        places = [payload]
+        if job_name in _EVENT_JOBS and isinstance(payload, dict):
+            places.append(payload.get(_EVENT_DATA))
+        if any(_has_argument(place, *argument) for place in places for argument in self.arguments):
             return True
         return any(text.lower() in encode(payload).lower() for text in self.texts)
 

@@ -18,7 +18,7 @@ from ..definitions.arguments.encryption import (
     needs_new_key,
     ordered_payload,
 )
-from ..definitions.arguments.files import files_of, read_files, write_files
+from ..definitions.arguments.files import files_of, read_remaining_files, write_files
 from ..definitions.arguments.payloads import encode, is_erased
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.registry import registry
@@ -51,11 +51,14 @@ class Reencryption:
         changed: re-encrypted.
         unreadable: encrypted with a key that isn't in the settings, or tampered with.
         busy: still outdated in the last pass, because they were locked or new.
+        lost_files: a message for each argument file that was deleted or changed. No key can read
+            those, so they don't hold up a rotation.
     """
 
     changed: int = 0
     unreadable: int = 0
     busy: int = 0
+    lost_files: list[str] = field(default_factory=list)
 
 
 @on_all_shards
@@ -83,7 +86,7 @@ def reencrypt() -> Reencryption:
         changed += done.changed
         if not done.outdated:
             break
-    return Reencryption(changed, len(done.unreadable), done.outdated)
+    return Reencryption(changed, len(done.unreadable), done.outdated, sorted(done.lost_files))
 
 
 def encrypt_steps(ids: list[int]) -> None:
@@ -98,6 +101,7 @@ class _Pass:
     changed: int = 0
     unreadable: set[tuple[Any, int]] = field(default_factory=set)
     outdated: int = 0
+    lost_files: set[str] = field(default_factory=set)
 
 
 def _ids(model: type[Any]) -> Iterator[list[int]]:
@@ -124,7 +128,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
     wanted = {}
     for row in rows:
         try:
-            payload = _encrypted(row)
+            payload = _encrypted(row, done)
         except StorageUnavailable as error:
             raise OperationError(f"{error} Keep the old keys, and run this again.") from error
         except (EncryptionKeyMissing, UndecodablePayload):
@@ -189,11 +193,13 @@ def _columns(row: ActiveJob | CompletedJob | CronSchedule, payload: Any) -> dict
     return {"payload": payload, "meta": with_order(row.meta, order)}
 
 
-def _encrypted(row: ActiveJob | CompletedJob | CronSchedule) -> dict[str, Any] | None:
+def _encrypted(row: ActiveJob | CompletedJob | CronSchedule, done: _Pass) -> dict[str, Any] | None:
     """Return the payload as it should be stored, or None if it needs no change."""
     if not isinstance(row.payload, dict) or is_erased(row.payload):
         return None
-    payload = read_files(ordered_payload(row))
+    stored = ordered_payload(row)
+    payload, lost = read_remaining_files(stored)
+    done.lost_files.update(f"Job {row.pk}: {problem}" for problem in lost)
     names = encrypted_names(payload)
     definition = registry.load(row.job_name)
     if definition is not None:
@@ -203,4 +209,5 @@ def _encrypted(row: ActiveJob | CompletedJob | CronSchedule) -> dict[str, Any] |
         return None
     context: dict[str, Any] = {"job_name": row.job_name, "tenant_id": row.tenant_id}
     encrypted = encrypt_arguments(decrypt_arguments(payload, **context), names, **context)
-    return write_files(encrypted, files_of(row.payload))
+    # The reference to a lost file stays, so that the file can be restored.
+    return {**stored, **write_files(encrypted, files_of(stored).keys() & payload.keys())}

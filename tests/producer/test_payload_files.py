@@ -19,7 +19,7 @@ from django_pgjobs import Breaker, ChunkedJob, enqueue_many
 from django_pgjobs.administration import sweeping
 from django_pgjobs.administration.erasure import Person, erase
 from django_pgjobs.administration.operations import purge, redrive
-from django_pgjobs.administration.reencryption import reencrypt
+from django_pgjobs.administration.reencryption import Reencryption, reencrypt
 from django_pgjobs.checks import check_settings
 from django_pgjobs.conf import get_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -275,6 +275,83 @@ def test_an_erasure_searches_files_and_deletes_them(
         assert erase(None, person).jobs == 1
 
     assert files() == of_bob
+
+
+@pytest.mark.parametrize("encrypt", [False, True])
+@pytest.mark.parametrize("backend", ["Shelf", "AsyncShelf"])
+@pytest.mark.parametrize("note", ["small", LARGE], ids=["row", "file"])
+def test_an_erasure_finds_an_argument_in_the_data_of_an_event(settings, encrypt, backend, note):
+    target = {"BACKEND": f"tests.outbox.targets.{backend}"}
+    change(settings, ENCRYPT=encrypt, OUTBOX={"shelf": target})
+    events = [publish("paid", {"id": one, "note": note}, to="shelf") for one in (42, "42", 43)]
+    publish("paid", [42], to="shelf")
+    publish("paid", {"order": {"id": 42}}, to="shelf")
+
+    assert erase(None, Person(arguments={"id": 42})).jobs == 2
+
+    assert [event.status for event in events] == ["cancelled", "cancelled", "pending"]
+
+
+@pytest.mark.parametrize("encrypt", [False, True])
+def test_an_erasure_does_not_look_into_the_data_of_other_jobs(settings, take, encrypt):
+    change(settings, ENCRYPT=encrypt)
+    take.enqueue(data={"id": 42})
+
+    assert erase(None, Person(arguments={"id": 42})).jobs == 0
+
+
+@pytest.fixture(params=["deleted", "changed"])
+def damaged(request, settings, take, files):
+    """Return an encrypted job that has lost one of its two files, the file, and its content."""
+    change(settings, ENCRYPT=True)
+    job = take.enqueue(number=7, lost=LARGE, kept=f"{LARGE}!")
+    name = ActiveJob.objects.get().payload["lost"]["$file"][0]
+    (file,) = [one for one in files() if name.endswith(one.name)]
+    content = file.read_bytes()
+    file.unlink() if request.param == "deleted" else file.write_text('"Pay Eve."')
+    run_jobs(raise_errors=False)
+    return job, file, content
+
+
+def test_a_key_rotation_names_a_lost_file_and_finishes(settings, damaged):
+    job, file, content = damaged
+    change(settings, ENCRYPTION_KEYS=[new := new_key(), KEY])
+
+    call_command("pgjobs_encrypt", stdout=StringIO(), stderr=(warnings := StringIO()))
+
+    (warning,) = warnings.getvalue().splitlines()
+    assert f"Job {job.id}:" in warning
+    assert file.name in warning
+    # The job's other arguments no longer need the old key.
+    change(settings, ENCRYPTION_KEYS=[new])
+    assert (reencrypt().unreadable, reencrypt().changed) == (0, 0)
+    file.write_bytes(content)
+    change(settings, ENCRYPTION_KEYS=[new, KEY])
+    assert reencrypt() == Reencryption(changed=1)
+    change(settings, ENCRYPTION_KEYS=[new])
+    redrive(None, [job.id])
+    assert [run.arguments for run in run_jobs()] == [
+        {"number": 7, "lost": LARGE, "kept": f"{LARGE}!"}
+    ]
+
+
+def test_an_erasure_names_a_lost_file_until_its_job_is_purged(damaged):
+    job, file, _ = damaged
+    command = ["pgjobs_erase", "--text", "bob@example.com", "--no-input"]
+
+    with pytest.raises(CommandError, match=rf"Job {job.id}: .*{file.name}.*pgjobs_purge"):
+        call_command(*command)
+
+    assert erase(None, Person(text="bob@example.com")).unreadable == [f"job {job.id}"]
+    call_command("pgjobs_purge", str(job.id), "--no-input")
+    call_command(*command)
+
+
+@pytest.mark.parametrize("person", [Person(arguments={"number": 7}), Person(text=".com. !")])
+def test_an_erasure_searches_what_remains_of_a_job_with_a_lost_file(damaged, person):
+    done = erase(None, person)
+
+    assert (done.jobs, done.unreadable, done.lost_files) == (1, [], [])
 
 
 @pytest.mark.parametrize("act", [reencrypt, lambda: erase(None, Person(text="ada@"))])

@@ -179,7 +179,12 @@ def test_after_the_command_only_the_newest_key_is_needed(tables, keys, capsys):
 
     people, programs = capsys.readouterr().out.split("{")
     assert people.splitlines()[-1] == "re-encrypted: 3"
-    assert json.loads("{" + programs) == {"changed": 0, "unreadable": 0, "busy": 0}
+    assert json.loads("{" + programs) == {
+        "changed": 0,
+        "unreadable": 0,
+        "busy": 0,
+        "lost_files": [],
+    }
     assert [run.result for run in run_jobs()] == ["22 characters"]
 
 

@@ -90,8 +90,26 @@ def read_files(arguments: Any) -> Any:
         StorageUnavailable: a file cannot be read right now.
         UndecodablePayload: a file was deleted or changed.
     """
-    contents = {name: _read(file, name) for name, file in files_of(arguments).items()}
-    return {**arguments, **contents} if contents else arguments
+    remaining, lost = read_remaining_files(arguments)
+    if lost:
+        raise UndecodablePayload(f"{lost[0]} Restore it, and redrive the job.")
+    return remaining
+
+
+def read_remaining_files(arguments: Any) -> tuple[Any, list[str]]:
+    """Like ``read_files``, but omit the arguments whose files are lost, and describe those."""
+    files = files_of(arguments)
+    remaining = dict(arguments) if files else arguments
+    lost = []
+    for name, file in files.items():
+        content = _read(file)
+        if content is not None and sha256(content).hexdigest() == file.digest:
+            remaining[name] = json.loads(content)
+        else:
+            del remaining[name]
+            fate = "deleted" if content is None else "changed"
+            lost.append(f"The file {file.name} of the argument {name!r} was {fate}.")
+    return remaining, lost
 
 
 def files_of(arguments: Any) -> dict[str, PayloadFile]:
@@ -144,22 +162,18 @@ def _write(value: Any) -> PayloadFile:
     return PayloadFile(name, len(content), sha256(content).hexdigest())
 
 
-def _read(file: PayloadFile, argument: str) -> Any:
+def _read(file: PayloadFile) -> bytes | None:
+    """Return a file's content, or None if it was deleted."""
     with _storage(f"read {file.name}") as storage:
         try:
             with storage.open(file.name) as stream:
-                content = stream.read()
+                content: bytes = stream.read()
         except FileNotFoundError:
             # If no folders exist at all, the volume may just not be mounted yet.
             if not _days(storage):
                 raise
-            content = None
-    if content is None or sha256(content).hexdigest() != file.digest:
-        raise UndecodablePayload(
-            f"The file {file.name} of the argument {argument!r} was "
-            f"{'deleted' if content is None else 'changed'}. Restore it, and redrive the job."
-        )
-    return json.loads(content)
+            return None
+    return content
 
 
 def _days(storage: Storage) -> list[str]:

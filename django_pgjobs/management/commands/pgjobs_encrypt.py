@@ -42,6 +42,8 @@ class Command(ShardCommand):
         with showing_progress(self.stderr, "Keep the old keys, and run the command again."):
             done = reencrypt()
         write_result(self.stdout, done, [f"re-encrypted: {done.changed}"], options)
+        for problem in done.lost_files:
+            self.warn(f"{problem} If you restore it, run this command again with the old key.")
         if done.unreadable:
             raise CommandError(
                 f"Other keys are still needed: {done.unreadable} jobs and schedules can't be "

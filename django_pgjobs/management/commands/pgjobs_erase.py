@@ -105,6 +105,16 @@ class Command(ShardCommand):
         write_result(self.stdout, done, _lines_of(done), options)
         if done == Erasure() and not self.is_interactive(options):
             self.warn(_NOTHING)
+        self._require_complete(done)
+
+    def _require_complete(self, done: Erasure) -> None:
+        if done.lost_files:
+            for other in done.lost_files[1:]:
+                self.warn(other)
+            raise CommandError(
+                f"{done.lost_files[0]} A lost file can't be searched. Restore it, or delete its "
+                "job with pgjobs_purge, and run this command again."
+            )
         if done.unreadable:
             raise CommandError(
                 f"{len(done.unreadable)} jobs and schedules, such as {done.unreadable[0]}, can't "
