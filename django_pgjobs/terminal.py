@@ -13,6 +13,8 @@ progress_listener: Final[ContextVar[Callable[[str, int | None, int | None], None
     ContextVar("pgjobs_progress_listener", default=None)
 )
 
+_STDERR_HANDLER: Final = "django_pgjobs.terminal"
+
 
 def note_progress(step: str, done: int | None = None, total: int | None = None) -> None:
     """Tell the command that is running, if there is one, how far a long operation has got."""
@@ -30,8 +32,15 @@ def log_to_stderr(label: str = "") -> None:
     logger = logging.getLogger("django_pgjobs")
     if not logger.hasHandlers():
         handler = logging.StreamHandler()
+        handler.name = _STDERR_HANDLER
         prefix = f"{label} " if label else ""
         handler.setFormatter(logging.Formatter(f"{prefix}%(asctime)s %(levelname)s %(message)s"))
         logger.addHandler(handler)
         if logger.level == logging.NOTSET:
             logger.setLevel(logging.INFO)
+
+
+def stop_logging_to_stderr() -> None:
+    """Remove the handler of ``log_to_stderr``, because another one now prints the same lines."""
+    logger = logging.getLogger("django_pgjobs")
+    logger.handlers = [one for one in logger.handlers if one.name != _STDERR_HANDLER]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 from typing import Any
 
 from celery import _state, signals, states
@@ -68,6 +69,11 @@ def log_received(request: Any) -> None:
     trace.get_logger("celery.worker.strategy").info(trace.LOG_RECEIVED, data, extra={"data": data})
 
 
+def is_outcome_record(record: logging.LogRecord) -> bool:
+    """Return whether a log record is the tracer's line about how a task has ended."""
+    return record.name == trace.logger.name and hasattr(record, "data")
+
+
 def announce_revoked(request: Any, *, was_running: bool) -> None:
     """Store a task as revoked, tell its chord, and send ``task_revoked``."""
     request._announce_revoked("terminated" if was_running else "revoked", was_running, None, False)
@@ -91,6 +97,15 @@ def mark_as_failure(request: Any, error: BaseException) -> None:
     )
 
 
+def announce_failure(request: Any, error: BaseException, info: Any) -> None:
+    """Like ``mark_as_failure``, and send ``task_failure``. ``info`` is an ExceptionInfo."""
+    mark_as_failure(request, error)
+    signals.task_failure.send(
+        request.task, task_id=request.id, exception=error, args=request.args,
+        kwargs=request.kwargs, traceback=error.__traceback__, einfo=info,
+    )  # fmt: skip
+
+
 def has_succeeded(backend: Any, task_id: str) -> bool:
     """Return whether a result backend has stored a task's success."""
     return stores_results(backend) and backend.get_state(task_id) == states.SUCCESS
@@ -99,6 +114,11 @@ def has_succeeded(backend: Any, task_id: str) -> bool:
 def stores_results(backend: Any) -> bool:
     """Return whether a result backend can be asked for the state of any task."""
     return backend.as_uri() not in {"disabled://", "rpc://"}
+
+
+def accepts_queue(app: Any, queue: str) -> bool:
+    """Return whether an app can send tasks to a queue."""
+    return bool(app.amqp.queues.create_missing) or queue in app.amqp.queues
 
 
 def queue_of(task: Any) -> str:

@@ -25,6 +25,7 @@ from . import internals
 from .connections import keep_connections
 from .definitions import pool_of, register
 from .delivery import HOSTNAME, process
+from .logs import set_up_logging
 from .settling import SETTLE_QUEUE
 
 logger: Final = logging.getLogger("django_pgjobs.worker")
@@ -125,10 +126,7 @@ class CeleryExtension:
         app.loader.init_worker()
         signals.celeryd_init.send(HOSTNAME, instance=self._worker, conf=app.conf, options={})
         signals.worker_init.send(self._worker)
-        signals.setup_logging.send(
-            None, loglevel=logging.INFO, logfile=None, format=app.conf.worker_log_format,
-            colorize=False,
-        )  # fmt: skip
+        set_up_logging(app)
         internals.disable_connection_fixup(app)
         # Tracers are built on first use, after the receivers above have set up Sentry or logging.
         process.tracers, process.consumer = {}, self._worker
