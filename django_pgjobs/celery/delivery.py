@@ -34,6 +34,7 @@ from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, claimed_meta, mark_final_error
 from ..definitions.attempts.continuations import Continuation
 from ..outcomes import Cancel, Snooze
+from ..sentry import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from . import internals
 from .connections import kept_connection
@@ -83,22 +84,31 @@ _request_class: Final = cache(symbol_by_name)
 class Delivery:
     """One run of a message. To Celery's Request, it is both the pool and the channel.
 
+    Args:
+        queue: The job's queue, which is not the message's after an operator has moved the job.
+
     Raises:
         Exception: The message cannot be decoded.
     """
 
-    def __init__(self, task: Any, context: JobContext, envelope: str, body: str) -> None:
+    def __init__(
+        self, task: Any, context: JobContext, queue: str, envelope: str, body: str
+    ) -> None:
         self.context = context
         self.envelope = raw = json.loads(envelope)
         properties = raw["properties"]
         is_redelivered = context.claims > raw["claims"] + 1
+        route = properties["delivery_info"]
+        if queue != raw["queue"] and internals.accepts_queue(task.app, queue):
+            # Celery sends retries there.
+            route = {"exchange": "", "routing_key": queue}
         message = Message(
             body if raw["is_text"] else base64.b64decode(body),
             content_type=raw["content-type"],
             content_encoding=raw["content-encoding"],
             headers=raw["headers"],
             properties=properties,
-            delivery_info={**properties["delivery_info"], "redelivered": is_redelivered},
+            delivery_info={**route, "redelivered": is_redelivered},
             accept=prepare_accept_content(task.app.conf.accept_content),
         )
         self.request = _request_class(task.Request)(
@@ -127,6 +137,11 @@ class Delivery:
         except Reject as error:
             # Raised by a handler such as on_success().
             result, self.error = (1, ExceptionInfo(internal=True), 0.0), error
+        except Exception as error:
+            # The tracer could not report a failure: the backend or on_failure() has raised.
+            info = ExceptionInfo(internal=True)
+            internals.announce_failure(request, error, info)
+            result, self.error = (1, info, 0.0), error
         finally:
             _current.reset(token)
             internals.forget_request(request)
@@ -134,10 +149,26 @@ class Delivery:
         pool["callback"](result)
 
 
+def _reconnect(**kwargs: Any) -> None:
+    """Let the tracer store a failure although the task has broken a connection.
+
+    A soft time limit that interrupts a query does that. In its own worker, Celery has closed all
+    connections by now: see ``internals.disable_connection_fixup``.
+    """
+    if _current.get() is not None:
+        for connection in connections.all(initialized_only=True):
+            is_open = connection.connection is not None and not connection.in_atomic_block
+            if is_open and not connection.is_usable():
+                connection.close()
+
+
+signals.task_internal_error.connect(_reconnect)
+
+
 def run_task(task: Any, context: JobContext, envelope: str, body: str) -> None:
     """Run a task, and raise what decides the outcome of its job."""
     try:
-        delivery = Delivery(task, context, envelope, body)
+        delivery = Delivery(task, context, context.queue, envelope, body)
     except Exception as error:
         if (task_id := task_id_of(claimed_meta(context))) is not None:
             report_undecodable(task.backend, task_id, context.arguments, error)
@@ -182,8 +213,9 @@ def _finish(delivery: Delivery) -> None:
     if delivery.retry is not None:
         outgoing, payload = delivery.retry
         raw = delivery.envelope
-        route = raw["queue"], raw["properties"].get("priority") or 0
-        if isinstance(error, Retry) and (outgoing.queue, outgoing.priority) == route:
+        priority = raw["properties"].get("priority") or 0
+        is_here = outgoing.queue in {raw["queue"], delivery.context.queue}
+        if isinstance(error, Retry) and is_here and outgoing.priority == priority:
             now = datetime.now(UTC)
             delay = min(max((outgoing.eta or now) - now, timedelta(0)), LONGEST_DURATION)
             cause = error.exc if isinstance(error.exc, BaseException) else error
@@ -193,6 +225,8 @@ def _finish(delivery: Delivery) -> None:
     if delivery.is_requeued:
         raise Snooze(timedelta(0))
     if error is not None and not isinstance(error, Ignore | Retry):
+        if isinstance(error, (Reject, delivery.request.task.throws or ())):
+            vars(error)[IS_EXPECTED] = True
         _end(delivery.context, error)
 
 

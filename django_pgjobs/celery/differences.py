@@ -27,6 +27,8 @@ EXPLANATIONS: Final = {
     f"{MAX_ATTEMPTS} times in all, even without reject_on_worker_lost.",
     "shutdown": "A worker that is stopping waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
     "Celery waits indefinitely. Set it above the run time of your longest task.",
+    "throws": "An expected exception makes the job dead, which pgjobs_health and alerts report. "
+    "To avoid that, catch it in the task.",
     "time_limit": "Time limits aren't enforced in threads. Use worker_pool = 'prefork'.",
     "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
     "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
@@ -94,6 +96,8 @@ def _compare_task(task: Any, options: TransportOptions) -> Iterator[Difference]:
         yield Difference("rate_limit", str(task.rate_limit))
     if task.acks_late:
         yield Difference("redelivery", "acks_late")
+    if task.throws:
+        yield Difference("throws")
     yield from _compare_time_limit(task)
     if task.priority and options.priorities is None:
         yield Difference("priority", str(task.priority))

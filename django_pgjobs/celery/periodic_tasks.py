@@ -247,8 +247,10 @@ def _find_job(task: str) -> JobDefinition:
     """Return the job named like a task, or with ``.jobs.`` in place of ``.tasks.``."""
     moved = task.replace(".tasks.", ".jobs.")
     for name in (task, moved):
-        if (definition := registry.find(name)) is not None:
+        if (definition := registry.find(name)) is not None and not definition.is_foreign:
             return definition
+    if registry.find(task) is not None:
+        raise OperationError(f"{task} is a Celery task. Rewrite it as a job, or leave it to beat.")
     names = " or ".join(dict.fromkeys((task, moved)))
     raise OperationError(f"No job is named {names}. Declare one, or use @job(name={task!r}).")
 

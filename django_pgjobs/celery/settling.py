@@ -58,7 +58,7 @@ def _report(app: Any, backend: Any, context: JobContext, job: CompletedJob, task
     arguments: dict[str, Any] = {}
     try:
         arguments = stored_arguments(job)
-        delivery = Delivery(app.tasks[job.job_name], context, **arguments)
+        delivery = Delivery(app.tasks[job.job_name], context, job.queue_name, **arguments)
     except (EncryptionKeyMissing, StorageUnavailable):
         raise
     except Exception as error:
@@ -93,7 +93,8 @@ def _report_death(delivery: Delivery, job: CompletedJob) -> None:
     try:
         raise WorkerLostError(job.error_message)
     except WorkerLostError as error:
-        request.on_failure(ExceptionInfo())
+        # Without return_ok, Celery logs an error, which would be a second event in Sentry.
+        request.on_failure(ExceptionInfo(), return_ok=True)
         if delivery.is_requeued:
             # Celery counts on another delivery, but the job has used up its attempts.
             internals.mark_as_failure(request, error)

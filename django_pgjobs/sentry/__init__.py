@@ -24,6 +24,9 @@ TRACE_KEY: Final = "sentry"
 #: An attribute of log records that Sentry's logging integration must not turn into an event.
 IS_REPORTED: Final = "is_reported_to_sentry"
 
+#: An attribute of exceptions that send no event, although their job is dead.
+IS_EXPECTED: Final = "is_expected_by_pgjobs"
+
 
 def find_reporter() -> Reporter | None:
     """Return what reports to Sentry, or None if the project doesn't use it."""

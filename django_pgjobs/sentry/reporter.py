@@ -15,7 +15,7 @@ from sentry_sdk.tracing_utils import has_tracing_enabled
 from sentry_sdk.utils import capture_internal_exceptions, current_stacktrace, event_from_exception
 
 from ..definitions.attempts.context import JobContext, claimed_meta
-from . import IS_REPORTED, TRACE_KEY
+from . import IS_EXPECTED, IS_REPORTED, TRACE_KEY
 from .check_ins import check_in
 from .scrubbing import scrub
 
@@ -90,7 +90,7 @@ class Reporter:
         # A new scope, because a chunk has several jobs, and a killed process leaves no scope.
         with _sdk.isolation_scope() as scope:
             _describe(scope, context, is_new=running is None)
-            if has_failed and error is not None:
+            if has_failed and error is not None and IS_EXPECTED not in vars(error):
                 mechanism = {"type": "django_pgjobs", "handled": False}
                 event, hint = event_from_exception(error, mechanism=mechanism)
                 if running is None:

@@ -48,6 +48,7 @@ def report():
         ({"time_limit": 1}, []),
         ({"rate_limit": "10/m"}, ["rate_limit"]),
         ({"acks_late": True}, ["redelivery"]),
+        ({"throws": (KeyError,)}, ["throws"]),
         ({"soft_time_limit": 3600}, ["shutdown"]),
         ({"priority": 3}, ["priority"]),
         ({"serializer": "pickle"}, ["opaque_arguments"]),

@@ -12,7 +12,7 @@ from threading import Event
 
 from celery import Celery, signals
 from celery.exceptions import Ignore, Reject, SoftTimeLimitExceeded
-from django.db import transaction
+from django.db import connection, transaction
 from kombu import Exchange, Queue
 
 #: In the tests' own process, the app must not become the current or the default one.
@@ -132,6 +132,20 @@ def soft():
         Event().wait()
     except SoftTimeLimitExceeded:
         return "cleaned up"
+
+
+def query_and_note(task, error, *args):
+    # Like a result backend that uses Django's connection.
+    with connection.cursor() as cursor:
+        cursor.execute("SELECT 1")
+    note(f"on_failure {type(error).__name__}")
+
+
+@task(on_failure=query_and_note)
+def busy():
+    # As after a soft time limit that has interrupted a query.
+    connection.ensure_connection()
+    connection.connection.pgconn.send_query(b"SELECT 1")
 
 
 @task()
