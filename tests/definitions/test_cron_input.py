@@ -87,6 +87,13 @@ def test_two_different_zones_are_rejected():
         ("0 15 10 L-2 * ?", "seconds…'l-2'…day of the month"),
         ("cron(0 18 ? * 2-6 *)", "'0 18 * * 1-5'…UTC"),
         ("0 6 * * * /usr/bin/backup --all", "'/usr/bin/backup --all'…'0 6 * * *'"),
+        ("0 30 9 * * */2", "'30 9 * * 1,3,5,0'"),
+        ("0 30 9 ? * MON/2", "'30 9 * * 1,3,5,0'…Spring"),
+        ("0 9 * * 1-5 UTC", "'CRON_TZ=UTC 0 9 * * 1-5'"),
+        ("0 9 * * 1-5 (europe/berlin)", "'CRON_TZ=Europe/Berlin 0 9 * * 1-5'"),
+        ("TZ=UTC 0 0 12 * * ?", "'CRON_TZ=UTC 0 12 * * *'"),
+        ("TZ=UTC 0 6 * * * backup", "'CRON_TZ=UTC 0 6 * * *'"),
+        ("30 9 * * 1 2027", "'30 9 * * 1'…2027"),
         ("0 24 * * *", "'24'…hour…0 to 23"),
         ("0 0 * * 1#6", "'1#6'…day of the week"),
         ("*/0 * * * *", "'*/0'…minute"),
@@ -116,6 +123,8 @@ def test_an_error_names_the_cause_or_the_equivalent(expression, values):
         ("0 0 6 * * *", "'0 6 * * *'"),
         ("*/10 * * * * *", "'* * * * * */10'"),
         ("0 0 9 * * 1-5", "'0 9 * * 1-5'"),
+        ("0 0 9 * * */2", "'0 9 * * 1,3,5,0'"),
+        ("0 0 9 12 * 5", "no equivalent"),
         ("0 18 ? * 2-6 *", "'0 18 * * 1-5'"),
         ("30 6 25 * * *", "0-59"),
         ("*/90 * * * *", "'@every 90m'"),
@@ -146,6 +155,41 @@ def test_a_likely_mistake_keeps_its_meaning_and_gets_a_warning(expression, value
 )
 def test_a_usual_expression_gets_no_warning(expression):
     assert find_mistakes(expression) == []
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        *("0 0 0 13 * FRI", "0 15 10 ? * 6#3 2027", "30 9 * * 1 2027", "0 30 9 * * 1 *"),
+        *("0 9 * * * CEST", "0 9 * * * UTC+2", "0 0 9 * * MON UTC", "0 0 9 * * * backup"),
+        "cron(30 9 * * 1 *)",
+    ],
+)
+def test_a_line_without_a_certain_equivalent_gets_no_suggestion(expression):
+    with pytest.raises(InvalidSchedule) as caught:
+        ScheduleOptions(cron=expression)
+
+    assert "Write" not in str(caught.value)
+
+
+def test_a_warning_keeps_the_zone_in_its_suggestion():
+    assert "'CRON_TZ=UTC 0 6 * * *'" in find_mistakes("TZ=UTC 0 0 6 * * *")[0]
+
+
+@pytest.mark.parametrize(
+    ("weekdays", "expected"),
+    [
+        *[("*/3", {1, 4, 7}), ("1/2", {1, 3, 5, 7}), ("0/2", {7, 2, 4, 6}), ("SUN/2", {7})],
+        *[("5/1", {5, 6, 7}), ("SUN-THU/2", {7, 2, 4}), ("2,FRI-SUN/2", {2, 5, 7})],
+        *[("6-7", {6, 7}), ("0-SUN", set(range(1, 8))), ("SUN-SUN", set(range(1, 8)))],
+    ],
+)
+def test_the_suggestion_for_spring_runs_on_its_weekdays(weekdays, expected):
+    with pytest.raises(InvalidSchedule) as caught:
+        ScheduleOptions(cron=f"0 30 9 * * {weekdays}")
+
+    suggestion = re.search("Write '(.*?)'", str(caught.value))[1]
+    assert {at.isoweekday() for at in times(suggestion)} == expected
 
 
 def random_field(rng, low, high, names=()):

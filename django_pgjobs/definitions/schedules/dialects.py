@@ -1,8 +1,9 @@
 """Translate the six- and seven-field cron lines of Spring, Quartz and AWS to ours.
 
-    Spring  second minute hour day month weekday
+    Spring  second minute hour day month weekday           the week runs from Monday to Sunday
     Quartz  second minute hour day month weekday [year]    one day field is ?, and Sunday is 1
     AWS     minute hour day month weekday year             likewise
+    crontab minute hour day month weekday year             in some versions
     ours    minute hour day month weekday [second]
 
 A translation is only ever suggested: some lines are valid in several dialects.
@@ -15,12 +16,15 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from .fields import FIELDS, CronError, normalize_fields
+from .fields import FIELDS, WEEKDAY, CronError, normalize_fields
 
 _YEARS: Final = re.compile(r"\*|\?|\*/\d+|(19|2[01])\d\d([-,/]\d+)*")
 
 #: A weekday's number, unlike that of a step or of a week of the month.
 _WEEKDAY_NUMBER: Final = re.compile(r"(?<![/#\d])\d+")
+
+_SPAN: Final = re.compile(r"(?P<first>\*|\w+)(?:-(?P<last>\w+))?(?:/(?P<step>0*[1-9]\d*))?")
+_WEEK: Final = len(WEEKDAY.cycle)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,9 +49,11 @@ def translate(fields: Sequence[str]) -> list[Translation]:
     found: dict[str, Translation] = {}
     for system, second, five, year in _readings(fields):
         ours = ["*" if one == "?" else one for one in five]
-        if system != "Spring":
-            ours[4] = _from_sunday_as_1(ours[4])
         try:
+            if system == "Spring":
+                ours[4] = ",".join(map(_from_sunday_as_7, ours[4].split(",")))
+            elif system != "crontab":
+                ours[4] = _from_sunday_as_1(ours[4])
             expression = normalize_fields(ours if second in {"0", "00"} else [*ours, second])
         except CronError:
             continue
@@ -64,15 +70,34 @@ def _readings(fields: Sequence[str]) -> list[tuple[str, str, Sequence[str], str]
     """Return the system, the second, the five common fields and the year of each reading."""
     size = len(FIELDS)
     if len(fields) == size + 1 and _YEARS.fullmatch(fields[-1]):
-        return [("Quartz", fields[0], fields[1:-1], fields[-1])]
+        # Without a ?, the line is not from Quartz, so its weekday 1 may be Sunday or Monday.
+        is_clear = "?" in {fields[3], fields[5]} or not _WEEKDAY_NUMBER.search(fields[5])
+        return [("Quartz", fields[0], fields[1:-1], fields[-1])] if is_clear else []
     if len(fields) != size:
         return []
-    if _YEARS.fullmatch(year := fields[-1]) and (
-        "?" in {fields[2], fields[4]} or year[0].isdigit()
-    ):
-        return [("AWS", "0", fields[:-1], year)]
+    is_aws = "?" in {fields[2], fields[4]}
+    if _YEARS.fullmatch(year := fields[-1]) and (is_aws or year[0].isdigit()):
+        return [("AWS" if is_aws else "crontab", "0", fields[:-1], year)]
     systems = ["Spring", "Quartz"] if "?" in fields else ["Spring"]
     return [(system, fields[0], fields[1:], "*") for system in systems]
+
+
+def _from_sunday_as_7(item: str) -> str:
+    """List the days of a step in Spring's week, or of a range from Sunday to Sunday."""
+    found = _SPAN.fullmatch(item.lower())
+    if found is None or not (found["last"] or found["step"]):
+        return item
+
+    def number(text: str) -> int:
+        return WEEKDAY.number_of(text) or (0 if text.isdigit() else _WEEK)
+
+    first, last = 1 if found["first"] == "*" else number(found["first"]), _WEEK
+    if found["last"]:
+        first, last = first % _WEEK, number(found["last"])
+    days = [str(day % _WEEK) for day in range(first, last + 1, int(found["step"] or 1))]
+    if len(set(days)) == _WEEK:
+        return "*"
+    return ",".join(dict.fromkeys(days)) if days and found["step"] else item
 
 
 def _from_sunday_as_1(weekdays: str) -> str:

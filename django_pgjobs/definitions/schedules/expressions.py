@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from ...exceptions import InvalidSchedule
+from ...parsing import ParseError, parse_time_zone
 from ...suggestions import nearest
 from .dialects import Translation, translate
 from .fields import FIELDS, CronError, normalize_fields
@@ -31,6 +32,8 @@ _FOREIGN: Final = (
 _QUOTES: Final = "\"'`\u2018\u2019\u201c\u201d\u201e "
 _ZONE: Final = re.compile(r"(?:CRON_)?TZ ?= ?(\S+) (.*)", re.IGNORECASE)
 _AWS: Final = re.compile(r"cron ?\((.*)\)", re.IGNORECASE)
+_ZONE_LIKE: Final = re.compile(r"[A-Z]{1,5}|(?i:utc|gmt) ?[+-][\d:]+|[A-Z]\w+/[A-Z]\w+")
+_FIELD_LIKE: Final = re.compile(r"[\d*?]|(sun|mon|tue|wed|thu|fri|sat)\b", re.IGNORECASE)
 
 #: croniter's random fields and Jenkins's hashed ones, such as R or H(0-10).
 _RANDOM: Final = re.compile(r"(^|[ ,])[rh]($|[ ,(/])", re.IGNORECASE)
@@ -52,7 +55,7 @@ def read_expression(expression: str) -> tuple[str, str | None]:
     if found := _ZONE.fullmatch(text):
         zone, text = found[1].strip(_QUOTES), found[2].strip(_QUOTES)
     try:
-        normalized = _normalize(text)
+        normalized = _normalize(text, prefix_of(zone))
     except CronError as error:
         raise invalid(expression, error) from None
     return normalized, zone
@@ -63,12 +66,17 @@ def fields_of(normalized: str) -> list[str]:
     return SHORTCUTS.get(normalized.lower(), normalized).lower().replace("?", "*").split()
 
 
+def prefix_of(zone: str | None) -> str:
+    """Return the text that sets a time zone at the start of an expression."""
+    return f"CRON_TZ={zone} " if zone else ""
+
+
 def invalid(expression: object, problem: object) -> InvalidSchedule:
     """Return the error for an invalid expression."""
     return InvalidSchedule(f"The cron expression {expression!r} is invalid: {problem}")
 
 
-def _normalize(text: str) -> str:
+def _normalize(text: str, prefix: str) -> str:
     if text.lower() in SHORTCUTS:
         return text
     if (interval := read_interval(text)) is not None:
@@ -80,14 +88,15 @@ def _normalize(text: str) -> str:
     if _RANDOM.search(text):
         raise CronError("random (R) and hashed (H) fields are not allowed. Use jitter instead.")
     if found := _AWS.fullmatch(text):
-        problem = _describe(translate(found[1].split())) or "remove cron(…) and the year."
+        lines = [one for one in translate(found[1].split()) if one.system == "AWS"]
+        problem = _describe(lines, prefix) or "remove cron(…) and the year. Sunday is 0 here."
         raise CronError(f"{problem} AWS uses UTC, unless the schedule names a time zone.")
     if len(text.split()) < _USUAL_FIELDS or text.startswith("@"):
         raise CronError(_problem_of_short(text.split()))
-    return _normalize_line(text.split())
+    return _normalize_line(text.split(), prefix)
 
 
-def _normalize_line(fields: Sequence[str]) -> str:
+def _normalize_line(fields: Sequence[str], prefix: str) -> str:
     problem = f"it has {len(fields)} fields. Use five, or six with seconds last."
     if len(fields) <= len(FIELDS):
         try:
@@ -95,7 +104,7 @@ def _normalize_line(fields: Sequence[str]) -> str:
         except CronError as error:
             problem = str(error)
     if translations := translate(fields):
-        raise CronError(_describe(translations))
+        raise CronError(_describe(translations, prefix))
     if len(fields) > _USUAL_FIELDS and "?" in {fields[3], fields[5]}:
         # Seconds come first, so it is the other five that can't be translated.
         try:
@@ -103,7 +112,7 @@ def _normalize_line(fields: Sequence[str]) -> str:
         except CronError as error:
             problem = f"Also, {error}"
         raise CronError(f"{_FOREIGN} {problem}")
-    raise CronError(_find_command(fields) or problem)
+    raise CronError(_explain_ending(fields, prefix) or problem)
 
 
 def _problem_of_short(fields: Sequence[str]) -> str:
@@ -122,27 +131,36 @@ def _problem_of_short(fields: Sequence[str]) -> str:
     )
 
 
-def _describe(translations: Sequence[Translation]) -> str:
+def _describe(translations: Sequence[Translation], prefix: str) -> str:
     if not translations:
         return ""
-    lines = " or ".join(f"{one.expression!r} (if it is from {one.system})" for one in translations)
-    text = f"{_FOREIGN} Write {lines}."
+    lines = " or ".join(
+        f"{prefix + one.expression!r} (if it is from {one.system})" for one in translations
+    )
+    differences = []
     if years := translations[0].years:
-        text += f" That runs in every year, not only in {years}."
+        differences.append(f"in every year, not only in {years}")
     if translations[0].needs_both_days:
-        text += " That runs when either day field matches, not only when both do."
-    return text
+        differences.append("when either day field matches, not only when both do")
+    if differences:
+        return f"{_FOREIGN} It has no equivalent: {lines} would run {', and '.join(differences)}."
+    return f"{_FOREIGN} Write {lines}."
 
 
-def _find_command(fields: Sequence[str]) -> str:
-    """Explain a line from a crontab file, which has a command after the five fields."""
+def _explain_ending(fields: Sequence[str], prefix: str) -> str:
+    """Explain a line that has a time zone after the five fields, or a command as in a crontab."""
     rest = " ".join(fields[_USUAL_FIELDS:])
-    if not re.search("[a-z]", rest, re.IGNORECASE):
+    if not re.search("[a-z]", rest, re.IGNORECASE) or _FIELD_LIKE.match(rest):
         return ""
     try:
         expression = normalize_fields(fields[:_USUAL_FIELDS])
     except CronError as error:
         return str(error)
-    return (
-        f"it ends with {rest!r}, but a schedule runs a job, not a command. Write {expression!r}."
-    )
+    name = re.sub("^(CRON_)?TZ=", "", rest.strip("()[]"))
+    try:
+        prefix, problem = prefix_of(parse_time_zone(name).key), "the time zone comes first"
+    except ParseError as error:
+        if _ZONE_LIKE.fullmatch(name):
+            return f"it ends with {rest!r}, but a time zone comes first, after CRON_TZ=. {error}"
+        problem = "a schedule runs a job, not a command"
+    return f"it ends with {rest!r}, but {problem}. Write {prefix + expression!r}."

@@ -10,7 +10,7 @@ from django.utils.translation import gettext as _
 
 from ...exceptions import InvalidSchedule
 from .dialects import translate
-from .expressions import fields_of, read_expression
+from .expressions import fields_of, prefix_of, read_expression
 from .fields import DAY, FIELDS, HOUR, MINUTE, SECOND, WEEKDAY, Field
 from .intervals import read_interval
 
@@ -21,13 +21,13 @@ _UNITS: Final = {SECOND: "s", MINUTE: "m", HOUR: "h", DAY: "d"}
 def find_mistakes(expression: str) -> list[str]:
     """Return a warning for each likely mistake. An invalid expression has none."""
     try:
-        normalized = read_expression(expression)[0]
+        normalized, zone = read_expression(expression)
     except InvalidSchedule:
         return []
     if read_interval(normalized):
         return []
     fields = fields_of(normalized)
-    return list(_of_dialects(normalized.split())) or [
+    return list(_of_dialects(normalized.split(), prefix_of(zone))) or [
         *_of_steps(fields),
         *_of_minutes(fields),
         *_of_days(fields),
@@ -40,22 +40,27 @@ def even_step(field: Field, text: str) -> int | None:
     return int(found[1]) if found and len(field.cycle) % int(found[1]) == 0 else None
 
 
-def _of_dialects(fields: Sequence[str]) -> Iterator[str]:
+def _of_dialects(fields: Sequence[str], prefix: str) -> Iterator[str]:
     if len(fields) < len(FIELDS) or set(fields) == {"*"}:
         return
     first, _hour, day, _month, weekday, last = fields
     # Spring's lines begin with second 0, and may end with weekdays, which pass for seconds here.
-    has_weekdays = (first, weekday) == ("0", "*") and "/" not in last and (day, last) != ("*", "0")
+    has_weekdays = (first, weekday) == ("0", "*") and (day, last) != ("*", "0")
+    # A step of more than three is likely to be meant as seconds.
+    has_weekdays = has_weekdays and not re.search(r"/(?![123]\b)", last)
     others = translate(fields) if last == "*" or has_weekdays else []
     if last != "*" and not others:
         return
     text = _("The sixth field is seconds, so this runs at second %(second)s of minute %(minute)s.")
     sentences = [text % {"second": last.replace("*", "0-59"), "minute": first}]
     for other in others:
-        text = _("If the line is from %(system)s, write '%(expression)s' instead.")
-        sentences.append(text % {"system": other.system, "expression": other.expression})
+        values = {"system": other.system, "expression": prefix + other.expression}
         if other.needs_both_days:
-            sentences.append(_either_day())
+            text = _("If the line is from %(system)s, it has no equivalent here.")
+            sentences += [text % values, _either_day()]
+        else:
+            text = _("If the line is from %(system)s, write '%(expression)s' instead.")
+            sentences.append(text % values)
     yield " ".join(sentences)
 
 
