@@ -3,8 +3,12 @@
 from __future__ import annotations
 
 import pytest
+from django import forms
 from django.contrib import admin
+from django.contrib.messages import get_messages
 
+from django_pgjobs.admin.common.repeats import SINGLE_FIELDS
+from django_pgjobs.admin.lazy import views
 from django_pgjobs.models import ActiveJob, AuditEntry, Breaker, CompletedJob, QueueConfig
 from tests import factories
 
@@ -131,6 +135,111 @@ def test_an_ambiguous_filter_cancels_nothing(operator, query, fields):
     operator.post(url("activejob", "cancel") + query, fields)
 
     assert not CompletedJob.objects.exists()
+
+
+@pytest.mark.parametrize("tenants", [["7", ""], ["8", "7"]])
+def test_a_filter_with_two_values_for_a_field_cancels_nothing(operator, tenants):
+    factories.pending_job(tenant_id=7)
+
+    response = operator.post(url("activejob", "cancel"), {"tenant": tenants})
+
+    assert (response.status_code, b"tenant" in response.content) == (400, True)
+    assert not CompletedJob.objects.exists()
+
+
+def test_a_field_may_repeat_its_value(operator):
+    factories.pending_job(tenant_id=7)
+
+    operator.post(url("activejob", "cancel"), {"tenant": [7, 7]})
+
+    assert CompletedJob.objects.exists()
+
+
+@pytest.mark.parametrize(
+    ("page", "name"),
+    [
+        (("activejob",), "queue"),
+        (("activejob",), "action"),
+        (("activejob", "purge"), "tenant"),
+        (("activejob", "enqueue"), "arg-order_id"),
+        (("jobattempt", "errors"), "fingerprint"),
+        (("jobworker", "drain"), "id"),
+        (("queueconfig", "add"), "queue_name"),
+        (("quota", "add"), "max_backlog"),
+    ],
+)
+def test_every_page_rejects_two_values_for_a_field(admin_client, page, name):
+    for send in (admin_client.get, admin_client.post):
+        assert send(url(*page), {name: [1, 2]}).status_code == 400
+
+
+def test_a_pasted_url_with_two_values_for_a_field_is_rejected(operator):
+    page = operator.get(url("activejob"), {"q": url("activejob") + "?tenant=7&tenant=8"})
+
+    assert page.context["form"].has_error("q")
+
+
+def test_a_projects_own_field_may_have_two_values(admin_client):
+    assert admin_client.get(url("activejob"), {"region": [1, 2]}).status_code == 200
+
+
+def test_the_fields_of_every_form_are_checked_for_repeats():
+    assert views.bulk  # This imports every page.
+    pending, names = [forms.BaseForm], set()
+    while pending:
+        form = pending.pop()
+        pending += form.__subclasses__()
+        if form.__module__.startswith("django_pgjobs.admin."):
+            model = getattr(getattr(form, "_meta", None), "model", None)
+            columns = {field.name for field in model._meta.fields} if model else set()
+            names |= form.base_fields.keys() - columns
+
+    assert names
+    assert names - SINGLE_FIELDS == set()
+
+
+@pytest.mark.parametrize(("page", "field"), [("purge", "tenant"), ("cancel", "id")])
+def test_a_confirmation_does_not_ignore_a_filter_in_its_body(admin_client, page, field):
+    job = factories.pending_job()
+
+    response = admin_client.post(url("activejob", page), {field: job.pk + 1, "reason": "Test"})
+
+    assert (response.status_code, ActiveJob.objects.count()) == (400, 1)
+
+
+@pytest.mark.parametrize("fields", [{"queue": "default,email"}, {"job": "tests.noop, other"}])
+def test_a_list_of_names_in_a_filter_is_rejected(operator, fields):
+    response = operator.post(url("activejob", "cancel"), fields)
+
+    assert next(iter(fields)) in response.context["problem"]
+
+
+@pytest.mark.parametrize(
+    "fields", [{"since": "2 hours ago"}, {"since": "27.12.2020 03:00"}, {"status": "Retrying"}]
+)
+def test_a_filter_reads_the_usual_formats_and_reports_its_result(operator, fields):
+    factories.pending_job(status="failed")
+
+    response = operator.post(url("activejob", "cancel"), fields)
+
+    assert CompletedJob.objects.exists()
+    assert "1 job" in str(*get_messages(response.wsgi_request))
+
+
+def test_the_list_accepts_the_label_of_a_state(operator):
+    page = operator.get(url("activejob"), {"status": "retrying"})
+
+    assert page.context["form"].state == "failed"
+
+
+def test_the_id_in_a_button_is_not_localized(admin_client, settings):
+    settings.USE_THOUSAND_SEPARATOR = True
+    factories.CronScheduleFactory(id=1301, tenant_id=1301)
+
+    page = admin_client.get(url("cronschedule")).content.decode()
+
+    assert 'type="hidden" name="_selected_action" value="1301"' in page
+    assert "1,301" not in page
 
 
 def test_the_add_page_of_queues_pauses_a_queue(client_of):

@@ -357,3 +357,10 @@ def test_no_row_of_another_tenant_is_saved_whatever_the_form(limited, rf):
 
     with pytest.raises(PermissionDenied):
         page.save_model(request, TenantConfig(tenant_id=OTHER), None, change=False)
+
+
+@pytest.mark.parametrize("model", ["cronschedule", "quota"])
+def test_a_new_row_starts_with_the_users_tenant(client, model):
+    form = client.get(url(model, "add")).context["adminform"].form
+
+    assert form["tenant_id"].value() == OWN

@@ -29,6 +29,7 @@ from ...shards import shard_of_tenant
 from ...store.connections.hidden_values import bound_on_server
 from .integer_field import IntegerField
 from .links import admin_url
+from .repeats import without_repeats
 from .shards import View, on_its_shard
 
 if TYPE_CHECKING:
@@ -82,7 +83,7 @@ class GuardedAdmin(Admin):
         return [
             URLPattern(
                 one.pattern,
-                on_its_shard(self, _with_origin(one.callback)),
+                without_repeats(self, on_its_shard(self, _with_origin(one.callback))),
                 one.default_args,
                 one.name,
             )
@@ -254,6 +255,13 @@ class ConfigAdmin(GuardedAdmin):
                 return super().clean()
 
         return OwnForm
+
+    def get_changeform_initial_data(self, request: HttpRequest) -> dict[str, Any]:
+        """Start with the tenant of a limited user, or with none if they have several."""
+        initial: dict[str, Any] = super().get_changeform_initial_data(request)
+        if (own := tenants_of(request.user)) is not None:
+            initial.setdefault("tenant_id", min(own) if len(own) == 1 else None)
+        return initial
 
     def save_model(
         self, request: HttpRequest, obj: Any, form: forms.ModelForm[Any], change: bool

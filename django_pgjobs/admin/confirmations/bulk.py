@@ -91,13 +91,14 @@ class BulkConfirmation(Confirmation[Selection]):
     Attributes:
         explain: describes the effects on the matching jobs.
         warn: returns a warning and its detail, given some of the matching jobs.
-        direct: does the work in batches when a filter is posted without a confirmation.
+        direct: does the work in batches when a filter is posted without a confirmation. It yields
+            the number of jobs that each batch changed.
     """
 
     filter: type[UnfinishedFilter | UnsuccessfulFilter]
     explain: Callable[[Preview], str]
     warn: Callable[[Sequence[Any]], tuple[str, str] | None] | None = None
-    direct: Callable[[User, Any], Iterator[object]] | None = None
+    direct: Callable[[User, Any], Iterator[int]] | None = None
     form: type[BulkForm] = BulkForm
     template: str = "pgjobs/confirm_bulk.html"
 
@@ -105,6 +106,10 @@ class BulkConfirmation(Confirmation[Selection]):
         is_confirmation = bool(request.GET) and "reason" in request.POST
         if self.direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
             return self._run_directly(page, request, self.direct)
+        has_filter = any(request.POST.get(name) for name in ("id", *FilterForm.base_fields))
+        # Ignoring that filter would apply the action to every job.
+        if has_filter and "reason" in request.POST and not request.GET:
+            raise BadRequest("Send the filter of a confirmation in the URL.")
         query = request.GET.copy()
         # Exclude jobs that arrive after the confirmation is shown.
         query["until"] = query.get("until") or local_time().isoformat()
@@ -177,7 +182,7 @@ class BulkConfirmation(Confirmation[Selection]):
         """Add messages about the first batch on the current shard. By default, there are none."""
 
     def _run_directly(
-        self, page: LinkedAdmin, request: HttpRequest, run: Callable[[User, Any], Iterator[object]]
+        self, page: LinkedAdmin, request: HttpRequest, run: Callable[[User, Any], Iterator[int]]
     ) -> HttpResponse:
         """Apply a filter that a script posted in the body, then show the remaining jobs."""
         query = request.POST.copy()
@@ -190,7 +195,10 @@ class BulkConfirmation(Confirmation[Selection]):
         except OperationError as error:
             return page.render(request, self.template, title=self.label, problem=str(error))
         with on_shard(None):
-            list(islice(run(request.user, wanted), _DIRECT_BATCHES))
+            count = sum(islice(run(request.user, wanted), _DIRECT_BATCHES))
+        if count:
+            text = _("Done: %(action)s.") % {"action": texts.button_text(self.name, count)}
+            page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(f"{request.path}?{query.urlencode()}")
 
 
@@ -241,7 +249,9 @@ CANCEL: Final = BulkConfirmation(
     label=gettext_lazy("Cancel jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_cancel,
-    direct=iter_cancellations,
+    direct=lambda user, wanted: (
+        len(part.cancelled) + len(part.requested) for part in iter_cancellations(user, wanted)
+    ),
     is_dangerous=True,
 )
 REDRIVE: Final = BulkConfirmation(
@@ -251,7 +261,7 @@ REDRIVE: Final = BulkConfirmation(
     filter=UnsuccessfulFilter,
     explain=texts.explain_redrive,
     warn=texts.warn_of_redrive,
-    direct=iter_redrives,
+    direct=lambda user, wanted: (len(part.redriven) for part in iter_redrives(user, wanted)),
     form=RedriveForm,
 )
 RESCHEDULE: Final = BulkConfirmation(

@@ -14,12 +14,15 @@ from django.utils.translation import gettext_lazy
 from ...administration.bulk import Pace
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ...administration.operations import wanted_ids
+from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.durations import local_time
+from ...parsing import ParseError, parse_datetime
 from ..common.base import BIGINT, is_storable
 from ..common.integer_field import IntegerField
 from ..common.links import id_in
 from ..common.shards import PARAMETER
+from ..jobs.filters import StatusField
 from .base import reason_field
 
 #: The number of jobs that a trial redrives before the rest.
@@ -34,6 +37,19 @@ def _check_time(value: datetime) -> None:
         raise forms.ValidationError(forms.DateTimeField.default_error_messages["invalid"])
 
 
+class _TimeField(forms.DateTimeField):
+    """Accepts Django's formats for the user's language, and ours, such as ``2 hours ago``."""
+
+    def to_python(self, value: Any) -> datetime | None:
+        try:
+            return super().to_python(value)
+        except forms.ValidationError:
+            try:
+                return parse_datetime(value, direction="past")
+            except ParseError as error:
+                raise forms.ValidationError(error.translated) from None
+
+
 class FilterForm(forms.Form):
     """The filter in a query string. Values are not stripped, or a space would match all jobs."""
 
@@ -41,10 +57,18 @@ class FilterForm(forms.Form):
     queue = forms.CharField(required=False, max_length=63, strip=False)
     tenant = IntegerField(required=False, min_value=BIGINT.start, max_value=BIGINT.stop - 1)
     batch = IntegerField(required=False, min_value=1, max_value=BIGINT.stop - 1)
-    status = forms.CharField(required=False, max_length=9, strip=False)
+    status = StatusField()
     fingerprint = forms.CharField(required=False, max_length=255, strip=False)
-    since = forms.DateTimeField(required=False, validators=[_check_time])
-    until = forms.DateTimeField(required=False, validators=[_check_time])
+    since = _TimeField(required=False, validators=[_check_time])
+    until = _TimeField(required=False, validators=[_check_time])
+
+    def clean(self) -> None:
+        """Reject a list of names, which would match nothing. A job's name may have a comma."""
+        job, queue = self.cleaned_data.get("job", ""), self.cleaned_data.get("queue", "")
+        has_jobs = "," in job and any(registry.find(name.strip()) for name in job.split(","))
+        if has_jobs or "," in queue:
+            name = "job" if has_jobs else "queue"
+            raise forms.ValidationError(_("Send only one value for %(name)s.") % {"name": name})
 
 
 def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFilter]) -> JobFilter:
@@ -64,7 +88,7 @@ def parse_filter(query: QueryDict, kind: type[UnfinishedFilter | UnsuccessfulFil
         raise OperationError(_("This action cannot filter by %(name)s.") % {"name": unknown[0]})
     if not form.is_valid():
         name, errors = next(iter(form.errors.items()))
-        raise OperationError(f"{name}: {errors[0]}")
+        raise OperationError(f"{name}: {errors[0]}" if name in form.fields else errors[0])
     values: dict[str, Any] = {
         name: local_time(value) if isinstance(value, datetime) else value
         for name, value in form.cleaned_data.items()

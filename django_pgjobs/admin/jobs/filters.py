@@ -20,7 +20,7 @@ from ...models import CompletedJob
 from ...states import JobStatus
 from ..common.base import BIGINT
 from ..common.integer_field import IntegerField
-from .search import Search, SearchError, parse
+from .search import Search, SearchError, parse, read_status
 
 PERIODS: Final = {
     "hour": (timedelta(hours=1), _("Last hour")),
@@ -59,6 +59,20 @@ class NameField(forms.ChoiceField):
 
     def valid_value(self, value: Any) -> bool:
         return True
+
+
+class StatusField(forms.ChoiceField):
+    """An optional status. As in a search, it may be a label, such as ``retrying``."""
+
+    def __init__(self) -> None:
+        choices = [("", ""), *JobStatus.choices]
+        super().__init__(required=False, widget=forms.HiddenInput, choices=choices)
+
+    def to_python(self, value: Any) -> str:
+        try:
+            return read_status(value) if value else ""
+        except SearchError as error:
+            raise forms.ValidationError(str(error)) from None
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,9 +133,7 @@ class JobFilterForm(forms.Form):
             attrs={"id": "searchbar", "size": 32, "aria-describedby": "searchbar_helptext"}
         ),
     )
-    status = forms.ChoiceField(
-        required=False, widget=forms.HiddenInput, choices=[("", ""), *JobStatus.choices]
-    )
+    status = StatusField()
     queue = NameField(required=False, label=_("Queue"))
     job = NameField(required=False, label=_("Job"))
     tenant = IntegerField(

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
 from typing import Any, Final
-from urllib.parse import parse_qsl, urlsplit
+from urllib.parse import parse_qs, urlsplit
 
 from django.db import models
 from django.db.models import Q
@@ -215,9 +215,9 @@ def _read_url(page: re.Match[str], text: str) -> Search:
     if page[2]:
         column = "batch_id" if page[1] == "jobbatch" else IDS
         return Search({column: _value_of(column, page[2])})
-    query = dict(parse_qsl(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query))
-    filters = [f'{name}:"{query[name]}"' for name in WORDS if name in query]
-    return _read_terms(" ".join([*filters, query.get("q", "")]).replace("\x00", ""), ())
+    query = parse_qs(urlsplit(text[page.start() :].split(maxsplit=1)[0]).query)
+    filters = [f'{name}:"{value}"' for name in WORDS for value in query.get(name, ())]
+    return _read_terms(" ".join([*filters, *query.get("q", ())]).replace("\x00", ""), ())
 
 
 def _read_error(text: str) -> Error | None:
@@ -337,7 +337,7 @@ def _with_ids(search: Search, words: list[str], mentioned: tuple[int, ...]) -> S
 
 def _value_of(column: str, text: str) -> Any:
     if column == "status":
-        return _read_status(text)
+        return read_status(text)
     if column == IDS and (ids := _read_ids(text)):
         return ids
     if column not in {IDS, "tenant_id", "batch_id"}:
@@ -349,7 +349,8 @@ def _value_of(column: str, text: str) -> Any:
     raise SearchError(_("“%(text)s” is not a valid id.") % {"text": text[:50]})
 
 
-def _read_status(text: str) -> str:
+def read_status(text: str) -> str:
+    """Return the stored status for a value or a label, or raise SearchError."""
     for status in JobStatus:
         if text.lower().replace("canceled", "cancelled") in {status.value, status.label.lower()}:
             return status.value
