@@ -147,3 +147,9 @@ def test_copy_as_code_keeps_a_queue_that_is_not_declared(operator, name, queue, 
     job = factories.pending_job(job_name=name, queue_name=queue)
 
     assert (f"queue={queue!r}" in page_of(operator, job).context["code"]) is is_kept
+
+
+def test_copy_as_code_keeps_the_priority_and_the_tags(operator):
+    job = factories.pending_job(job_name="tests.noop", priority=5, meta={"tags": ["vip"]})
+
+    assert "using(priority=5, tags=['vip'])" in page_of(operator, job).context["code"]

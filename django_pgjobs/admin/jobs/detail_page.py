@@ -347,7 +347,13 @@ def _private_context(job: ActiveJob | CompletedJob) -> dict[str, Any]:
         "code": None
         if files
         else code_of(
-            job.job_name, definition, arguments, tenant=job.tenant_id, queue=job.queue_name
+            job.job_name,
+            definition,
+            arguments,
+            tenant=job.tenant_id,
+            queue=job.queue_name,
+            priority=job.priority,
+            tags=context["tags"],
         ),
         "clone_form": CloneForm(job) if definition else None,
     }

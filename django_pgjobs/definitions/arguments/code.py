@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import date, time, timedelta
 from decimal import Decimal
 from typing import Any, Final
@@ -30,12 +30,18 @@ def code_of(
     *,
     tenant: int,
     queue: str | None = None,
+    priority: int | None = None,
+    tags: Sequence[str] = (),
 ) -> str:
     """Return code that enqueues a job. ``definition`` is None if the job is not registered."""
     imports = _imports_of(list(arguments.values()))
     options: dict[str, Any] = {"tenant": tenant} if tenant else {}
     if queue not in {None, (definition and definition.queue) or get_settings().default_queue}:
         options["queue"] = queue
+    if priority not in {None, definition.priority if definition else 0}:
+        options["priority"] = priority
+    if tags:
+        options["tags"] = list(tags)
     if definition is None or not _is_importable(definition):
         imports.add("from django_pgjobs import enqueue")
         call = _call("enqueue", [repr(name), repr(dict(arguments))], options)
