@@ -8,6 +8,7 @@ from html import unescape
 
 import pytest
 from django.contrib.admin.utils import quote
+from django.utils import timezone
 
 from django_pgjobs.admin.common import timeouts
 from django_pgjobs.admin.common.markup import without_controls
@@ -41,6 +42,16 @@ def test_a_worker_shows_its_jobs_to_users_who_may_view_jobs(operator, client_of)
     limited = client_of("view_jobworker").get(path).text
     assert (job.job_name in limited, url("jobworker", "drain") in limited) == (False, False)
     assert client_of("view_activejob").get(path).status_code == 403
+
+
+def test_a_worker_with_a_running_job_is_not_called_idle(operator):
+    worker = factories.JobWorkerFactory(idle_since=timezone.now(), idle_queues=["default"])
+    path = url("jobworker", "change", quote(worker.pk))
+    assert "Idle since" in operator.get(path).text
+
+    factories.running_job(worker=worker.pk)
+
+    assert "Idle since" not in operator.get(path).text
 
 
 def test_a_worker_that_has_left_leads_to_the_list(viewer, client_of):
