@@ -59,4 +59,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.2.0"
+__version__ = "0.2.1"
