@@ -13,6 +13,7 @@ from django_pgjobs.worker.claim.idleness import (
     MARK_EVERY,
     POLL_EVERY,
     POLL_ON_FOR,
+    POLLS_AFTER_WAKE,
     IdleBackoff,
 )
 
@@ -137,6 +138,19 @@ def test_polling_outlasts_the_producers_cache(clock):
         clock[0] += POLL_EVERY
 
     assert clock[0] - began >= POLL_ON_FOR - POLL_EVERY > waking.AWAKE_CACHE_TTL
+
+
+@pytest.mark.parametrize(("finds_work", "polls"), [(False, POLLS_AFTER_WAKE), (True, 0)])
+def test_a_wake_up_that_finds_nothing_is_followed_by_a_few_polls(clock, finds_work, polls):
+    idle = IdleBackoff(timedelta(seconds=5))
+    idle.note_marked(ONE)
+    clock[0] += 2 * POLL_ON_FOR
+
+    idle.note_woken("default")
+    if finds_work:
+        idle.note_work()
+
+    assert [idle.next_wait(ONE) for _ in range(polls + 1)] == [POLL_EVERY] * polls + [5]
 
 
 def test_then_it_sleeps_up_to_the_poll_interval(clock):

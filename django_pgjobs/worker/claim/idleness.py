@@ -39,6 +39,10 @@ IDLE_AFTER: Final = 0.03
 #: (producer/waking.py), with a margin for a slow machine.
 POLL_ON_FOR: Final = 0.75
 
+#: Polls after a wake-up that found no job. The claim may have skipped it because another session
+#: held its row or its tenant's cap for a moment, and there will be no second wake-up.
+POLLS_AFTER_WAKE: Final = 3
+
 #: Seconds between refreshes of the mark. A worker that was unresponsive for long is deleted from
 #: the table of workers, and comes back without its mark.
 MARK_EVERY: Final = 60.0
@@ -67,6 +71,7 @@ class IdleBackoff:
         self._longest = poll_interval.total_seconds()
         self._listens = listens
         self._wait = POLL_EVERY
+        self._polls_left = 0
         self._worked_at = self._busy_since = monotonic()
         #: The queues in the mark, or None while that is unknown.
         self._marked: frozenset[str] | None = frozenset()
@@ -88,6 +93,7 @@ class IdleBackoff:
             self._busy_since = now
         self._worked_at = now
         self._wait = POLL_EVERY
+        self._polls_left = 0
 
     def should_mark(self, queues: frozenset[str]) -> bool:
         """Return whether to mark the worker idle for ``queues``, which have slots but no jobs."""
@@ -108,6 +114,7 @@ class IdleBackoff:
         A producer may read the mark long before it commits. If the mark is gone by then, the
         worker must withdraw it again, which passes the notification on to another worker.
         """
+        self._polls_left = POLLS_AFTER_WAKE
         if self._marked is not None and queue not in self._marked:
             self._marked = None
 
@@ -122,10 +129,10 @@ class IdleBackoff:
 
     def next_wait(self, queues: frozenset[str]) -> float:
         """Return the seconds to sleep. Long only if the mark covers the queues with free slots."""
-        if self._marked == queues and monotonic() - self._queue_added_at >= POLL_ON_FOR:
-            wait = self._longest
-        else:
-            wait = min(self._wait, self._longest)
+        is_covered = self._marked == queues and monotonic() - self._queue_added_at >= POLL_ON_FOR
+        may_sleep = is_covered and not self._polls_left
+        wait = self._longest if may_sleep else min(self._wait, self._longest)
+        self._polls_left = max(self._polls_left - 1, 0)
         if not self._listens:
             self._wait = min(2 * self._wait, self._longest)
         return wait
