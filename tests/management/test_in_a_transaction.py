@@ -15,7 +15,7 @@ from .calls import run
 COMMANDS = [
     "pgjobs_cancel {id}",
     "pgjobs_doctor",
-    "pgjobs_enqueue noop",
+    "pgjobs_enqueue TESTS.NOOP",
     "pgjobs_erase --text someone@example.com",
     "pgjobs_explain",
     "pgjobs_groups",

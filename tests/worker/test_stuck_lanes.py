@@ -10,7 +10,9 @@ from queue import SimpleQueue
 import pytest
 from asgiref.sync import sync_to_async
 from django.db import connection
+from django.dispatch import Signal
 
+from django_pgjobs import signals
 from django_pgjobs.definitions.attempts.context import mark_cancelled
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import Success
@@ -53,6 +55,10 @@ def calls():
 @pytest.fixture
 def loop(calls, monkeypatch):
     monkeypatch.setattr(lanes, "_STUCK_AFTER", 0)
+    # Receivers that other tests' imports have connected would wait for the lane too.
+    for signal in vars(signals).values():
+        if isinstance(signal, Signal):
+            monkeypatch.setattr(signal, "receivers", [])
     loop = Loop(threads=1)
     yield loop
     calls.released.set()
