@@ -12,7 +12,7 @@ from ..conf import get_settings
 from ..definitions.arguments.payloads import ERASED
 from ..exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
 from ..models import ActiveJob, CompletedJob
-from ..models.internal import JobKey
+from ..models.internal import JobDependency, JobKey
 from ..models.jobs import BaseJob
 from ..states import JobStatus
 from ..store.gates.dependencies import find_unmet
@@ -45,7 +45,30 @@ def advise_redrive(job: CompletedJob) -> str:
         job.error_class, was_stopped=job.status == JobStatus.CANCELLED and has_run
     )
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
-    return f"{warning} {again}".lstrip()
+    return " ".join(filter(None, (warning, _warn_of_fallback(job), _warn_of_time(job), again)))
+
+
+def _warn_of_fallback(job: CompletedJob) -> str:
+    """Warn if an ``after_failed`` job has started, and so may have done this job's work."""
+    # A hook's dependency has a status.
+    edges = JobDependency.objects.filter(parent_id=job.pk, wants="failure", status__isnull=True)
+    ids = list(edges.values_list("job_id", flat=True)[:100])
+    for model in (ActiveJob, CompletedJob) if ids else ():
+        started = model.objects.filter(pk__in=ids, started_at__isnull=False)
+        if fallback := started.values_list("pk", flat=True).first():
+            text = _(
+                "Job #%(job)d has run because this one failed. Check that before you redrive."
+            )
+            return text % {"job": fallback}
+    return ""
+
+
+def _warn_of_time(job: CompletedJob) -> str:
+    """Warn if a redrive would start a job before its time. One with parents keeps its time."""
+    early = CompletedJob.objects.filter(pk=job.pk, started_at__isnull=True, scheduled_at__gt=Now())
+    if early.exists() and not JobDependency.objects.filter(job_id=job.pk).exists():
+        return _("It was scheduled for later, but a redrive runs it now.")
+    return ""
 
 
 def _is_interrupted_task(job: CompletedJob) -> bool:

@@ -47,7 +47,7 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
             break
         sent = resolve_dependents(connection, left)
         cancelled: set[str] = set()
-        if any(job.reason is not None for job in sent):
+        if any(job.needs_lock for job in sent):
             sent, cancelled = _resolve_and_cancel(connection, left, sent)
         queues += [job.queue_name for job in sent if job.queue_name is not None]
         if len(sent) < MAX_RESOLVED:
@@ -71,15 +71,15 @@ def watch(connection: Executor, gates: Iterable[str]) -> bool:
 def _resolve_and_cancel(
     connection: Executor, gates: set[str], found: Sequence[ResolvedJob]
 ) -> tuple[list[ResolvedJob], set[str]]:
-    """Cancel the jobs whose dependencies failed, unless a parent is being redriven right now.
+    """Cancel the dependents of failed jobs and unblock fallbacks, unless a redrive is running.
 
-    The jobs are evaluated again in the transaction that cancels them, so that no parent can be
+    The jobs are evaluated again in the transaction that changes them, so that no parent can be
     redriven in between. Returns ``found`` plus the new results, and the cancelled jobs' own gates.
     """
     with open_transaction(connection):
         if not begin_cancellations(connection):
             return [*found], set()
-        judged = resolve_dependents(connection, gates)
+        judged = resolve_dependents(connection, gates, is_locked=True)
         cancelled = _cancel(connection, judged)
     if cancelled:
         signals.jobs_cancelled.send_robust(None, job_ids=cancelled, reason="dependency")

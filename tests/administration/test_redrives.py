@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 from datetime import timedelta
 
 import pytest
@@ -52,6 +54,16 @@ class TestTimes:
         assert (done.dependents == [], done.skipped) == (is_chosen, [])
         assert ids(worker.drain()) == [approval.id]
         assert (times.get(), status(payment)) == (before, "scheduled")
+
+    def test_so_does_one_that_was_cancelled_on_request(self, worker):
+        approval = noop.enqueue()
+        payment = noop.using(after=approval, delay=HOUR).enqueue()
+        operations.cancel(payment)
+
+        operations.redrive(payment)
+
+        assert ids(worker.drain()) == [approval.id]
+        assert status(payment) == "scheduled"
 
     def test_a_job_that_was_cancelled_on_request_runs_now(self, worker):
         job = noop.using(delay=HOUR).enqueue()
@@ -148,6 +160,29 @@ class TestUnmetConditions:
         assert ids(worker.drain())[-1] == third.id
 
 
+class TestReports:
+    def test_a_locked_dependent_is_skipped(self, connect, worker):
+        approval = noop.enqueue()
+        payment = noop.using(after=approval).enqueue()
+        die(worker, *worker.begin())
+        other = connect()
+
+        with other.transaction():
+            other.execute("SELECT FROM jobs_completed WHERE id = %s FOR UPDATE", [payment.id])
+            done = operations.redrive(approval)
+
+        assert (done.redriven, done.skipped) == ([approval.id], [payment.id])
+
+    def test_a_dependent_is_not_also_skipped_by_a_later_batch(self, worker):
+        approval = noop.enqueue()
+        payment = noop.using(after=approval).enqueue()
+        die(worker, *worker.begin())
+
+        total = operations.Redrive.sum(map(operations.redrive, (approval, payment)))
+
+        assert (total.dependents, total.skipped) == ([payment.id], [])
+
+
 class TestCancellingADependent:
     def test_it_does_not_come_back_with_its_parent(self, worker):
         approval = noop.enqueue()
@@ -230,6 +265,19 @@ class TestJobsThatFollowAFailure:
         with transaction.atomic():
             operations.redrive(wire)
             GateKeeper(listen=False).run_once(connection, batch_size=100)
+
+        assert held() == {check.id: f"job {wire.id}"}
+
+    def test_nor_is_one_that_is_enqueued_meanwhile(self, worker):
+        wire = dead(worker)
+
+        def enqueue_fallback():
+            with closing(django_connection):
+                return noop.using(after_failed=wire).enqueue()
+
+        with transaction.atomic(), ThreadPoolExecutor(1) as thread:
+            operations.redrive(wire)
+            check = thread.submit(enqueue_fallback).result()
 
         assert held() == {check.id: f"job {wire.id}"}
 

@@ -52,7 +52,8 @@ class Redrive(IterableResult):
         conflicting: jobs, including dependents, left unchanged because another job holds their
             idempotency key: an unfinished job, or a completed one during its ``unique_for``.
         skipped: jobs that are neither dead nor cancelled, don't exist, are locked, were erased,
-            or were cancelled because of a dependency that is still not met.
+            or were cancelled because of a dependency that is still not met. Includes dependents
+            that were locked or erased.
     """
 
     redriven: list[JobId]
@@ -95,6 +96,9 @@ class Redrive(IterableResult):
             total.dependents.extend(part.dependents)
             total.conflicting.extend(part.conflicting)
             total.skipped.extend(part.skipped)
+        # A dependent that came back with its parent is found unfinished by a later batch.
+        returned = {*total.redriven, *total.dependents}
+        total.skipped[:] = [job_id for job_id in total.skipped if job_id not in returned]
         return total
 
 
@@ -120,7 +124,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         unmet = find_unmet(connection(), chosen)
         found = _redrive_unlocked([job_id for job_id in chosen if job_id not in unmet])
         redriven = [job for job in found if job.is_redriven]
-        dependents, conflicting = _redrive_dependents([job.id for job in redriven])
+        dependents, conflicting, missed = _redrive_dependents([job.id for job in redriven])
         returned = [job.id for job in redriven + dependents]
         delete_positions(connection(), returned)
         assign_positions(connection(), sorted(returned))
@@ -136,7 +140,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
         redriven=[job.id for job in redriven] + [job.id for job in dependents if job.id in unmet],
         dependents=[job.id for job in dependents if job.id not in unmet],
         conflicting=sorted(set(conflicting)),
-        skipped=[job_id for job_id in wanted if job_id not in answered],
+        skipped=[job_id for job_id in dict.fromkeys([*wanted, *missed]) if job_id not in answered],
     )
 
 
@@ -174,9 +178,10 @@ def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
     return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []
 
 
-def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId]]:
-    """Bring back the dependents of redriven jobs. Also return those whose keys are taken.
+def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId], list[JobId]]:
+    """Bring back the dependents of redriven jobs.
 
+    Returns those that came back, those whose keys are taken, and all that could not come back.
     If one can't come back, this starts over without it: the jobs behind it have to stay too.
     """
     missed: set[JobId] = set()
@@ -187,11 +192,11 @@ def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId
             found = [job for job in _redrive_unlocked(behind) if job.is_dependent]
             left = set(behind) - {job.id for job in found if job.is_redriven}
             if not left:
-                return found, conflicting
+                return found, conflicting, sorted(missed)
             transaction.set_rollback(True, using=connection().alias)
         missed |= left
         conflicting += [job.id for job in found if not job.is_redriven]
-    return [], conflicting
+    return [], conflicting, sorted(missed)
 
 
 @overload

@@ -19,6 +19,7 @@ WITH found AS MATERIALIZED (
         job.created_at,
         job.scheduled_at,
         job.expires_at,
+        job.started_at,
         job.max_attempts,
         job.claims,
         job.generation,
@@ -45,6 +46,7 @@ WITH found AS MATERIALIZED (
             jobs_completed.created_at,
             jobs_completed.scheduled_at,
             jobs_completed.expires_at,
+            jobs_completed.started_at,
             jobs_completed.max_attempts,
             jobs_completed.claims,
             jobs_completed.generation,
@@ -94,8 +96,9 @@ periods AS MATERIALIZED (
     ) AS held
 ),
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
--- The job is due now, and expires_at is dropped, or it would expire immediately. Only a dependent keeps both:
--- its turn has never come. hold_jobs then blocks it. A poison pill stays a suspect and runs alone.
+-- The job is due now, and expires_at is dropped, or it would expire immediately. But an unstarted job with parents
+-- keeps its time, and its expiry if they cancelled it: its turn has never come. hold_jobs then blocks it.
+-- A poison pill stays a suspect and runs alone.
 -- The job counts as not started, and regains a key that it had given up.
 returned AS (
     INSERT INTO jobs_active (
@@ -126,7 +129,16 @@ returned AS (
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         found.tenant_id,
         found.created_at,
-        greatest(statement_timestamp(), CASE WHEN found.is_dependent THEN found.scheduled_at END),
+        greatest(
+            statement_timestamp(),
+            (
+                SELECT found.scheduled_at
+                FROM job_dependencies
+                WHERE job_dependencies.job_id = found.id
+                    AND found.started_at IS NULL
+                LIMIT 1
+            )
+        ),
         CASE WHEN found.is_dependent THEN found.expires_at END,
         'pending',
         0,

@@ -1,7 +1,8 @@
 -- resolve_dependents: unblock the dependents of jobs and batches that have finished.
 --
--- gates  text[]    'job ID' or 'batch ID', without duplicates
--- ids    bigint[]  the id in each gate
+-- gates      text[]    'job ID' or 'batch ID', without duplicates
+-- ids        bigint[]  the id in each gate
+-- is_locked  boolean   begin_cancellations has succeeded, so no redrive is undoing a failure
 --
 -- A job is blocked on one parent at a time, starting with the newest. When that one finishes, the job moves
 -- to another unfinished parent. When all have finished with the required outcomes, it is unblocked. Like
@@ -13,7 +14,8 @@
 --
 -- Returns `id` of up to 500 blocked jobs, each with `queue_name` (it was unblocked), `gate` (it is now blocked
 -- there) or `reason` (its condition is not met, and the caller must cancel it). If all three are null, the
--- job is scheduled for later.
+-- job is scheduled for later, or it runs because of a failure and stays blocked unless is_locked. `needs_lock`
+-- is true for such a job, and for one with a reason.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
 WITH hint AS MATERIALIZED (
@@ -139,6 +141,15 @@ unwanted AS MATERIALIZED (
     WHERE judged.missed IS NOT NULL
         OR NOT judged.has_failed
 ),
+-- A hook is exempt: its dependency stores the end that it belongs to.
+deferred AS MATERIALIZED (
+    SELECT DISTINCT edges.job_id AS id
+    FROM edges
+    WHERE NOT %(is_locked)s::boolean
+        AND edges.wants = 'failure'
+        AND edges.status IS NULL
+        AND edges.job_id NOT IN (SELECT unwanted.id FROM unwanted)
+),
 sent AS (
     UPDATE jobs_active
     SET status = CASE
@@ -154,6 +165,7 @@ sent AS (
     WHERE jobs_active.id = next.id
         AND jobs_active.status = 'blocked'
         AND next.id NOT IN (SELECT unwanted.id FROM unwanted)
+        AND next.id NOT IN (SELECT deferred.id FROM deferred)
     RETURNING jobs_active.id,
         jobs_active.status,
         jobs_active.queue_name,
@@ -167,11 +179,20 @@ noted AS (
 SELECT sent.id,
     CASE WHEN sent.status = 'pending' THEN sent.queue_name END AS queue_name,
     sent.held_by AS gate,
-    NULL AS reason
+    NULL AS reason,
+    false AS needs_lock
 FROM sent
 UNION ALL
 SELECT unwanted.id,
     NULL,
     NULL,
-    unwanted.reason
+    unwanted.reason,
+    true
 FROM unwanted
+UNION ALL
+SELECT deferred.id,
+    NULL,
+    NULL,
+    NULL,
+    true
+FROM deferred

@@ -41,12 +41,14 @@ class ResolvedJob:
         queue_name: its queue, if it was unblocked.
         gate: its next gate, if it is still blocked.
         reason: the reason, if it has to be cancelled.
+        needs_lock: a redrive could change its fate, so it is decided after begin_cancellations.
     """
 
     id: JobId
     queue_name: str | None
     gate: str | None
     reason: str | None
+    needs_lock: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,10 +171,12 @@ def watch_jobs(connection: Executor, ids: Sequence[int]) -> list[JobId]:
     return fetch_values(connection, "dependencies/watch_jobs", {"ids": bigints(ids)})
 
 
-def resolve_dependents(connection: Executor, gates: Iterable[str]) -> list[ResolvedJob]:
+def resolve_dependents(
+    connection: Executor, gates: Iterable[str], *, is_locked: bool = False
+) -> list[ResolvedJob]:
     """Advance jobs whose parents have finished. See sql/dependencies/resolve_dependents.sql."""
     wanted = sorted(set(gates))
-    params = {"gates": wanted, "ids": bigints(map(id_of, wanted))}
+    params = {"gates": wanted, "ids": bigints(map(id_of, wanted)), "is_locked": is_locked}
     return fetch_rows(connection, "dependencies/resolve_dependents", params, ResolvedJob)
 
 
