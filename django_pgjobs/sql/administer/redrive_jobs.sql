@@ -98,8 +98,7 @@ periods AS MATERIALIZED (
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
 -- The job is due now, and expires_at is dropped, or it would expire immediately. But an unstarted job with parents
 -- keeps its time, and its expiry if they cancelled it: its turn has never come. hold_jobs then blocks it.
--- A poison pill stays a suspect and runs alone.
--- The job counts as not started, and regains a key that it had given up.
+-- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone.
 returned AS (
     INSERT INTO jobs_active (
         id,
