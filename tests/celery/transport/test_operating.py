@@ -103,9 +103,9 @@ def sentry_events():
             events.extend(item for item in envelope.items if item.type == "event")
 
     client = sentry_sdk.Client(transport=Transport(), release="test", default_integrations=False)
-    sentry_sdk.get_global_scope().set_client(client)
+    sentry_sdk.Scope.get_global_scope().set_client(client)
     yield events
-    sentry_sdk.get_global_scope().set_client(None)
+    sentry_sdk.Scope.get_global_scope().set_client(None)
     client.close()
 
 
