@@ -8,7 +8,6 @@ import pytest
 
 from django_pgjobs import enqueue_many
 from django_pgjobs.models import ActiveJob
-from django_pgjobs.worker.claim.admission import Admission
 from tests import factories
 from tests.acceptance.jobs import gated, quick
 from tests.worker.turns import Turns, registry_of
@@ -30,15 +29,7 @@ def test_a_killed_worker_had_claimed_only_the_jobs_that_it_started(processes, tm
 
 
 def test_a_claim_is_not_enlarged_to_get_past_blocked_jobs(connection):
-    worker = Turns(connection, registry_of(at_a_time=1))
-    worker.admission = Admission(
-        registry=worker.registry,
-        worker_id=worker.name,
-        unblocker=worker.unblocker,
-        room=lambda queue: worker.places,
-        release=worker.released.extend,
-        prefetches=False,
-    )
+    worker = Turns(connection, registry_of(at_a_time=1), prefetches=False)
     factories.pending_jobs(2)
 
     assert [len(worker.begin(room=1)) for _ in range(2)] == [1, 0]

@@ -39,6 +39,7 @@ class Turns:
         name: of the worker.
         released: jobs that it could neither start nor block.
         places: its free slots.
+        prefetches: as the setting PREFETCH.
     """
 
     connection: psycopg.Connection[Any]
@@ -46,6 +47,7 @@ class Turns:
     name: str = "worker-a"
     released: list[ClaimedJob] = field(default_factory=list)
     places: int = 0
+    prefetches: bool = True
 
     def __post_init__(self) -> None:
         self.claims = claimer(self.name)
@@ -56,6 +58,7 @@ class Turns:
             unblocker=self.unblocker,
             room=lambda queue: self.places,
             release=self.released.extend,
+            prefetches=self.prefetches,
         )
 
     def begin(self, room: int = 10) -> list[ClaimedJob]:
