@@ -8,19 +8,18 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from typing import Final, TypeVar
+from typing import TypeVar
 
 from django.core.exceptions import ImproperlyConfigured
-from django.db import InterfaceError, OperationalError, connections
+from django.db import Error, OperationalError, connections
 
 from .conf import MAX_SHARDS, chosen_shard, find_function, get_settings, get_shards
 from .exceptions import ShardUnavailable
+from .store.outages import is_unavailable
 from .store.shards.ids import FIRST_ID, find_known_ids
 from .suggestions import suggest
 
 T = TypeVar("T")
-
-_UNAVAILABLE: Final = (OperationalError, InterfaceError)
 
 
 def shard_for(*, tenant: int = 0, queue: str | None = None) -> str:
@@ -161,7 +160,10 @@ def noting_outage(alias: str, errors: dict[str, Exception]) -> Iterator[None]:
     """Record a shard's connection error in ``errors`` instead of raising it."""
     try:
         yield
-    except _UNAVAILABLE as error:
+    except Error as error:
+        # A shard that is too slow to answer must not hide the others either.
+        if not (is_unavailable(error) or isinstance(error, OperationalError)):
+            raise
         errors[alias] = error
         # Outside a request, nothing else would replace the broken connection.
         if not connections[alias].in_atomic_block:

@@ -1,4 +1,4 @@
-"""Database outages: which errors are transient, how long to back off, and what to log."""
+"""Database outages: how long to back off, and what to log."""
 
 from __future__ import annotations
 
@@ -9,7 +9,6 @@ from time import monotonic
 from typing import Final
 
 import psycopg
-from psycopg import errors
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -21,16 +20,6 @@ LONGEST_PAUSE: Final = 5.0
 
 #: Longest pause before a dead process is restarted, in seconds.
 LONGEST_RESTART_PAUSE: Final = 30.0
-
-_TRANSIENT: Final = (
-    psycopg.OperationalError,  # connection failures, shutdowns, exhausted resources, deadlocks
-    psycopg.InterfaceError,  # the connection was closed
-    errors.CheckViolation,  # a partition was just attached: 23514
-    errors.SerializationFailure,
-    errors.UndefinedTable,  # a partition was just dropped, or migrations are still running
-    errors.ReadOnlySqlTransaction,  # a standby that has not been promoted yet: 25006
-    errors.InsufficientPrivilege,  # grants are being changed, which is not the outcome's fault
-)
 
 
 @dataclass(slots=True)
@@ -60,11 +49,6 @@ class Outage:
             logger.info("%s, but it works again: failures=%s", what, self.failures)
         self.failures = 0
         self._is_logged = False
-
-
-def is_transient(error: psycopg.Error) -> bool:
-    """Return whether the same statement may succeed later."""
-    return isinstance(error, _TRANSIENT) or error.sqlstate is None
 
 
 def pause_after(

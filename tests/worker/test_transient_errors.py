@@ -8,7 +8,8 @@ import psycopg
 import pytest
 from psycopg import errors
 
-from django_pgjobs.worker.outages import LONGEST_PAUSE, describe, is_transient, pause_after
+from django_pgjobs.store.outages import is_transient
+from django_pgjobs.worker.outages import LONGEST_PAUSE, describe, pause_after
 
 
 @pytest.mark.parametrize(

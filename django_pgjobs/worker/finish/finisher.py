@@ -31,8 +31,9 @@ from ...store.finish import (
     find_row_locked_jobs,
 )
 from ...store.gates.dependencies import gates_of
+from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
-from ..outages import describe, is_transient
+from ..outages import describe
 from ..run.endings import is_interrupted, released, settled
 from ..run.reporting import report_interrupted
 from ..service_thread import ServiceThread

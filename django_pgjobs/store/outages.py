@@ -1,0 +1,69 @@
+"""Outages: which errors mean that the database is unavailable for now, and which may pass.
+
+Both functions take psycopg's errors and Django's wrappers of them.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+import psycopg
+from django import db
+
+#: SQLSTATEs and their prefixes.
+_UNAVAILABLE: Final = (
+    "08",  # the connection failed, or a pooler has no server
+    "25006",  # a standby, or a read-only period
+    "53000",  # insufficient resources
+    "53100",  # the disk is full
+    "53200",  # out of memory
+    "53300",  # no free connections
+    "57P",  # the server is shutting down or starting, or has ended the session
+    "58",  # the server's storage failed
+)
+
+#: A standby refuses some statements with a SQLSTATE that usually means a permanent error. Messages
+#: are translated, so these are told apart by the function of the server that raises them.
+_REFUSED_BY_STANDBY: Final = {
+    ("0A000", "get_relation_info"),  # reading an unlogged table
+    ("0A000", "GetSerializableTransactionSnapshot"),  # SERIALIZABLE as the default
+    ("0A000", "call_enum_check_hook"),  # BEGIN ISOLATION LEVEL SERIALIZABLE
+    ("55000", "LockAcquireExtended"),  # locking a table
+    ("XX000", "GetNewTransactionId"),
+}
+
+_TRANSIENT: Final = (
+    psycopg.OperationalError,  # timeouts, deadlocks, serialization failures
+    psycopg.errors.CheckViolation,  # a partition was just attached
+    psycopg.errors.UndefinedTable,  # a partition was just dropped, or migrations are running
+    psycopg.errors.InsufficientPrivilege,  # grants are being changed
+)
+
+
+def is_unavailable(error: BaseException) -> bool:
+    """Return whether the error is about the state of the server, and not about the statement.
+
+    The statement may have been committed. Retry on a new connection, which may reach a new primary.
+    """
+    error = _unwrapped(error)
+    if not isinstance(error, psycopg.Error):
+        return isinstance(error, db.OperationalError | db.InterfaceError)
+    if error.sqlstate is None:
+        return isinstance(error, psycopg.OperationalError | psycopg.InterfaceError)
+    return (
+        error.sqlstate.startswith(_UNAVAILABLE)
+        or (error.sqlstate, error.diag.source_function) in _REFUSED_BY_STANDBY
+        # Servers that are derived from PostgreSQL have other functions.
+        or (error.sqlstate == "0A000" and "during recovery" in str(error))
+    )
+
+
+def is_transient(error: BaseException) -> bool:
+    """Return whether one of our statements may succeed later: after an outage or a conflict."""
+    return is_unavailable(error) or isinstance(_unwrapped(error), _TRANSIENT)
+
+
+def _unwrapped(error: BaseException) -> BaseException:
+    while isinstance(error, db.Error) and error.__cause__ is not None:
+        error = error.__cause__
+    return error
