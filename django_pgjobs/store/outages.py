@@ -43,7 +43,7 @@ _TRANSIENT: Final = (
 def is_unavailable(error: BaseException) -> bool:
     """Return whether the error is about the state of the server, and not about the statement.
 
-    The statement may have been committed. Retry on a new connection, which may reach a new primary.
+    The statement may have been committed. Retry on a new connection, to reach a new primary.
     """
     error = _unwrapped(error)
     if not isinstance(error, psycopg.Error):
