@@ -15,6 +15,7 @@ from ..conf import get_settings
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..definitions.definition import JobDefinition, queue_problems
 from ..exceptions import OperationError
+from ..gate_names import GROUP
 from ..models import ActiveJob, JobAttempt
 from ..producer.after_commit import unblock_after_commit
 from ..producer.waking import wake_queues
@@ -22,7 +23,6 @@ from ..shards import shard_for
 from ..states import JobStatus
 from ..store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs
 from ..store.execute import JobId
-from ..store.gates.names import GROUP
 from .actors import Actor, require
 from .all_shards import on_shards_of_jobs
 from .audit import record

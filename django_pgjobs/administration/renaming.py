@@ -18,13 +18,13 @@ from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..exceptions import AttemptError, EnqueueError
+from ..gate_names import BATCH, DEBOUNCE, JOB, KEY
 from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
 from ..producer.options import EnqueueOptions
 from ..store.administer import RenamedJob
 from ..store.execute import JobId
-from ..store.gates.names import BATCH, DEBOUNCE, JOB, KEY
 
 # These are stored in the audit log, so they must not quote arguments.
 DUPLICATE: Final = gettext_noop("An unfinished job with the new name has the same unique key.")

@@ -9,6 +9,7 @@ from typing import Any
 
 import psycopg
 
+from ..gate_names import LIMIT
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.cursors import prune_cursors
 from ..store.enqueue import wake_workers
@@ -22,7 +23,6 @@ from ..store.gates.admission import (
     prune_uses,
     unblock_stalled,
 )
-from ..store.gates.names import LIMIT
 from ..store.keys import prune_keys
 from .service import Report
 

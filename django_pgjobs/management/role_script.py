@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import sql
 
+from ..gate_names import DEBOUNCE, GROUP, KEY
 from ..store.monitoring.server import SchemaOwner, read_schema_owner
 
 #: What the processes of each role do.
@@ -46,7 +47,7 @@ _RULES: Final = {
     "enqueue_quotas": f"tenant_id IS NULL OR tenant_id = {_TENANT}",
     "job_attempts": f"tenant_id = {_TENANT}",
     "job_keys": f"tenant_id = {_TENANT}",
-    "job_places": f"gate ~ ('^(group|key|debounce) ' || {_TENANT} || '/')",
+    "job_places": f"gate ~ ('^({GROUP}|{KEY}|{DEBOUNCE})' || {_TENANT} || '/')",
     "jobs_active": f"tenant_id = {_TENANT}",
     "jobs_completed": f"tenant_id = {_TENANT}",
     "pgjobs_messages": f"tenant_id = {_TENANT}",

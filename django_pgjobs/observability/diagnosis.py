@@ -11,11 +11,11 @@ from typing import Final
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ..gate_names import BREAKER, PAUSE
 from ..models import ActiveJob, CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import WAITING, JobStatus, Outcome
-from ..store.gates.names import BREAKER, PAUSE
 from .durations import local_time
 from .holds import Hold, explain_job_pause, find_hold, span
 from .obstacles import (

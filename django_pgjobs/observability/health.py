@@ -14,10 +14,10 @@ import psycopg
 
 from ..conf import PgJobsSettings
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
+from ..gate_names import LIMIT
 from ..schedule_policies import ON_TIME
 from ..store.breakers import BreakerState, read_breakers
 from ..store.execute import Executor
-from ..store.gates.names import LIMIT
 from ..store.maintenance.database_state import DatabaseState, read_database_state
 from ..store.maintenance.epochs import Epochs, read_epochs
 from ..store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults

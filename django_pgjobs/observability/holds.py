@@ -12,6 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..administration.actors import shown
+from ..gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE, split_gate
 from ..models import ActiveJob, Breaker, Limit
 from ..store.breakers import BreakerState
 from ..store.execute import Executor
@@ -49,8 +50,8 @@ class Hold:
 
 def find_hold(connection: Executor, job: ActiveJob, now: datetime) -> Hold:
     """Return the reason why a job is blocked."""
-    kind, _space, name = str(job.held_by).partition(" ")
-    return _FINDERS[kind](connection, job, name, now)
+    prefix, name = split_gate(str(job.held_by))
+    return _FINDERS[prefix](connection, job, name, now)
 
 
 def reason_of(breaker: Breaker | BreakerState) -> str:
@@ -113,7 +114,7 @@ def _find_breaker(connection: Executor, job: ActiveJob, name: str, now: datetime
 
 def _find_limit(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
     limit = Limit.objects.filter(pk=gate.partition("/")[0]).first()
-    free = read_limit_capacity(connection, f"limit {gate}")
+    free = read_limit_capacity(connection, LIMIT + gate)
     shortage = None if limit is None or free is None else _shortage(job, limit, free)
     if shortage is None:
         return _over(job, _("limit '%(name)s'") % {"name": gate})
@@ -141,7 +142,7 @@ def _shortage(job: ActiveJob, limit: Limit, free: LimitCapacity) -> str | None:
 
 def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) -> Hold:
     key = gate.partition("/")[2]
-    first = find_next_of_group(connection, f"group {gate}")
+    first = find_next_of_group(connection, GROUP + gate)
     if first in {None, job.pk}:
         return _over(job, _("its turn in group '%(name)s'") % {"name": key})
     text = _(
@@ -177,12 +178,12 @@ def _over(job: ActiveJob, what: str) -> Hold:
 
 
 _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]] = {
-    "breaker": _find_breaker,
-    "job-pause": _find_job_pause,
-    "limit": _find_limit,
-    "group": _find_group,
-    "job": _find_job,
-    "batch": _find_batch,
+    BREAKER: _find_breaker,
+    PAUSE: _find_job_pause,
+    LIMIT: _find_limit,
+    GROUP: _find_group,
+    JOB: _find_job,
+    BATCH: _find_batch,
 }
 
 

@@ -16,8 +16,8 @@ from typing import Final
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..definitions.registry import registry
 from ..exceptions import UnknownJob
+from ..gate_names import BATCH, JOB, LIMIT
 from ..store.execute import Executor
-from ..store.gates.names import BATCH, JOB, LIMIT
 from ..store.monitoring import stuck
 from ..store.monitoring.jobs import UsualTime, read_usual_times
 from ..store.monitoring.queues import TARGET

@@ -8,9 +8,9 @@ from dataclasses import dataclass, replace
 from typing import Final
 
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
+from ..gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ..states import JobStatus
 from ..store.breakers import BreakerState
-from ..store.gates.names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE
 from ..store.monitoring.queues import QueueState
 from ..store.monitoring.stuck import BlockedJobs, Blocker, LongRun
 from ..store.pauses import JobPauseState

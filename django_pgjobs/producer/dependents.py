@@ -10,6 +10,7 @@ from typing import Final
 
 from .. import signals
 from ..exceptions import DependencyNotMet
+from ..gate_names import JOB
 from ..store.administer import cancel_jobs
 from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.dependencies import (
@@ -22,7 +23,6 @@ from ..store.gates.dependencies import (
     resolve_dependents,
     watch_jobs,
 )
-from ..store.gates.names import JOB
 
 #: Rounds per call, so that a long chain doesn't delay the caller. Maintenance does the rest.
 _ROUNDS: Final = 10

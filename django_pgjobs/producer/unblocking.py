@@ -11,9 +11,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
 
+from ..gate_names import BATCH, GROUP, JOB, LIMIT
 from ..store.execute import Executor
 from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
-from ..store.gates.names import BATCH, GROUP, JOB, LIMIT
 from .dependents import unblock_dependents
 
 #: The most gates to check in one call.

@@ -10,6 +10,8 @@ from __future__ import annotations
 from functools import cache
 from importlib.resources import files
 
+from .expansion import FOLDER, expand
+
 
 def statement_names() -> list[str]:
     """Return the names of all statements, such as ``claim/claim_jobs``."""
@@ -17,7 +19,7 @@ def statement_names() -> list[str]:
     return sorted(
         f"{folder.name}/{file.name.removesuffix('.sql')}"
         for folder in root.iterdir()
-        if folder.is_dir()
+        if folder.is_dir() and folder.name != FOLDER
         for file in folder.iterdir()
         if file.name.endswith(".sql")
     )
@@ -38,12 +40,11 @@ def read_all() -> None:
 def statement(name: str) -> str:
     """Return the statement ``name``, such as ``claim/claim_jobs``.
 
-    Comments are dropped, so that the server never reads them. The name is put in front as
-    one, so that the statement can be recognized in ``pg_stat_activity``.
+    Fragments are written out, and comments are dropped. The name is put in front as a
+    comment, so that the statement can be recognized in ``pg_stat_activity``.
 
     Raises:
         FileNotFoundError: there is no such statement.
     """
-    lines = files(__name__).joinpath(f"{name}.sql").read_text(encoding="utf-8").splitlines()
-    body = [line for line in lines if not line.lstrip().startswith("--")]
-    return f"/* pgjobs {name.rpartition('/')[2]} */ " + "\n".join(body).strip()
+    source = files(__name__).joinpath(f"{name}.sql").read_text(encoding="utf-8")
+    return f"/* pgjobs {name.rpartition('/')[2]} */ {expand(source)}"

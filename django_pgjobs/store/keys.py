@@ -8,10 +8,10 @@ from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from typing import Any
 
+from ..gate_names import DEBOUNCE, KEY
 from .connections.arrays import bigints
 from .enqueue import KeyPolicy, NewJob
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
-from .gates.names import DEBOUNCE, KEY
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from typing import Any, Final
 import psycopg
 
 from ..definitions.registry import Registry
+from ..gate_names import LIMIT
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
 from ..store.claim import ClaimedJob
 from ..store.enqueue import wake_workers
@@ -20,7 +21,6 @@ from ..store.gates.admission import (
     read_heads,
     unblock_stalled,
 )
-from ..store.gates.names import LIMIT
 
 #: Seconds between scans for jobs blocked by a limit they no longer have, and after finding some.
 _STRAYS_EVERY: Final = 30.0

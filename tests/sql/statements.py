@@ -9,7 +9,8 @@ from itertools import groupby, takewhile
 from pathlib import Path
 
 import django_pgjobs
-from django_pgjobs.sql import statement
+from django_pgjobs.sql import statement, statement_names
+from django_pgjobs.sql.expansion import expand
 
 PACKAGE = Path(django_pgjobs.__file__).parent
 PLACEHOLDER = re.compile(r"%\((\w+)\)s(?:::(\w+(?:\[\])?))?")
@@ -46,8 +47,7 @@ class StatementFile:
 
     @cached_property
     def body(self) -> str:
-        lines = self.lines[len(self.header) :]
-        return "\n".join(line for line in lines if not is_comment(line)).strip()
+        return expand("\n".join(self.lines))
 
     @cached_property
     def code(self) -> str:
@@ -87,5 +87,5 @@ class StatementFile:
         return text.replace("%%", "%"), names
 
 
-FILES = [StatementFile(path) for path in sorted((PACKAGE / "sql").rglob("*.sql"))]
+FILES = [StatementFile(PACKAGE / "sql" / f"{name}.sql") for name in statement_names()]
 BY_NAME = {file.name: file for file in FILES}

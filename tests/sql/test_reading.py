@@ -21,6 +21,7 @@ print(len([sql.statement(name) for name in {names}]))
 def test_who_has_read_all_needs_no_file_any_more():
     folder = Path(sql.__file__).parent
     names = [f"{file.parent.name}/{file.stem}" for file in folder.glob("*/*.sql")]
+    names = [name for name in names if not name.startswith("fragments/")]
 
     process = subprocess.run(
         [sys.executable, "-c", PROGRAM.format(names=names)],

@@ -15,6 +15,7 @@ from django.utils.translation import gettext as _
 from ...administration.actors import may
 from ...administration.operations import MANAGE_BREAKER
 from ...conf import get_settings
+from ...gate_names import GROUP, LIMIT
 from ...models import ActiveJob, Breaker, Limit, Quota
 from ...observability.durations import duration
 from ...store.monitoring.gates import count_held
@@ -62,7 +63,7 @@ class LimitLine:
     @property
     def gate(self) -> str:
         """The ``held_by`` of the jobs that it blocks."""
-        return f"limit {self.row.name}" + (f"/{self.row.key}" if self.row.key else "")
+        return LIMIT + self.row.name + (f"/{self.row.key}" if self.row.key else "")
 
 
 def read_gates(page: ListPage, request: HttpRequest) -> dict[str, Any]:
@@ -134,7 +135,7 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
 def _read_groups(jobs: QuerySet[Any]) -> list[tuple[str, str, int]]:
     """Return the gate, key and blocked jobs of the longest groups among the first rows."""
     # In the column's collation, "!" directly follows the space.
-    blocked = jobs.filter(held_by__gt="group ", held_by__lt="group!").order_by("held_by")
+    blocked = jobs.filter(held_by__startswith=GROUP).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     return [(gate, gate.partition("/")[2], count) for gate, count in counts.most_common(_GROUPS)]
 

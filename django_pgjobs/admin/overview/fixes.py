@@ -21,6 +21,7 @@ from ...administration.operations import (
 )
 from ...administration.rescheduling import RESCHEDULE_JOB
 from ...administration.workers import MANAGE_WORKER
+from ...gate_names import BREAKER, split_gate
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.causes import MORE
 from ...observability.health import DEAD_WITHIN
@@ -109,8 +110,8 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
 def fix_for_job(job: ActiveJob | CompletedJob, request: HttpRequest) -> Fix | None:
     """Return the button that helps a job that is waiting for an open breaker or a paused queue."""
     if isinstance(job, ActiveJob) and job.status == JobStatus.BLOCKED:
-        kind, _space, name = (job.held_by or "").partition(" ")
-        if kind == "breaker" and Breaker.objects.filter(pk=name, state="open").exists():
+        prefix, name = split_gate(job.held_by or "")
+        if prefix == BREAKER and Breaker.objects.filter(pk=name, state="open").exists():
             return _action(Subject.OPEN_BREAKER, name, request)
     paused = QueueConfig.objects.filter(pk=job.queue_name, paused=True)
     if job.status == JobStatus.PENDING and paused.exists():

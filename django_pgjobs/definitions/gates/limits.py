@@ -10,9 +10,9 @@ from math import ceil
 from typing import Any, Final
 
 from ...exceptions import InvalidHandler
+from ...gate_names import LIMIT
 from ...parsing import make_plain, short_repr
 from ...store.gates.admission import DeclaredLimit
-from ...store.gates.names import LIMIT
 from .keys import decoded, names_of, shared_key
 
 _MAX_INTEGER: Final = 2**31 - 1

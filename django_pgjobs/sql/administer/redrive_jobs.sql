@@ -184,7 +184,7 @@ taken AS (
 -- Lets `replace` find the job again. Debounced jobs are excluded, because they would count as the latest.
 shared AS (
     INSERT INTO job_places (gate, job_id)
-    SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, 'key ')
+    SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, @KEY_GATE)
 ),
 moved AS (
     DELETE FROM jobs_completed

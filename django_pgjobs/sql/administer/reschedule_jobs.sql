@@ -49,7 +49,7 @@ planned AS MATERIALIZED (
         found.held_by,
         CASE
             -- A job waits for its parents regardless of its scheduled time.
-            WHEN starts_with(found.held_by, 'job ') OR starts_with(found.held_by, 'batch ') THEN 'blocked'
+            WHEN @is_parent_gate(found.held_by) THEN 'blocked'
             WHEN found.is_due AND found.status = 'blocked' THEN 'blocked'
             WHEN found.is_due THEN 'pending'
             WHEN found.status IN ('failed', 'retryable') THEN found.status
@@ -79,7 +79,7 @@ passed_over AS (
     SET place = -job_places.place
     FROM moved
     WHERE moved.status = 'scheduled'
-        AND job_places.gate = 'group ' || moved.tenant_id || '/' || moved.group_key
+        AND job_places.gate = @group_gate(moved.tenant_id, moved.group_key)
         AND job_places.job_id = moved.id
         AND job_places.place < 0
 )
@@ -87,6 +87,6 @@ SELECT found.id,
     found.tenant_id,
     moved.id IS NOT NULL AS is_rescheduled,
     CASE WHEN moved.status = 'pending' THEN moved.queue_name END AS queue_name,
-    coalesce(moved.held_by, 'group ' || moved.tenant_id || '/' || moved.group_key) AS gate
+    coalesce(moved.held_by, @group_gate(moved.tenant_id, moved.group_key)) AS gate
 FROM found
 LEFT JOIN moved ON moved.id = found.id

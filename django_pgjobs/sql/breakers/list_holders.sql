@@ -1,7 +1,6 @@
 -- list_holders: list the circuit breakers that have blocked jobs.
 --
--- A loose index scan: one probe per breaker, however many jobs are blocked. In the collation of held_by,
--- everything that starts with 'breaker ' sorts before 'breaker!'.
+-- A loose index scan: one probe per breaker, however many jobs are blocked.
 --
 -- Returns `name` of each.
 -- Index   jobs_active_lines
@@ -9,8 +8,8 @@ WITH RECURSIVE holders AS (
     (
         SELECT jobs_active.held_by
         FROM jobs_active
-        WHERE jobs_active.held_by >= 'breaker '
-            AND jobs_active.held_by < 'breaker!'
+        WHERE jobs_active.held_by >= @BREAKER_GATE
+            AND jobs_active.held_by < @end_of_gates(@BREAKER_GATE)
         ORDER BY jobs_active.held_by
         LIMIT 1
     )
@@ -21,10 +20,10 @@ WITH RECURSIVE holders AS (
         SELECT jobs_active.held_by
         FROM jobs_active
         WHERE jobs_active.held_by > holders.held_by
-            AND jobs_active.held_by < 'breaker!'
+            AND jobs_active.held_by < @end_of_gates(@BREAKER_GATE)
         ORDER BY jobs_active.held_by
         LIMIT 1
     ) AS next
 )
-SELECT substr(holders.held_by, 9) AS name
+SELECT @gate_subject(holders.held_by) AS name
 FROM holders

@@ -25,7 +25,7 @@ WITH stale AS MATERIALIZED (
                         breakers.changed_at < statement_timestamp() - %(kept)s::interval
                         AND NOT EXISTS (
                             SELECT FROM outcome_counts
-                            WHERE outcome_counts.subject = 'breaker ' || breakers.name
+                            WHERE outcome_counts.subject = @BREAKER_GATE || breakers.name
                                 AND outcome_counts.counted_at > statement_timestamp() - %(kept)s::interval
                                 AND outcome_counts.failures > 0
                         )

@@ -27,7 +27,7 @@ CROSS JOIN LATERAL (
     SELECT coalesce(sum(outcome_counts.successes), 0)::integer AS successes,
         coalesce(sum(outcome_counts.failures), 0)::integer AS failures
     FROM outcome_counts
-    WHERE outcome_counts.subject = 'breaker ' || breakers.name
+    WHERE outcome_counts.subject = @BREAKER_GATE || breakers.name
         AND outcome_counts.counted_at > greatest(
             breakers.changed_at,
             CASE breakers.state WHEN 'closed'

@@ -9,7 +9,7 @@
 WITH picked AS MATERIALIZED (
     SELECT jobs_active.ctid
     FROM jobs_active
-    WHERE jobs_active.held_by = 'breaker ' || %(breaker)s::text
+    WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
     LIMIT %(limit)s::integer
     FOR NO KEY UPDATE SKIP LOCKED
 )

@@ -215,12 +215,12 @@ claimed AS (
         -- The pause or circuit breaker that keeps the job from starting. Both are read once per claim.
         coalesce(
             (
-                SELECT jsonb_object_agg(held.job_name, 'job-pause ' || pause.job_name)
+                SELECT jsonb_object_agg(held.job_name, @PAUSE_GATE || pause.job_name)
                 FROM pgjobs_job_pauses AS pause
                 CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
             ) ->> job.job_name,
             (
-                SELECT jsonb_object_agg(held.job_name, 'breaker ' || breakers.name)
+                SELECT jsonb_object_agg(held.job_name, @BREAKER_GATE || breakers.name)
                 FROM breakers
                 CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
                 WHERE breakers.state <> 'closed'

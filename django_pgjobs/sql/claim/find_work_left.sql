@@ -38,14 +38,14 @@ OR EXISTS (
         GROUP BY job.held_by
     ) AS line
     WHERE CASE
-        WHEN line.gate ~ '^(job|batch) ' THEN
-            (SELECT id FROM jobs_active WHERE id = split_part(line.gate, ' ', 2)::bigint) IS NULL
-            AND (SELECT id FROM jobs_active WHERE batch_id = split_part(line.gate, ' ', 2)::bigint ORDER BY id LIMIT 1) IS NULL
-        WHEN starts_with(line.gate, 'group ') THEN line.gate = (
+        WHEN @is_parent_gate(line.gate) THEN
+            (SELECT id FROM jobs_active WHERE id = @parent_of_gate(line.gate)) IS NULL
+            AND (SELECT id FROM jobs_active WHERE batch_id = @parent_of_gate(line.gate) ORDER BY id LIMIT 1) IS NULL
+        WHEN starts_with(line.gate, @GROUP_GATE) THEN line.gate = (
             SELECT (SELECT held_by FROM jobs_active WHERE id = next.job_id)
             FROM pgjobs_next_of_group(line.gate) AS next
         )
-        WHEN starts_with(line.gate, 'limit ') THEN (
+        WHEN starts_with(line.gate, @LIMIT_GATE) THEN (
             SELECT least(room.seats, room.uses) >= least(greatest(line.cost, 1), room.most)
             FROM room_of_limit(line.gate, statement_timestamp()) AS room
         )

@@ -34,8 +34,8 @@ parents AS MATERIALIZED (
             WHEN NOT named.is_batch AND coalesce(
                 (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = named.id),
                 (SELECT jobs_completed.id FROM jobs_completed WHERE jobs_completed.id = named.id LIMIT 1)
-            ) IS NOT NULL THEN 'job '
-            WHEN (SELECT job_batches.id FROM job_batches WHERE job_batches.id = named.id) IS NOT NULL THEN 'batch '
+            ) IS NOT NULL THEN @JOB_GATE
+            WHEN (SELECT job_batches.id FROM job_batches WHERE job_batches.id = named.id) IS NOT NULL THEN @BATCH_GATE
         END AS kind
     FROM (
         SELECT DISTINCT given.parent_id AS id,
@@ -56,7 +56,7 @@ written AS (
     INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants)
     SELECT edges.job_id,
         edges.parent_id,
-        edges.kind = 'batch ',
+        edges.kind = @BATCH_GATE,
         edges.wants
     FROM edges
     WHERE edges.kind IS NOT NULL

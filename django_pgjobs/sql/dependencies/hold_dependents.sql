@@ -18,7 +18,7 @@ WITH parents AS MATERIALIZED (
 ),
 edges AS MATERIALIZED (
     SELECT edge.job_id,
-        max(CASE WHEN edge.is_batch THEN 'batch ' ELSE 'job ' END || edge.parent_id) AS gate
+        max(@parent_gate(edge)) AS gate
     FROM job_dependencies AS edge
     WHERE edge.parent_id = ANY (ARRAY(SELECT parents.id FROM parents))
         AND edge.wants <> 'success'
@@ -34,7 +34,7 @@ found AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,
             jobs_active.held_by,
-            'group ' || jobs_active.tenant_id || '/' || jobs_active.group_key AS group_gate
+            @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS group_gate
         FROM jobs_active
         WHERE jobs_active.id = edges.job_id
             AND jobs_active.started_at IS NULL

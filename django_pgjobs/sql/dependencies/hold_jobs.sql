@@ -15,7 +15,7 @@ WITH held AS MATERIALIZED (
         last.gate
     FROM unnest(%(ids)s::bigint[]) AS job (id)
     CROSS JOIN LATERAL (
-        SELECT CASE WHEN edge.is_batch THEN 'batch ' ELSE 'job ' END || edge.parent_id AS gate
+        SELECT @parent_gate(edge) AS gate
         FROM job_dependencies AS edge
         WHERE edge.job_id = job.id
         ORDER BY edge.parent_id DESC

@@ -32,7 +32,7 @@ locked AS MATERIALIZED (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
-            AND coalesce(jobs_active.held_by, '') ~ '^(job|batch) '
+            AND @is_parent_gate(jobs_active.held_by)
         FOR UPDATE SKIP LOCKED
     ) AS job
 )

@@ -30,7 +30,7 @@ ended AS MATERIALIZED (
         %(ids)s::bigint[]
     ) AS named (gate, id)
     WHERE CASE
-        WHEN starts_with(named.gate, 'job ')
+        WHEN starts_with(named.gate, @JOB_GATE)
             THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
         WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NOT NULL
             THEN false
@@ -56,13 +56,13 @@ next AS MATERIALIZED (
         unfinished.gate
     FROM waiting
     LEFT JOIN LATERAL (
-        SELECT CASE WHEN edge.is_batch THEN 'batch ' ELSE 'job ' END || edge.parent_id AS gate
+        SELECT @parent_gate(edge) AS gate
         FROM job_dependencies AS edge
         WHERE edge.job_id = waiting.id
             AND CASE
                 WHEN NOT edge.is_batch
                     THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id) IS NOT NULL
-                WHEN 'batch ' || edge.parent_id IN (SELECT ended.gate FROM ended) THEN false
+                WHEN @BATCH_GATE || edge.parent_id IN (SELECT ended.gate FROM ended) THEN false
                 WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = edge.parent_id ORDER BY member.id LIMIT 1) IS NOT NULL
                     THEN true
                 ELSE NOT pgjobs_close_batch(edge.parent_id)
@@ -131,7 +131,7 @@ unwanted AS MATERIALIZED (
         coalesce('Not run, because ' || judged.missed || ' did not succeed.', 'Not run, because nothing failed.') AS reason
     FROM (
         SELECT edges.job_id,
-            min(CASE WHEN edges.is_batch THEN 'batch ' ELSE 'job ' END || edges.parent_id)
+            min(@parent_gate(edges))
                 FILTER (WHERE edges.wants = 'success' AND coalesce(edges.status, parents.status) > 'completed') AS missed,
             bool_or(coalesce(edges.status, parents.status) > 'completed') FILTER (WHERE edges.wants = 'failure') AS has_failed
         FROM edges

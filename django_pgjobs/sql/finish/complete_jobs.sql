@@ -33,124 +33,24 @@ WITH finished AS (
         AND jobs_active.fence_token = given.fence_token
         AND jobs_active.locked_by = %(worker_id)s::text
         AND jobs_active.status = 'running'
-    RETURNING jobs_active.id,
-        jobs_active.tenant_id,
-        jobs_active.fence_token,
-        jobs_active.created_at,
-        jobs_active.scheduled_at,
-        jobs_active.expires_at,
-        jobs_active.started_at,
-        jobs_active.locked_at,
-        jobs_active.attempt,
-        jobs_active.max_attempts,
-        jobs_active.claims,
-        jobs_active.generation,
-        jobs_active.priority,
-        jobs_active.payload_version,
-        jobs_active.cancel_requested,
-        jobs_active.cancel_reason,
-        jobs_active.job_name,
-        jobs_active.queue_name,
-        jobs_active.locked_by,
-        jobs_active.idempotency_key,
-        jobs_active.group_key,
-        jobs_active.batch_id,
-        jobs_active.payload,
-        jobs_active.meta,
-        given.result,
-        given.log,
-        coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at
+    RETURNING @kept_columns(jobs_active),
+        CASE WHEN jobs_active.cancel_requested THEN 'cancelled' ELSE 'completed' END AS status,
+        coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
+        NULL AS error_class,
+        jobs_active.cancel_reason AS error_message,
+        NULL AS fingerprint,
+        CASE WHEN NOT jobs_active.cancel_requested THEN given.result END AS result,
+        given.log
 ),
 recorded AS (
-    INSERT INTO job_attempts (
-        job_id,
-        tenant_id,
-        fence_token,
-        started_at,
-        finished_at,
-        claim,
-        generation,
-        attempt,
-        job_name,
-        queue_name,
-        worker_id,
-        outcome
-    )
-    SELECT finished.id,
-        finished.tenant_id,
-        finished.fence_token,
-        finished.locked_at,
+    INSERT INTO job_attempts (@attempt_targets(), finished_at, outcome)
+    SELECT @attempt_columns(finished),
         finished.finished_at,
-        finished.claims,
-        finished.generation,
-        finished.attempt,
-        finished.job_name,
-        finished.queue_name,
-        finished.locked_by,
         'cancelled'
     FROM finished
-    WHERE finished.cancel_requested
+    WHERE finished.status = 'cancelled'
 )
-INSERT INTO jobs_completed (
-    id,
-    tenant_id,
-    fence_token,
-    created_at,
-    scheduled_at,
-    expires_at,
-    started_at,
-    locked_at,
-    completed_at,
-    status,
-    attempt,
-    max_attempts,
-    claims,
-    generation,
-    priority,
-    payload_version,
-    job_name,
-    queue_name,
-    locked_by,
-    idempotency_key,
-    group_key,
-    batch_id,
-    error_message,
-    payload,
-    result,
-    log,
-    meta
-)
-SELECT finished.id,
-    finished.tenant_id,
-    finished.fence_token,
-    finished.created_at,
-    finished.scheduled_at,
-    finished.expires_at,
-    finished.started_at,
-    finished.locked_at,
-    finished.finished_at,
-    CASE WHEN finished.cancel_requested THEN 'cancelled' ELSE 'completed' END::job_status,
-    finished.attempt,
-    finished.max_attempts,
-    finished.claims,
-    finished.generation,
-    finished.priority,
-    finished.payload_version,
-    finished.job_name,
-    finished.queue_name,
-    finished.locked_by,
-    finished.idempotency_key,
-    finished.group_key,
-    finished.batch_id,
-    finished.cancel_reason,
-    finished.payload,
-    CASE WHEN NOT finished.cancel_requested THEN finished.result END,
-    finished.log,
-    finished.meta
-FROM finished
+@move_to_history(finished)
 RETURNING id,
     status,
-    -- The function has nothing to do for an ordinary success, so skip the call.
-    CASE
-        WHEN status <> 'completed' OR batch_id IS NOT NULL OR group_key IS NOT NULL THEN pgjobs_after_end(jobs_completed)
-    END AS batch_id
+    @after_end(true) AS batch_id

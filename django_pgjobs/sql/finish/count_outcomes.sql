@@ -24,7 +24,7 @@ WITH given AS MATERIALIZED (
         %(ages)s::interval[],
         %(periods)s::interval[]
     ) AS named (subject, successes, failures, age, period)
-    LEFT JOIN breakers ON 'breaker ' || breakers.name = named.subject
+    LEFT JOIN breakers ON @BREAKER_GATE || breakers.name = named.subject
         AND (breakers.state = 'half_open' OR breakers.changed_by <> '')
 ),
 written AS (

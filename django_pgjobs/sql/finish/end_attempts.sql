@@ -111,16 +111,7 @@ WITH given AS MATERIALIZED (
     ORDER BY unordered.id
 ),
 owned AS MATERIALIZED (
-    SELECT job.id,
-        job.tenant_id,
-        job.fence_token,
-        job.locked_by,
-        job.locked_at,
-        job.attempt,
-        job.claims,
-        job.generation,
-        job.job_name,
-        job.queue_name,
+    SELECT @attempt_columns(job),
         given.outcome,
         given.delay,
         given.backoff_base,
@@ -163,20 +154,11 @@ owned AS MATERIALIZED (
         END::job_status AS status
     FROM given
     CROSS JOIN LATERAL (
-        SELECT jobs_active.id,
-            jobs_active.tenant_id,
-            jobs_active.fence_token,
-            jobs_active.locked_by,
-            jobs_active.locked_at,
-            jobs_active.attempt,
+        SELECT @attempt_columns(jobs_active),
             jobs_active.max_attempts,
-            jobs_active.claims,
-            jobs_active.generation,
             jobs_active.cancel_requested,
             -- An enqueue with replace took this claim for a start, and added another job: see release_keys.
-            jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded,
-            jobs_active.job_name,
-            jobs_active.queue_name
+            jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded
         FROM jobs_active
         WHERE jobs_active.id = given.id
             AND jobs_active.fence_token = given.fence_token
@@ -187,17 +169,8 @@ owned AS MATERIALIZED (
 ),
 recorded AS (
     INSERT INTO job_attempts (
-        job_id,
-        tenant_id,
-        fence_token,
-        started_at,
+        @attempt_targets(),
         finished_at,
-        claim,
-        generation,
-        attempt,
-        job_name,
-        queue_name,
-        worker_id,
         outcome,
         error_class,
         error_message,
@@ -206,30 +179,14 @@ recorded AS (
         release,
         log
     )
-    SELECT owned.id,
-        owned.tenant_id,
-        owned.fence_token,
-        owned.locked_at,
+    SELECT @attempt_columns(owned),
         owned.finished_at,
-        owned.claims,
-        owned.generation,
-        owned.attempt,
-        owned.job_name,
-        owned.queue_name,
-        owned.locked_by,
         CASE owned.status WHEN 'cancelled' THEN 'cancelled' ELSE owned.outcome END,
         owned.error_class,
         owned.error_message,
         owned.traceback,
         owned.fingerprint,
-        coalesce(
-            (
-                SELECT job_workers.release
-                FROM job_workers
-                WHERE job_workers.worker_id = owned.locked_by
-            ),
-            ''
-        ),
+        @release_of(owned.locked_by),
         owned.log
     FROM owned
 ),
@@ -284,99 +241,20 @@ finished AS (
         AND jobs_active.locked_by = %(worker_id)s::text
         AND jobs_active.status = 'running'
         AND owned.status IN ('dead', 'cancelled')
-    RETURNING jobs_active.id,
-        jobs_active.tenant_id,
-        jobs_active.fence_token,
-        jobs_active.created_at,
-        jobs_active.scheduled_at,
-        jobs_active.expires_at,
-        jobs_active.started_at,
-        jobs_active.locked_at,
-        jobs_active.attempt,
-        jobs_active.max_attempts,
-        jobs_active.claims,
-        jobs_active.generation,
-        jobs_active.priority,
-        jobs_active.payload_version,
-        jobs_active.job_name,
-        jobs_active.queue_name,
-        jobs_active.locked_by,
-        jobs_active.idempotency_key,
-        jobs_active.group_key,
-        jobs_active.batch_id,
-        jobs_active.payload,
-        jobs_active.meta,
+    RETURNING @kept_columns(jobs_active),
         owned.status,
         owned.finished_at,
         CASE WHEN jobs_active.cancel_reason IS NULL THEN owned.error_class END AS error_class,
         coalesce(jobs_active.cancel_reason, owned.error_message) AS error_message,
-        owned.fingerprint
+        owned.fingerprint,
+        NULL AS result,
+        NULL AS log
 ),
 buried AS (
-    INSERT INTO jobs_completed (
-        id,
-        tenant_id,
-        fence_token,
-        created_at,
-        scheduled_at,
-        expires_at,
-        started_at,
-        locked_at,
-        completed_at,
-        status,
-        attempt,
-        max_attempts,
-        claims,
-        generation,
-        priority,
-        payload_version,
-        job_name,
-        queue_name,
-        locked_by,
-        idempotency_key,
-        group_key,
-        batch_id,
-        error_class,
-        error_message,
-        fingerprint,
-        payload,
-        meta
-    )
-    SELECT finished.id,
-        finished.tenant_id,
-        finished.fence_token,
-        finished.created_at,
-        finished.scheduled_at,
-        finished.expires_at,
-        finished.started_at,
-        finished.locked_at,
-        finished.finished_at,
-        finished.status,
-        finished.attempt,
-        finished.max_attempts,
-        finished.claims,
-        finished.generation,
-        finished.priority,
-        finished.payload_version,
-        finished.job_name,
-        finished.queue_name,
-        finished.locked_by,
-        finished.idempotency_key,
-        finished.group_key,
-        finished.batch_id,
-        finished.error_class,
-        finished.error_message,
-        finished.fingerprint,
-        finished.payload,
-        finished.meta
-    FROM finished
+    @move_to_history(finished)
     RETURNING id,
         status,
-        -- The function reads the status only to decide whether to enqueue the hook.
-        CASE WHEN fence_token = ANY (%(without_hook)s::bigint[])
-            THEN pgjobs_after_end(jsonb_populate_record(jobs_completed, '{"status": "completed"}'))
-            ELSE pgjobs_after_end(jobs_completed)
-        END AS batch_id
+        @after_end(fence_token <> ALL (%(without_hook)s::bigint[])) AS batch_id
 )
 SELECT waiting.id,
     waiting.status,

@@ -14,7 +14,7 @@ SELECT job.gate,
     given.id
 FROM unnest(%(ids)s::bigint[]) WITH ORDINALITY AS given (id, position)
 CROSS JOIN LATERAL (
-    SELECT 'group ' || jobs_active.tenant_id || '/' || jobs_active.group_key AS gate
+    SELECT @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS gate
     FROM jobs_active
     WHERE jobs_active.id = given.id
         AND jobs_active.group_key IS NOT NULL

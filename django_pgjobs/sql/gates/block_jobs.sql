@@ -38,7 +38,7 @@ WITH held AS MATERIALIZED (
 -- In case the worker dies before it checks the gate. Maintenance unblocks at breakers and pauses anyway.
 noted AS (
     INSERT INTO pgjobs_gate_changes (gate)
-    SELECT DISTINCT held.gate FROM held WHERE held.gate !~ '^(breaker|job-pause) '
+    SELECT DISTINCT held.gate FROM held WHERE @gate_prefix(held.gate) NOT IN (@BREAKER_GATE, @PAUSE_GATE)
 )
 UPDATE jobs_active
 SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_status,
@@ -46,7 +46,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     held_by = held.gate,
     held_cost = held.cost,
     -- Or it would pass its breaker whenever the pause ends.
-    is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), 'job-pause '),
+    is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), @PAUSE_GATE),
     attempt = jobs_active.attempt - 1,
     claims = jobs_active.claims - 1,
     started_at = nullif(jobs_active.started_at, jobs_active.locked_at),

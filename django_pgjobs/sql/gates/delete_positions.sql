@@ -10,7 +10,7 @@
 DELETE FROM job_places
 USING (
     SELECT jobs_active.id,
-        'group ' || jobs_active.tenant_id || '/' || jobs_active.group_key AS gate
+        @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS gate
     FROM jobs_active
     WHERE jobs_active.id = ANY (%(ids)s::bigint[])
         AND jobs_active.group_key IS NOT NULL

@@ -6,10 +6,9 @@
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines
 
--- Loose index scan: one probe per pause, however many jobs it blocks. In the collation of held_by,
--- everything that starts with 'job-pause ' sorts before 'job-pause!'.
+-- Loose index scan: one probe per pause, however many jobs it blocks.
 WITH RECURSIVE lines AS (
-    SELECT 'job-pause ' COLLATE "C" AS gate
+    SELECT @PAUSE_GATE COLLATE "C" AS gate
     UNION ALL
     SELECT next.held_by
     FROM lines
@@ -17,7 +16,7 @@ WITH RECURSIVE lines AS (
         SELECT jobs_active.held_by
         FROM jobs_active
         WHERE jobs_active.held_by > lines.gate
-            AND jobs_active.held_by < 'job-pause!'
+            AND jobs_active.held_by < @end_of_gates(@PAUSE_GATE)
         ORDER BY jobs_active.held_by
         LIMIT 1
     ) AS next
@@ -33,7 +32,7 @@ picked AS MATERIALIZED (
         LIMIT %(limit)s::integer
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
-    WHERE lines.gate <> ALL (ARRAY(SELECT 'job-pause ' || pause.job_name FROM pgjobs_job_pauses AS pause))
+    WHERE lines.gate <> ALL (ARRAY(SELECT @PAUSE_GATE || pause.job_name FROM pgjobs_job_pauses AS pause))
     LIMIT %(limit)s::integer
 )
 UPDATE jobs_active

@@ -49,7 +49,7 @@ locked AS MATERIALIZED (
             -- Or it was redriven, and would resume with a cursor or steps that belong to its old arguments.
             AND (SELECT job_cursors.job_id FROM job_cursors WHERE job_cursors.job_id = jobs_active.id) IS NULL
             AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
-            AND coalesce(jobs_active.held_by, '') !~ '^(job|batch) '
+            AND NOT @is_parent_gate(jobs_active.held_by)
         LIMIT 1
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job

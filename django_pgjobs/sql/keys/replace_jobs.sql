@@ -38,10 +38,10 @@ WITH given AS MATERIALIZED (
         wanted.postpones,
         wanted.debounce_gate,
         coalesce(wanted.group_key, job.group_key) AS group_key,
-        'group ' || job.tenant_id || '/' || job.group_key AS old_group,
-        'group ' || job.tenant_id || '/' || coalesce(wanted.group_key, job.group_key) AS new_group,
+        @group_gate(job.tenant_id, job.group_key) AS old_group,
+        @group_gate(job.tenant_id, coalesce(wanted.group_key, job.group_key)) AS new_group,
         job.held_by,
-        coalesce(job.held_by ~ '^(job|batch) ', false) AS has_parents
+        @is_parent_gate(job.held_by) AS has_parents
     FROM unnest(
         %(ids)s::bigint[],
         %(payloads)s::jsonb[],

@@ -28,19 +28,10 @@
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_running, job_attempts_lost
 WITH found AS MATERIALIZED (
-    SELECT jobs_active.id,
-        jobs_active.tenant_id,
-        jobs_active.fence_token,
-        jobs_active.locked_by,
-        jobs_active.locked_at,
-        jobs_active.attempt,
+    SELECT @attempt_columns(jobs_active),
         jobs_active.max_attempts,
-        jobs_active.claims,
-        jobs_active.generation,
         jobs_active.losses,
-        jobs_active.cancel_requested,
-        jobs_active.job_name,
-        jobs_active.queue_name
+        jobs_active.cancel_requested
     FROM jobs_active
     WHERE jobs_active.status = 'running'
         AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
@@ -71,16 +62,7 @@ owners AS MATERIALIZED (
     GROUP BY company.locked_by
 ),
 expired AS MATERIALIZED (
-    SELECT found.id,
-        found.tenant_id,
-        found.fence_token,
-        found.locked_by,
-        found.locked_at,
-        found.attempt,
-        found.claims,
-        found.generation,
-        found.job_name,
-        found.queue_name,
+    SELECT @attempt_columns(found),
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         found.losses >= 2 AND NOT owners.had_company AS is_pill,
         owners.had_company AND found.max_attempts > 1 AND found.losses < 2 AS is_given_back,
@@ -97,46 +79,21 @@ expired AS MATERIALIZED (
 ),
 recorded AS (
     INSERT INTO job_attempts (
-        job_id,
-        tenant_id,
-        fence_token,
-        started_at,
+        @attempt_targets(),
         finished_at,
-        claim,
-        generation,
-        attempt,
-        job_name,
-        queue_name,
-        worker_id,
         outcome,
         error_class,
         error_message,
         fingerprint,
         release
     )
-    SELECT expired.id,
-        expired.tenant_id,
-        expired.fence_token,
-        expired.locked_at,
+    SELECT @attempt_columns(expired),
         expired.finished_at,
-        expired.claims,
-        expired.generation,
-        expired.attempt,
-        expired.job_name,
-        expired.queue_name,
-        expired.locked_by,
         'lost',
         'django_pgjobs.exceptions.LeaseLost',
         'The lease expired: worker ' || expired.locked_by || ' did not renew it.',
         expired.fingerprint,
-        coalesce(
-            (
-                SELECT job_workers.release
-                FROM job_workers
-                WHERE job_workers.worker_id = expired.locked_by
-            ),
-            ''
-        )
+        @release_of(expired.locked_by)
     FROM expired
 ),
 waiting AS (
@@ -172,104 +129,29 @@ finished AS (
         AND jobs_active.locked_by = expired.locked_by
         AND jobs_active.status = 'running'
         AND expired.status IN ('dead', 'cancelled')
-    RETURNING jobs_active.id,
-        jobs_active.tenant_id,
-        jobs_active.fence_token,
-        jobs_active.created_at,
-        jobs_active.scheduled_at,
-        jobs_active.expires_at,
-        jobs_active.started_at,
-        jobs_active.locked_at,
-        jobs_active.attempt,
-        jobs_active.max_attempts,
-        jobs_active.claims,
-        jobs_active.generation,
-        jobs_active.priority,
-        jobs_active.payload_version,
-        jobs_active.job_name,
-        jobs_active.queue_name,
-        jobs_active.locked_by,
-        jobs_active.idempotency_key,
-        jobs_active.group_key,
-        jobs_active.batch_id,
-        jobs_active.payload,
-        jobs_active.meta,
-        jobs_active.cancel_reason,
+    RETURNING @kept_columns(jobs_active),
         expired.status,
         expired.finished_at,
-        expired.is_pill,
-        expired.fingerprint
+        CASE
+            WHEN jobs_active.cancel_reason IS NOT NULL THEN NULL
+            WHEN expired.is_pill AND expired.status = 'dead' THEN 'django_pgjobs.exceptions.PoisonPill'
+            ELSE 'django_pgjobs.exceptions.LeaseLost'
+        END AS error_class,
+        CASE
+            WHEN jobs_active.cancel_reason IS NOT NULL THEN jobs_active.cancel_reason
+            WHEN expired.is_pill AND expired.status = 'dead'
+            THEN 'A poison pill: it was in flight in three lost processes, the last time alone. The last was '
+                || expired.locked_by || '.'
+            ELSE 'The lease of the last attempt expired: worker ' || expired.locked_by || ' did not renew it.'
+        END AS error_message,
+        expired.fingerprint,
+        NULL AS result,
+        NULL AS log
 ),
 buried AS (
-    INSERT INTO jobs_completed (
-        id,
-        tenant_id,
-        fence_token,
-        created_at,
-        scheduled_at,
-        expires_at,
-        started_at,
-        locked_at,
-        completed_at,
-        status,
-        attempt,
-        max_attempts,
-        claims,
-        generation,
-        priority,
-        payload_version,
-        job_name,
-        queue_name,
-        locked_by,
-        idempotency_key,
-        group_key,
-        batch_id,
-        error_class,
-        error_message,
-        fingerprint,
-        payload,
-        meta
-    )
-    SELECT finished.id,
-        finished.tenant_id,
-        finished.fence_token,
-        finished.created_at,
-        finished.scheduled_at,
-        finished.expires_at,
-        finished.started_at,
-        finished.locked_at,
-        finished.finished_at,
-        finished.status,
-        finished.attempt,
-        finished.max_attempts,
-        finished.claims,
-        finished.generation,
-        finished.priority,
-        finished.payload_version,
-        finished.job_name,
-        finished.queue_name,
-        finished.locked_by,
-        finished.idempotency_key,
-        finished.group_key,
-        finished.batch_id,
-        CASE
-            WHEN finished.cancel_reason IS NOT NULL THEN NULL
-            WHEN finished.is_pill AND finished.status = 'dead' THEN 'django_pgjobs.exceptions.PoisonPill'
-            ELSE 'django_pgjobs.exceptions.LeaseLost'
-        END,
-        CASE
-            WHEN finished.cancel_reason IS NOT NULL THEN finished.cancel_reason
-            WHEN finished.is_pill AND finished.status = 'dead'
-            THEN 'A poison pill: it was in flight in three lost processes, the last time alone. The last was '
-                || finished.locked_by || '.'
-            ELSE 'The lease of the last attempt expired: worker ' || finished.locked_by || ' did not renew it.'
-        END,
-        finished.fingerprint,
-        finished.payload,
-        finished.meta
-    FROM finished
+    @move_to_history(finished)
     RETURNING id,
-        pgjobs_after_end(jobs_completed) AS batch_id
+        @after_end(true) AS batch_id
 )
 SELECT expired.id,
     expired.job_name,

@@ -12,7 +12,7 @@
 -- Locks   only new rows.
 WITH arrived AS MATERIALIZED (
     SELECT job,
-        coalesce(job.held_by ~ '^(job|batch) ', false) AS has_parents,
+        @is_parent_gate(job.held_by) AS has_parents,
         EXISTS (
             SELECT FROM jobs_active AS holder
             WHERE holder.tenant_id = job.tenant_id

@@ -17,7 +17,7 @@ CROSS JOIN LATERAL (
         FROM (
             SELECT jobs_active.tenant_id
             FROM jobs_active
-            WHERE jobs_active.held_by = 'breaker ' || breakers.name
+            WHERE jobs_active.held_by = @BREAKER_GATE || breakers.name
             LIMIT %(limit)s::integer
         ) AS first
         GROUP BY first.tenant_id

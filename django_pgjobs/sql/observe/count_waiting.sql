@@ -15,12 +15,12 @@ CROSS JOIN LATERAL (
     FROM (
         SELECT
         FROM jobs_active
-        WHERE jobs_active.held_by = 'limit ' || limits.name
+        WHERE jobs_active.held_by = @LIMIT_GATE || limits.name
         UNION ALL
         SELECT
         FROM jobs_active
-        WHERE jobs_active.held_by > 'limit ' || limits.name || '/'
-            AND jobs_active.held_by < 'limit ' || limits.name || '0'
+        WHERE jobs_active.held_by > @LIMIT_GATE || limits.name || '/'
+            AND jobs_active.held_by < @LIMIT_GATE || limits.name || '0'
         LIMIT %(limit)s::integer
     ) AS first
 ) AS counted

@@ -21,7 +21,7 @@ WITH RECURSIVE walk AS (
     CROSS JOIN LATERAL (
         SELECT jobs_active.held_by,
             CASE
-                WHEN jobs_active.held_by !~ '^(limit|breaker) ' THEN split_part(jobs_active.held_by, ' ', 1) || '!'
+                WHEN @gate_prefix(jobs_active.held_by) NOT IN (@LIMIT_GATE, @BREAKER_GATE) THEN @end_of_gates(@gate_prefix(jobs_active.held_by))
                 WHEN strpos(jobs_active.held_by, '/') > 0 THEN split_part(jobs_active.held_by, '/', 1) || '0'
                 ELSE jobs_active.held_by
             END AS family_end

@@ -22,7 +22,7 @@ SELECT asked.gate,
     ) AND NOT (job.status = 'retryable' AND steps.is_waiting) AS has_lingered
 FROM unnest(%(gates)s::text[]) AS asked (gate)
 CROSS JOIN LATERAL (
-    SELECT CASE WHEN asked.gate ~ '^(job|batch) [0-9]+$' THEN split_part(asked.gate, ' ', 2)::bigint END AS id
+    SELECT CASE WHEN @is_parent_gate(asked.gate) THEN @parent_of_gate(asked.gate) END AS id
 ) AS parent
 CROSS JOIN LATERAL (
     (
@@ -38,13 +38,13 @@ CROSS JOIN LATERAL (
     FROM pgjobs_next_of_group(asked.gate) AS next
     UNION ALL
     SELECT parent.id
-    WHERE starts_with(asked.gate, 'job ')
+    WHERE starts_with(asked.gate, @JOB_GATE)
     UNION ALL
     (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.batch_id = parent.id
-            AND starts_with(asked.gate, 'batch ')
+            AND starts_with(asked.gate, @BATCH_GATE)
         ORDER BY jobs_active.batch_id, jobs_active.id
         LIMIT %(most)s::integer
     )

@@ -9,7 +9,7 @@
 
 -- Loose index scans over the distinct names. In their collation, '!' directly follows the space.
 WITH RECURSIVE waited AS (
-    SELECT 'limit ' COLLATE "C" AS gate, 0 AS step
+    SELECT @LIMIT_GATE COLLATE "C" AS gate, 0 AS step
     UNION ALL
     SELECT next.held_by, waited.step + 1
     FROM waited
@@ -17,7 +17,7 @@ WITH RECURSIVE waited AS (
         SELECT jobs_active.held_by
         FROM jobs_active
         WHERE jobs_active.held_by > waited.gate
-            AND jobs_active.held_by < 'limit!'
+            AND jobs_active.held_by < @end_of_gates(@LIMIT_GATE)
         ORDER BY jobs_active.held_by, jobs_active.tenant_id
         LIMIT 1
     ) AS next
@@ -59,7 +59,7 @@ gates AS (
     SELECT used.gate FROM used WHERE used.step > 0
 )
 SELECT limits.name,
-    coalesce(substr(gates.gate, length(limits.name) + 8), '') AS key,
+    coalesce(substr(@gate_subject(gates.gate), length(limits.name) + 2), '') AS key,
     coalesce(limits.at_a_time_override, limits.at_a_time) - room.seats AS inside,
     coalesce(limits.at_a_time_override, limits.at_a_time) AS at_a_time,
     coalesce(limits.per_period_override, limits.per_period) - room.uses AS used,
@@ -69,8 +69,8 @@ SELECT limits.name,
     line.waiting
 FROM limits
 CROSS JOIN (SELECT clock_timestamp() AS now) AS clock
-LEFT JOIN gates ON split_part(substr(gates.gate, 7), '/', 1) = limits.name
-LEFT JOIN LATERAL room_of_limit(coalesce(gates.gate, 'limit ' || limits.name), clock.now) AS room ON true
+LEFT JOIN gates ON split_part(@gate_subject(gates.gate), '/', 1) = limits.name
+LEFT JOIN LATERAL room_of_limit(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) AS room ON true
 CROSS JOIN LATERAL (
     SELECT count(*)::integer AS waiting
     FROM (

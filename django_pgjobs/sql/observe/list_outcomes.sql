@@ -18,7 +18,7 @@ FROM (
         SELECT outcome_counts.successes,
             outcome_counts.failures
         FROM outcome_counts
-        WHERE outcome_counts.subject = 'breaker ' || breaker.name
+        WHERE outcome_counts.subject = @BREAKER_GATE || breaker.name
             AND outcome_counts.counted_at
                 >= date_trunc('minute', statement_timestamp()) - (59 - axis.minute) * interval '1 minute'
             AND outcome_counts.counted_at

@@ -8,9 +8,9 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
 
+from ...gate_names import BATCH, JOB
 from ..connections.arrays import bigints
 from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
-from .names import BATCH, JOB
 
 #: The maximum number of jobs that one call of ``resolve_dependents`` handles.
 MAX_RESOLVED: Final = 500

@@ -23,6 +23,7 @@ import psycopg
 from psycopg import errors
 
 from ...definitions.registry import Registry
+from ...gate_names import BREAKER, GROUP
 from ...store.breakers import check_breakers
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
@@ -37,7 +38,6 @@ from ...store.gates.admission import (
     reserve_limits,
 )
 from ...store.gates.hooks import DeclaredHook, declare_hooks
-from ...store.gates.names import BREAKER, GROUP
 from ..unblocker import StrayFinder, Unblocker
 from .outdated import update_outdated
 

@@ -19,6 +19,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.gates.breaker_states import due_change, exceeds_failure_ratio
 from ...definitions.gates.breakers import Breaker, RetryBudget
 from ...definitions.registry import Registry
+from ...gate_names import BREAKER
 from ...states import Outcome
 from ...store.breakers import (
     Outcomes,
@@ -31,7 +32,6 @@ from ...store.breakers import (
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending
-from ...store.gates.names import BREAKER
 
 logger = logging.getLogger("django_pgjobs.worker")
 

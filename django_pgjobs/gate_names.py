@@ -1,6 +1,6 @@
 """Prefixes of gate names, as stored in the ``held_by`` column of a blocked job.
 
-They are also hard-coded in the SQL of groups, the breakers, the pauses and the invariants.
+Statements use them as ``@LIMIT_GATE`` and so on. They are stored, so they can never change.
 """
 
 from __future__ import annotations
@@ -27,3 +27,20 @@ BATCH: Final = "batch "
 #: Followed by ``TENANT/HASH``; see ``store.keys.key_gate``.
 KEY: Final = "key "
 DEBOUNCE: Final = "debounce "
+
+PREFIXES: Final = {
+    "LIMIT": LIMIT,
+    "GROUP": GROUP,
+    "BREAKER": BREAKER,
+    "PAUSE": PAUSE,
+    "JOB": JOB,
+    "BATCH": BATCH,
+    "KEY": KEY,
+    "DEBOUNCE": DEBOUNCE,
+}
+
+
+def split_gate(gate: str) -> tuple[str, str]:
+    """Return the prefix of a gate, and what follows it."""
+    kind, space, subject = gate.partition(" ")
+    return kind + space, subject

@@ -1,0 +1,76 @@
+"""Expansion of SQL fragments: the rules and column lists that several statements share.
+
+A file in ``fragments/`` holds the fragments of one subject, separated by blank lines. The first
+comment line of each gives its name and parameters::
+
+    -- has_expired(job): whether the job's deadline has passed.
+    (@job.expires_at <= statement_timestamp())
+
+A statement or another fragment uses it as ``@has_expired(jobs_active)``. The expansion is
+textual, so the planner sees the same statement as if it had been written out.
+"""
+
+from __future__ import annotations
+
+import re
+from functools import cache
+from importlib.resources import files
+from typing import Final, NamedTuple
+
+from ..gate_names import PREFIXES
+
+FOLDER: Final = "fragments"
+
+_SIGNATURE: Final = re.compile(r"-- (\w+)\((.*?)\): ")
+_USE: Final = re.compile(r"@(\w+)\(")
+_PARAMETER: Final = re.compile(r"@(\w+)\b(?!\()")
+_PUNCTUATION: Final = re.compile(r"'[^']*'|[][(),]")
+_CONSTANTS: Final = {f"{kind}_GATE": f"'{prefix}'" for kind, prefix in PREFIXES.items()}
+
+
+class Fragment(NamedTuple):
+    """A piece of SQL, with the names that stand for its arguments."""
+
+    parameters: list[str]
+    body: str
+
+
+@cache
+def fragments() -> dict[str, Fragment]:
+    """Return all fragments by name."""
+    found: dict[str, Fragment] = {}
+    for file in files("django_pgjobs.sql").joinpath(FOLDER).iterdir():
+        if file.name.endswith(".sql"):
+            for block in file.read_text(encoding="utf-8").split("\n\n"):
+                if signature := _SIGNATURE.match(block):
+                    found[signature[1]] = Fragment(re.findall(r"\w+", signature[2]), block)
+    return found
+
+
+def expand(source: str, **arguments: str) -> str:
+    """Return SQL without its comments, and with its fragments written out."""
+    values = _CONSTANTS | arguments
+    lines = [line for line in source.splitlines() if not line.lstrip().startswith("--")]
+    text = _PARAMETER.sub(lambda name: values[name[1]], "\n".join(lines).strip())
+    while use := _USE.search(text):
+        parameters, body = fragments()[use[1]]
+        given, end = _read_arguments(text, use.end())
+        body = expand(body, **dict(zip(parameters, given, strict=True)))
+        line = text[: use.start()].rpartition("\n")[2]
+        indentation = line.removesuffix(line.lstrip())
+        text = text[: use.start()] + body.replace("\n", f"\n{indentation}") + text[end:]
+    return text
+
+
+def _read_arguments(text: str, start: int) -> tuple[list[str], int]:
+    """Return the arguments that begin at ``start``, and the position after their ``)``."""
+    arguments: list[str] = []
+    depth = 0
+    for mark in _PUNCTUATION.finditer(text, start):
+        if depth == 0 and mark[0] in {",", ")"}:
+            arguments.append(text[start : mark.start()].strip())
+            start = mark.end()
+            if mark[0] == ")":
+                return list(filter(None, arguments)), start
+        depth += (mark[0] in {"(", "["}) - (mark[0] in {")", "]"})
+    raise ValueError(f"A fragment's arguments are not closed: {text[start:]}")

@@ -1,0 +1,50 @@
+-- The move of a job from jobs_active to the history, and the record of its attempts.
+
+-- kept_columns(job): the columns that a job takes along to the history.
+@job.id, @job.tenant_id, @job.job_name, @job.queue_name, @job.priority,
+@job.created_at, @job.scheduled_at, @job.expires_at, @job.started_at,
+@job.fence_token, @job.locked_by, @job.locked_at,
+@job.attempt, @job.max_attempts, @job.claims, @job.generation,
+@job.idempotency_key, @job.group_key, @job.batch_id, @job.payload, @job.payload_version, @job.meta
+
+-- move_to_history(jobs): insert the rows that the statement has deleted from jobs_active.
+-- They have kept_columns, and the columns of their outcome that are selected below. Follow this with
+-- RETURNING after_end, so that the end of a job and its consequences commit together.
+INSERT INTO jobs_completed (
+    id, tenant_id, job_name, queue_name, priority,
+    created_at, scheduled_at, expires_at, started_at,
+    fence_token, locked_by, locked_at,
+    attempt, max_attempts, claims, generation,
+    idempotency_key, group_key, batch_id, payload, payload_version, meta,
+    status, completed_at, error_class, error_message, fingerprint, result, log
+)
+SELECT @kept_columns(@jobs),
+    @jobs.status::job_status,
+    @jobs.finished_at,
+    @jobs.error_class,
+    @jobs.error_message,
+    @jobs.fingerprint,
+    @jobs.result::jsonb,
+    @jobs.log
+FROM @jobs
+
+-- after_end(with_hook): record the gates that a new row of jobs_completed opens, and enqueue its on_failure hook.
+-- The value is the job's batch_id, which is null if it cannot have dependents.
+CASE
+    -- The function has nothing to do for an ordinary success, so skip the call.
+    WHEN jobs_completed.status = 'completed' AND jobs_completed.batch_id IS NULL AND jobs_completed.group_key IS NULL THEN NULL
+    WHEN @with_hook THEN pgjobs_after_end(jobs_completed)
+    -- It reads the status only to decide whether to enqueue the hook.
+    ELSE pgjobs_after_end(jsonb_populate_record(jobs_completed, '{"status": "completed"}'))
+END
+
+-- attempt_columns(job): the columns of a running job that describe its attempt.
+@job.id, @job.tenant_id, @job.job_name, @job.queue_name,
+@job.fence_token, @job.locked_by, @job.locked_at, @job.attempt, @job.claims, @job.generation
+
+-- attempt_targets(): the columns of job_attempts that attempt_columns go into.
+job_id, tenant_id, job_name, queue_name,
+fence_token, worker_id, started_at, attempt, claim, generation
+
+-- release_of(worker): the release of a worker's code; empty if it is not known.
+coalesce((SELECT job_workers.release FROM job_workers WHERE job_workers.worker_id = @worker), '')
