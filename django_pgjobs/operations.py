@@ -15,25 +15,9 @@ from datetime import datetime
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
 
-from .administration import (
-    bulk,
-    cloning,
-    erasure,
-    inspections,
-    limits,
-    moves,
-    mutes,
-    operations,
-    priorities,
-    probes,
-    rescheduling,
-    schedules,
-    targets,
-    workers,
-)
+from .administration import bulk, operations
 from .administration.actors import Actor
 from .administration.bulk import Pace, Preview
-from .administration.erasure import Erasure, Person
 from .administration.filters import UnfinishedFilter, UnsuccessfulFilter
 from .administration.inputs import (
     Filter,
@@ -44,12 +28,30 @@ from .administration.inputs import (
     read_ids,
     read_time,
 )
-from .administration.moves import JobMove
-from .administration.operations import Cancellation, Purge, Redrive, steps
+from .administration.operations import (
+    Cancellation,
+    Purge,
+    Redrive,
+    cloning,
+    erasure,
+    inspections,
+    limits,
+    moves,
+    mutes,
+    priorities,
+    probes,
+    rescheduling,
+    schedules,
+    steps,
+    targets,
+    workers,
+)
+from .administration.operations.erasure import Erasure, Person
+from .administration.operations.moves import JobMove
+from .administration.operations.priorities import Prioritization
 from .administration.operations.reasons import check_reason
-from .administration.priorities import Prioritization
-from .administration.rescheduling import Rescheduling
-from .administration.tenant_moves import Moved, TenantMove
+from .administration.operations.rescheduling import Rescheduling
+from .administration.operations.tenant_moves import Moved, TenantMove
 from .definitions.attempts.inspections import Inspection
 from .definitions.gates.limits import Limit
 from .exceptions import OperationError

@@ -16,8 +16,8 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ..administration.actors import may
-from ..administration.mutes import MUTE_ERROR, mute, unmute
 from ..administration.operations import REDRIVE_JOB
+from ..administration.operations.mutes import MUTE_ERROR, mute, unmute
 from ..administration.tenants import tenants_of
 from ..conf import get_settings
 from ..observability.durations import age_of

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from ..administration import operations, probes, schedules, workers
+from ..administration import operations
+from ..administration.operations import probes, schedules, targets, workers
 from ..observability import doctor
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
@@ -58,6 +59,7 @@ __all__ = [
     "step_actions",
     "tables",
     "tags",
+    "targets",
     "tenant_pages",
     "timeouts",
     "worker_pages",

@@ -9,8 +9,8 @@ from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
-from ..administration import workers
 from ..administration.actors import User
+from ..administration.operations import workers
 from ..conf import get_settings
 from ..models import ActiveJob, JobWorker
 from ..observability.durations import duration

@@ -36,7 +36,7 @@ from .spellings import Spellings, spell_uuids
 from .tenants import within
 
 if TYPE_CHECKING:
-    from .erasure import Person
+    from .operations.erasure import Person
 
 #: The actor's tenant scope; None for all tenants.
 Tenants = frozenset[int] | None

@@ -1,50 +1,5 @@
-"""Override the numbers of a rate limit or concurrency limit at run time."""
+"""Alias of ``operations.limits``."""
 
 from __future__ import annotations
 
-from typing import Final
-
-from django.db import connections, transaction
-
-from ..conf import get_settings
-from ..definitions.definition import is_text
-from ..definitions.registry import registry
-from ..exceptions import OperationError
-from ..models import Limit
-from ..parsing import plain
-from ..store.gates.admission import declare_limits
-from ..suggestions import suggest
-from .actors import Actor, require
-from .all_shards import on_shards_that_know
-from .audit import record
-
-CHANGE_LIMIT: Final = "django_pgjobs.change_limit"
-
-_COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_period_override"}
-
-
-@on_shards_that_know
-def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) -> None:
-    """Set ``concurrency``, ``per_period`` or both. None restores the declared number."""
-    require(actor, CHANGE_LIMIT)
-    numbers = {option: plain(number) for option, number in numbers.items()}
-    for option, number in numbers.items():
-        if number is not None and not (type(number) is int and 0 <= number < 2**31):
-            raise OperationError(f"{option} must be a whole number from 0 up, not {number!r}.")
-    values = {_COLUMNS[option]: number for option, number in numbers.items()}
-    limits = Limit.objects.using(get_settings().database)
-    with transaction.atomic(using=limits.db):
-        # Workers write the declared limits when they start, which may not have happened yet.
-        declared = [limit for limit in registry.limits() if limit.name == name]
-        if declared and not limits.filter(pk=name).exists():
-            declare_limits(connections[limits.db], declared)
-        if not (is_text(name, 255) and limits.filter(pk=name).update(**values)):
-            known = {
-                *limits.values_list("pk", flat=True),
-                *(one.name for one in registry.limits()),
-            }
-            raise OperationError(
-                f"There is no limit {name!r}. {suggest(str(name), sorted(known))}"
-            )
-        written = {column: str(number) for column, number in values.items()}
-        record(actor, "change limit", name, reason=reason, details=written)
+from .operations.limits import *  # noqa: F403

@@ -13,7 +13,7 @@ from django.db import transaction
 from django.db.models.functions import Now
 from django.utils.module_loading import import_string
 
-from ..administration.schedules import pause_schedule, put_schedule
+from ..administration.operations.schedules import pause_schedule, put_schedule
 from ..conf import get_shards
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry

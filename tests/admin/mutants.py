@@ -83,7 +83,7 @@ MUTANTS = {
         NAMES + "the_figures_need_the_permission_to_view_finished_jobs",
     ),
     "enqueueing for another tenant": Mutant(
-        "administration/enqueueing.py",
+        "administration/operations/enqueueing.py",
         "if not is_own(actor, tenant):",
         "if False:",
         NAMES + "a_limited_user_enqueues_only_for_their_tenants",
@@ -101,7 +101,7 @@ MUTANTS = {
         "administration/test_job_pauses.py::test_paused_jobs_pass_on_a_shared_permit",
     ),
     "moving jobs of another tenant": Mutant(
-        "administration/moves.py",
+        "administration/operations/moves.py",
         "within_reach(actor, wanted)",
         "wanted",
         "administration/test_moves.py::test_jobs_of_other_tenants_are_skipped",

@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.filters import UnfinishedFilter
-from ...administration.moves import MOVE_JOB, check_destination
+from ...administration.operations.moves import MOVE_JOB, check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import AuditEntry, QueueConfig

@@ -13,7 +13,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration import operations
 from ...administration.actors import User
-from ...administration.enqueueing import ENQUEUE_JOB, enqueue_job
+from ...administration.operations.enqueueing import ENQUEUE_JOB, enqueue_job
 from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.definition import MAX_NAME_BYTES, is_text

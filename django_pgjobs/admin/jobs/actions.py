@@ -14,10 +14,10 @@ from django.utils.translation import gettext_lazy
 
 from ...administration import operations
 from ...administration.actors import User
-from ...administration.cloning import CLONE_JOB, clone
-from ...administration.inspections import VIEW_PAYLOAD, start_inspection
-from ...administration.priorities import prioritize
-from ...administration.rescheduling import RESCHEDULE_JOB, reschedule
+from ...administration.operations.cloning import CLONE_JOB, clone
+from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
+from ...administration.operations.priorities import prioritize
+from ...administration.operations.rescheduling import RESCHEDULE_JOB, reschedule
 from ...celery.messages import task_id_of
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError

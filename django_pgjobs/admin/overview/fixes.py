@@ -12,15 +12,15 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration.actors import may
-from ...administration.moves import MOVE_JOB
 from ...administration.operations import (
     CANCEL_JOB,
     MANAGE_BREAKER,
     PAUSE_QUEUE,
     REDRIVE_JOB,
 )
-from ...administration.rescheduling import RESCHEDULE_JOB
-from ...administration.workers import MANAGE_WORKER
+from ...administration.operations.moves import MOVE_JOB
+from ...administration.operations.rescheduling import RESCHEDULE_JOB
+from ...administration.operations.workers import MANAGE_WORKER
 from ...gate_names import BREAKER, split_gate
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.causes import MORE

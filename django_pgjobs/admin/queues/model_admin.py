@@ -13,7 +13,6 @@ from django.utils.functional import lazy
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
-from ...administration.targets import LONGEST, SHORTEST
 from ...models import QueueConfig
 from ...observability.durations import duration
 from ..common.base import ConfigAdmin
@@ -50,7 +49,7 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def _checked(self, name: str) -> timedelta | None:
         time: timedelta | None = self.cleaned_data[name]
-        if time is not None and not SHORTEST <= time <= LONGEST:
+        if time is not None and not views.targets.SHORTEST <= time <= views.targets.LONGEST:
             raise forms.ValidationError(
                 _("Enter a duration from 1 millisecond to 1,000 years, or leave this empty.")
             )

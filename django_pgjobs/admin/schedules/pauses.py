@@ -6,8 +6,8 @@ from typing import Final
 
 from django.utils.translation import gettext as _
 
-from ...administration import schedules
 from ...administration.actors import User
+from ...administration.operations import schedules
 from ...models import CronSchedule
 from ..confirmations.base import Prompt, RowConfirmation
 

@@ -11,8 +11,8 @@ from django.utils.dateparse import parse_datetime
 from ...store.execute import JobId
 from .. import operations
 from ..actors import Actor
-from ..moves import MOVE_JOB, move
-from ..rescheduling import RESCHEDULE_JOB, reschedule
+from ..operations.moves import MOVE_JOB, move
+from ..operations.rescheduling import RESCHEDULE_JOB, reschedule
 
 #: Takes an actor, job ids, a reason and options, and returns the ids of the jobs that it changed.
 Apply = Callable[[Actor, list[JobId], str, Mapping[str, Any]], list[JobId]]

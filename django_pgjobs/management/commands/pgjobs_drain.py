@@ -9,7 +9,7 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from django.db import connections, models
 
-from ...administration.workers import drain_worker, resume_worker
+from ...administration.operations.workers import drain_worker, resume_worker
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import JobWorker

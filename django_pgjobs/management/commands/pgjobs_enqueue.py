@@ -11,8 +11,8 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...administration.enqueueing import enqueue_job
 from ...administration.job_names import load_job
+from ...administration.operations.enqueueing import enqueue_job
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
-from ...administration.erasure import Erasure, Person, count, erase
+from ...administration.operations.erasure import Erasure, Person, count, erase
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...exceptions import OperationError

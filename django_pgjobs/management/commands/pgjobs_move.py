@@ -10,7 +10,13 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...administration.filters import UnfinishedFilter
-from ...administration.moves import JobMove, check_destination, foresee_refusals, iter_moves, move
+from ...administration.operations.moves import (
+    JobMove,
+    check_destination,
+    foresee_refusals,
+    iter_moves,
+    move,
+)
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options
 from ..job_facts import add_status_option

@@ -10,7 +10,7 @@ from typing import Any, Final
 from django.core.management.base import CommandError
 from django.db import Error
 
-from ...administration.tenant_moves import PATIENCE, Moved, TenantMove
+from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
 from ...observability.schema import first_line, require_usable_schema
 from ..arguments import in_seconds, tenant

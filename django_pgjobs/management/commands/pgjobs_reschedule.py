@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from typing import Any
 
 from ...administration.filters import UnfinishedFilter
+from ...administration.operations.rescheduling import Rescheduling, reschedule
 from ...administration.operations.selection import find_batches
-from ...administration.rescheduling import Rescheduling, reschedule
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options, future
 from ..job_facts import add_status_option

@@ -13,8 +13,8 @@ from django.db.models import QuerySet
 
 from ...administration.actors import Actor
 from ...administration.declared_schedules import compare, synchronize
+from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
 from ...administration.schedule_warnings import warnings_of
-from ...administration.schedules import pause_schedule, resume_schedule, run_schedule
 from ...conf import get_settings
 from ...definitions.registry import registry
 from ...definitions.schedules.mistakes import find_mistakes

@@ -8,7 +8,7 @@ from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.inspections import inspect_job
+from ...administration.operations.inspections import inspect_job
 from ...celery.display import readable_arguments
 from ...celery.messages import read_call, task_id_of
 from ...conf import get_settings

@@ -1,0 +1,100 @@
+"""Clone a job: enqueue a copy of it, with the same or different arguments."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, Final
+
+from django.db import transaction
+from django.utils import translation
+
+from ...definitions.arguments.encryption import upcast_arguments
+from ...definitions.arguments.payloads import decode_stored, is_erased
+from ...definitions.registry import registry
+from ...exceptions import (
+    EncryptionKeyMissing,
+    EnqueueError,
+    OperationError,
+    StorageUnavailable,
+    UndecodablePayload,
+)
+from ...models.jobs import ActiveJob, CompletedJob, find_job
+from ...producer.enqueued import EnqueuedJob
+from ...producer.jobs import enqueue_copy
+from ...shards import ask_for, on_shard, shard_for
+from ..actors import Actor, require
+from ..audit import record
+from ..job_names import refuse_celery_task
+from ..tenants import is_own
+
+CLONE_JOB: Final = "django_pgjobs.clone_job"
+
+
+def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None) -> EnqueuedJob:
+    """Enqueue a copy of a job, finished or not. The original is unchanged.
+
+    The copy has the original's queue, priority, tenant, tags, group, meta and language, and can
+    start immediately: it has no start time, expiry, batch or dependencies. The idempotency key
+    isn't copied, but a job that is declared unique stays unique: if a duplicate holds the key,
+    that job is returned.
+
+    Args:
+        arguments: all of the handler's arguments, by name. Defaults to those of the original.
+
+    Raises:
+        PermissionRequired: the actor may not clone jobs.
+        OperationError: the job doesn't exist, it isn't registered in this process, it is a
+            Celery task, or the arguments were erased or don't match the handler's signature.
+    """
+    require(actor, CLONE_JOB)
+    job = ask_for(job_id, lambda: find_job(job_id))
+    if job is None or not is_own(actor, job.tenant_id):
+        raise OperationError(f"Job {job_id} doesn't exist. Its history may have been deleted.")
+    refuse_celery_task(registry.load(job.job_name))
+    if arguments is None and is_erased(job.payload):
+        raise OperationError(f"The arguments of job {job_id} were erased. Pass new ones.")
+    try:
+        given = upcast_arguments(job) if arguments is None else arguments
+        stored = given if arguments is None else _converted_arguments(job)
+        shard = shard_for(tenant=job.tenant_id, queue=job.queue_name)
+        with on_shard(shard), transaction.atomic(using=shard):
+            # Use the job's language, not the operator's.
+            with translation.override((job.meta or {}).get("language")):
+                made = enqueue_copy(job.job_name, given, stored, **_options_of(job))
+            if made.created:
+                record(
+                    actor,
+                    "clone job",
+                    job.job_name,
+                    ids=[made.id],
+                    tenants=[job.tenant_id],
+                    details={"of": job.id},
+                )
+    except (EncryptionKeyMissing, EnqueueError, StorageUnavailable, UndecodablePayload) as error:
+        raise OperationError(str(error)) from error
+    return made
+
+
+def _converted_arguments(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    """Return the arguments that the job's schema has converted, if they can be read."""
+    if registry.get(job.job_name).schema is not None:
+        # A clone with new arguments is how an unreadable job is replaced.
+        with suppress(Exception):
+            return upcast_arguments(job)
+    return {}
+
+
+def _options_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
+    meta = job.meta or {}
+    definition = registry.load(job.job_name)
+    has_own_group = definition is not None and definition.group_by
+    return {
+        "queue": job.queue_name,
+        "priority": job.priority,
+        "tenant": job.tenant_id,
+        "tags": meta.get("tags", ()),
+        "meta": decode_stored(meta.get("data")),
+        # With group_by, the group is derived from the arguments.
+        "group": None if has_own_group else job.group_key,
+    }

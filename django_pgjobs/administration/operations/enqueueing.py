@@ -1,0 +1,67 @@
+"""Enqueue a job for an operator, with an entry in the audit log."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from django.db import transaction
+from django.utils import translation
+
+from ...exceptions import EnqueueError, OperationError
+from ...producer.enqueued import EnqueuedJob
+from ...producer.jobs import enqueue
+from ...producer.options import EnqueueOptions
+from ...shards import on_shard, shard_for
+from ..actors import Actor, require
+from ..audit import record
+from ..job_names import load_job
+from ..tenants import is_own
+from .reasons import check_reason
+
+ENQUEUE_JOB: Final = "django_pgjobs.enqueue_job"
+
+
+def enqueue_job(
+    actor: Actor,
+    name: str,
+    arguments: Mapping[str, Any],
+    *,
+    tenant: int = 0,
+    reason: str = "",
+    **options: Any,
+) -> EnqueuedJob:
+    """Enqueue a registered job. ``options`` are those of ``using()``.
+
+    The tenant is never the operator's current one. The audit log doesn't get the arguments.
+
+    Raises:
+        PermissionRequired: the actor may not enqueue jobs.
+        OperationError: the job is not registered, the tenant is outside the actor's scope, an
+            argument or option is invalid, or a quota is used up.
+    """
+    require(actor, ENQUEUE_JOB)
+    check_reason(reason)
+    definition = load_job(name)
+    if not is_own(actor, tenant):
+        raise OperationError(f"You don't have access to tenant {tenant}.")
+    try:
+        queue = EnqueueOptions().changed(tenant=tenant, **options).queue or definition.queue
+        shard = shard_for(tenant=tenant, queue=queue)
+        with on_shard(shard), transaction.atomic(using=shard):
+            # The job must not run in the operator's language.
+            with translation.override(None):
+                made = enqueue(definition.name, arguments, tenant=tenant, **options)
+            # Also for a duplicate, whose arguments a debounced job has now replaced.
+            record(
+                actor,
+                "enqueue job",
+                definition.name,
+                ids=[made.id],
+                tenants=[tenant],
+                reason=reason,
+                details={"created": made.created},
+            )
+    except EnqueueError as error:
+        raise OperationError(str(error)) from error
+    return made

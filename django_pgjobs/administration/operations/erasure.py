@@ -1,0 +1,225 @@
+"""Right to erasure: remove one person's data from the job tables, but keep the job records.
+
+Jobs are found by tag, by argument value or by any text in them. The search decrypts encrypted
+arguments and reads argument files. Whether and when a job ran, and its outcome, are kept. Erasure
+doesn't reach the write-ahead log, lagging replicas or backups.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from django.db import connections, transaction
+
+from ...conf import get_settings
+from ...definitions.arguments.files import delete_files, files_of
+from ...definitions.arguments.payloads import encode_value
+from ...exceptions import (
+    InvalidPayload,
+    OperationError,
+    StorageUnavailable,
+)
+from ...models import ActiveJob, CompletedJob, CronSchedule
+from ...store.administer import erase_attempts, erase_jobs, erase_text
+from ...store.execute import JobId
+from ...terminal import note_progress
+from ..actors import Actor, require
+from ..all_shards import on_all_shards
+from ..audit import record
+from ..erased_tasks import REASON, find_erasable_hooks, keeping_outlines
+from ..erasure_search import Search
+from ..tenants import tenants_of
+from ..visibility import require_all_rows
+from .cancellations import cancel
+from .reasons import check_reason
+from .selection import BATCH, batched
+
+ERASE_JOB: Final = "django_pgjobs.erase_job"
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Person:
+    """Identifies a person's jobs. A job matches if any one of the attributes does.
+
+    Attributes:
+        tag: a job tag, as in ``using(tags=["customer:42"])``.
+        arguments: argument names and values, as in ``{"customer_id": 42}``. A number, UUID,
+            date, time or email address matches in any ordinary spelling. The top level of an
+            outbox event's data counts as arguments too.
+        text: case-insensitive text anywhere in a job, such as an email address.
+
+    Raises:
+        OperationError: no attribute is given, a value can't occur in a job, or the text is too
+            short to identify one person.
+    """
+
+    tag: str | None = None
+    arguments: Mapping[str, Any] = field(default_factory=dict)
+    text: str | None = None
+
+    def __post_init__(self) -> None:
+        if self.text is not None and len(self.text) < _SHORTEST_TEXT:
+            raise OperationError(
+                f"The text must have at least {_SHORTEST_TEXT} characters, or it would match "
+                "other people's jobs. Use a tag or an argument instead."
+            )
+        if not (self.tag or self.arguments or self.text):
+            raise OperationError("Specify whose data to erase with a tag, an argument or a text.")
+        try:
+            for name in ("tag", "text"):
+                encode_value(getattr(self, name), name)
+            encode_value(dict(self.arguments), "arguments")
+        except InvalidPayload as error:
+            raise OperationError(f"No job can contain this value. {error}") from None
+
+
+_SHORTEST_TEXT: Final = 4
+
+
+@dataclass(slots=True, kw_only=True)
+class Erasure:
+    """The result of an erasure.
+
+    Attributes:
+        jobs: the number of jobs erased, including those that were cancelled first.
+        attempts: the number of attempts whose errors were removed.
+        schedules: the number of schedules deleted.
+        entries: the number of audit log entries erased.
+        running: jobs that are running and were asked to stop, or that another transaction has
+            locked, so they weren't cancelled. Erase again.
+        declared: schedules that can't be deleted because they are declared in code.
+        unreadable: jobs and schedules whose arguments couldn't be read for the search, as in
+            "job 7". Unless a file is lost, erase again from a process that has their key.
+        lost_files: for each argument file of those jobs that was deleted or changed, a message
+            that names the job and the file. Restore the file or purge the job.
+    """
+
+    jobs: int = 0
+    attempts: int = 0
+    schedules: int = 0
+    entries: int = 0
+    running: list[JobId] = field(default_factory=list)
+    declared: list[str] = field(default_factory=list)
+    unreadable: list[str] = field(default_factory=list)
+    lost_files: list[str] = field(default_factory=list)
+
+
+@on_all_shards
+def erase(actor: Actor, person: Person, *others: Person, reason: str = "") -> Erasure:
+    """Remove a person's data from the job tables, and cancel their unfinished jobs.
+
+    Each batch is committed separately, unless the caller has opened a transaction. It is safe to
+    run this again. The reason is stored in the audit log, so don't name the person in it.
+    ``others`` are erased in the same search.
+
+    Raises:
+        PermissionRequired: the actor may not erase data or cancel jobs.
+        OperationError: row-level security may hide the person's jobs from this process, the
+            storage for large arguments failed, or the reason is invalid.
+    """
+    require(actor, ERASE_JOB)
+    check_reason(reason)
+    require_all_rows()
+    connection = connections[get_settings().database]
+    tenants = tenants_of(actor)
+    search = Search((person, *others), tenants)
+    done = Erasure()
+    ids = search.find(ActiveJob)
+    # Cancel before the slow search of the history, so that none of them starts in the meantime.
+    _cancel_with_hooks(actor, ids)
+    ids, done.running = _cancel_with_hooks(actor, {*ids, *search.find(CompletedJob)})
+    for part in batched(ids, BATCH):
+        # A job may have been redriven meanwhile.
+        done.running += _unfinished(part)
+        with transaction.atomic(using=connection.alias), keeping_outlines(part, search.texts):
+            _erase_finished(actor, part, reason, done)
+        note_progress("Jobs erased", done.jobs, len(ids))
+    with transaction.atomic(using=connection.alias):
+        _delete_schedules(search.find(CronSchedule), done)
+        # Data that isn't tied to a job has no tenant either, so limited users can't erase it.
+        texts = search.texts if tenants is None else set()
+        done.entries = sum(erase_text(connection, text) for text in texts)
+        if done.schedules or texts:
+            details = {"schedules": done.schedules, "entries": done.entries}
+            record(actor, "erase traces", tenants=tenants, reason=reason, details=details)
+    done.unreadable = sorted(search.unreadable)
+    done.lost_files = sorted(search.lost_files)
+    return done
+
+
+@on_all_shards
+def count(*persons: Person) -> int:
+    """Return how many jobs and schedules ``erase`` would find.
+
+    Raises:
+        OperationError: row-level security may hide some of them from this process.
+    """
+    require_all_rows()
+    search = Search(persons, None)
+    jobs = {*search.find(ActiveJob), *search.find(CompletedJob)}
+    return len({*jobs, *find_erasable_hooks(jobs)}) + len(search.find(CronSchedule))
+
+
+def _cancel_with_hooks(actor: Actor, ids: Iterable[JobId]) -> tuple[list[JobId], list[JobId]]:
+    """Cancel jobs and their ``on_failure`` jobs. Return those to erase now, and those running."""
+    found: set[JobId] = set()
+    running: set[JobId] = set()
+    parents: dict[JobId, JobId] = {}
+    while new := set(ids) - found:
+        found |= new
+        for part in batched(sorted(new), BATCH):
+            if unfinished := _unfinished(part):
+                cancel(actor, unfinished, reason=REASON)
+                running.update(_unfinished(unfinished))
+        # In this order, a job that finishes in between is reported, so its hook is never missed.
+        ids = hooks = find_erasable_hooks(new, scrub=True)
+        parents |= hooks
+    # A hook has no tags, so the next erasure can find a running one only through its parent.
+    kept = running
+    while kept:
+        found -= kept
+        kept = {parents[job_id] for job_id in kept if job_id in parents}
+    return sorted(found), sorted(running)
+
+
+def _unfinished(ids: list[JobId]) -> list[Any]:
+    return sorted(ActiveJob.objects.filter(pk__in=ids).values_list("pk", flat=True))
+
+
+def _erase_finished(actor: Actor, ids: list[JobId], reason: str, done: Erasure) -> None:
+    connection = connections[get_settings().database]
+    with transaction.atomic(using=connection.alias):
+        tenants = dict(CompletedJob.objects.filter(pk__in=ids).values_list("pk", "tenant_id"))
+        finished = [job_id for job_id in ids if job_id in tenants]
+        if finished:
+            transaction.on_commit(
+                partial(_delete, _files_of_jobs(finished)), using=connection.alias
+            )
+            done.jobs += erase_jobs(connection, finished)
+            done.attempts += erase_attempts(connection, finished)
+            record(actor, "erase jobs", ids=finished, tenants={*tenants.values()}, reason=reason)
+
+
+def _files_of_jobs(ids: list[JobId]) -> list[str]:
+    payloads = CompletedJob.objects.filter(pk__in=ids).values_list("payload", flat=True)
+    return [file.name for payload in payloads for file in files_of(payload).values()]
+
+
+def _delete(files: list[str]) -> None:
+    try:
+        delete_files(files)
+    except StorageUnavailable as error:
+        raise OperationError(
+            f"{error} The file's job has been erased, so pgjobs_sweep will delete the file. Run "
+            "the erasure again for the remaining jobs."
+        ) from error
+
+
+def _delete_schedules(ids: list[int], done: Erasure) -> None:
+    rows = CronSchedule.objects.filter(pk__in=ids)
+    declared = {row.pk: row.name for row in rows if row.owner and row.removed_at is None}
+    done.declared = list(declared.values())
+    done.schedules, _ = rows.exclude(pk__in=declared).delete()

@@ -1,0 +1,240 @@
+"""Move waiting jobs to another queue or job name: the fix for a typo or a renamed function."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from functools import cache
+from typing import Final, Self
+
+from django.db import transaction
+from django.utils.translation import gettext_noop
+
+from ...conf import get_settings
+from ...definitions.attempts.errors import NEEDS_NEWER_CODE
+from ...definitions.definition import JobDefinition, queue_problems
+from ...exceptions import OperationError
+from ...gate_names import GROUP
+from ...models import ActiveJob, JobAttempt
+from ...producer.after_commit import unblock_after_commit
+from ...producer.waking import wake_queues
+from ...shards import shard_for
+from ...states import JobStatus
+from ...store.administer import FoundForMove, RenamedJob, move_jobs, rename_jobs, reschedule_jobs
+from ...store.execute import JobId
+from ..actors import Actor, require
+from ..all_shards import on_shards_of_jobs
+from ..audit import record
+from ..filters import UnfinishedFilter
+from ..job_names import JobOrName, load_job
+from ..reencryption import encrypt_steps
+from ..renaming import DUPLICATE, plan_renames
+from .reasons import check_reason
+from .redrives import KeyLocked, keys_unlocked
+from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
+
+MOVE_JOB: Final = "django_pgjobs.move_job"
+
+OTHER_SHARD: Final = gettext_noop("The new queue is on another shard.")
+
+
+@dataclass(frozen=True, slots=True)
+class JobMove:
+    """The result of moving jobs to another queue or job name.
+
+    Attributes:
+        moved: the ids of the jobs that have the new queue and name.
+        refused: the id of each job that can't be moved, with a sentence that says why.
+        skipped: the ids of jobs that were already there, are running, had finished, don't exist,
+            or were locked on every try.
+    """
+
+    moved: list[JobId]
+    refused: list[tuple[JobId, str]]
+    skipped: list[JobId]
+
+    @classmethod
+    def sum(cls, parts: Iterable[Self]) -> Self:
+        """Combine the results of several batches."""
+        total = cls([], [], [])
+        for part in parts:
+            total.moved.extend(part.moved)
+            total.refused.extend(part.refused)
+            total.skipped.extend(part.skipped)
+        return total
+
+
+@on_shards_of_jobs
+def move(
+    actor: Actor,
+    ids: Iterable[int],
+    *,
+    queue: str | None = None,
+    job: JobOrName | None = None,
+    reason: str = "",
+) -> JobMove:
+    """Give jobs that are not running another ``queue``, another ``job`` name, or both.
+
+    They keep their id, time, priority, attempts, group, batch and dependencies. Quotas don't
+    apply, because no job is added. A job that a worker postponed because it couldn't run it
+    becomes due. If ``job`` has ``max_attempts=1``, their next attempt is the last.
+
+    Raises:
+        PermissionRequired: the actor may not move jobs.
+        OperationError: an id, the queue or the reason is invalid, or ``job`` is not registered.
+    """
+    require(actor, MOVE_JOB)
+    check_reason(reason)
+    target = check_destination(queue, job)
+    wanted = wanted_ids(ids)
+    found = retry_locked(
+        within_reach(actor, wanted), lambda missing: _move(actor, missing, queue, target, reason)
+    )
+    done = {job_id: one for job_id, one in found.items() if one.is_moved or one.refusal}
+    return JobMove(
+        moved=[one.id for one in done.values() if one.is_moved],
+        refused=[(one.id, one.refusal) for one in done.values() if one.refusal],
+        skipped=[job_id for job_id in wanted if job_id not in done],
+    )
+
+
+def iter_moves(
+    actor: Actor,
+    wanted: UnfinishedFilter,
+    *,
+    queue: str | None = None,
+    job: JobOrName | None = None,
+    reason: str = "",
+) -> Iterator[JobMove]:
+    """Move the jobs that match a filter now, one batch per iteration. Raises like ``move``."""
+    require(actor, MOVE_JOB)
+    check_reason(reason)
+    check_destination(queue, job)
+    batches = find_batches(actor, wanted)
+    return (move(actor, ids, queue=queue, job=job, reason=reason) for ids in batches)
+
+
+def foresee_refusals(
+    actor: Actor, wanted: UnfinishedFilter, *, queue: str | None = None, job: str | None = None
+) -> Iterator[tuple[JobId, str]]:
+    """Yield the matching jobs that ``move`` would refuse, with the reason. Changes nothing."""
+    target = check_destination(queue, job)
+    for ids in find_batches(actor, wanted):
+        waiting = ActiveJob.objects.using(connection().alias).filter(pk__in=ids, locked_at=None)
+        found = list(waiting.order_by("pk"))
+        refused = dict.fromkeys(_on_other_shard(found, queue), OTHER_SHARD)
+        if target:
+            renamed = [
+                one for one in found if one.job_name != target.name and one.pk not in refused
+            ]
+            refused |= plan_renames(renamed, target, is_trial=True)[1]
+        yield from refused.items()
+
+
+def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition | None:
+    """Validate where jobs are to be moved, and return the definition of ``job``.
+
+    Raises:
+        OperationError: neither is given, the queue is invalid, or the job is not registered.
+    """
+    if queue is None and job is None:
+        raise OperationError("Specify the new queue, the new job name, or both.")
+    for problem in () if queue is None else queue_problems(queue):
+        raise OperationError(problem)
+    return None if job is None else load_job(job)
+
+
+def _move(
+    actor: Actor, ids: list[JobId], queue: str | None, target: JobDefinition | None, reason: str
+) -> list[FoundForMove]:
+    """Move the jobs that aren't locked. Each try is one transaction, which frees its locks."""
+    waiting = ActiveJob.objects.using(connection().alias).filter(pk__in=ids, locked_at=None)
+    if target is None:
+        waiting = waiting.defer("payload", "meta")
+    with transaction.atomic(using=connection().alias):
+        found = list(waiting.order_by("pk").select_for_update(skip_locked=True, no_key=True))
+        refused = dict.fromkeys(_on_other_shard(found, queue), OTHER_SHARD)
+        renamed = [job for job in found if target and job.job_name != target.name]
+        if target and renamed:
+            refused |= _rename([job for job in renamed if job.pk not in refused], target)
+        requeued = [job for job in found if queue and job.queue_name != queue]
+        if queue:
+            move_jobs(connection(), [job.pk for job in requeued if job.pk not in refused], queue)
+        moved = {job.pk: job for job in (*renamed, *requeued) if job.pk not in refused}
+        if moved or refused:
+            details = {"queue": queue, "job": target and target.name}
+            record(
+                actor,
+                "move jobs",
+                ids=sorted(moved),
+                tenants={job.tenant_id for job in found},
+                reason=reason,
+                details={name: value for name, value in details.items() if value}
+                | ({"refused": Counter(refused.values())} if refused else {}),
+            )
+        _wake(moved.values(), queue)
+        _offer_again(moved.values())
+        # Unblocking skips a row while it is locked.
+        unblock_after_commit(gate for job in found if (gate := _gate_of(job)))
+    return [FoundForMove(job.pk, job.pk in moved, refused.get(job.pk, "")) for job in found]
+
+
+def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]:
+    """Return the jobs whose new queue belongs on another shard than their old one and this one."""
+    find = cache(shard_for)
+    return [
+        JobId(job.pk)
+        for job in jobs
+        if queue
+        and find(tenant=job.tenant_id, queue=queue)
+        not in {connection().alias, find(tenant=job.tenant_id, queue=job.queue_name)}
+    ]
+
+
+def _rename(jobs: Sequence[ActiveJob], target: JobDefinition) -> dict[JobId, str]:
+    """Rename locked jobs, and return the reason for each that was refused."""
+    rows, refused = plan_renames(jobs, target)
+    if not _try_to_rename(rows, target):
+        # Another transaction is enqueueing one of the keys. Find out which.
+        refused |= {row.id: DUPLICATE for row in rows if not _try_to_rename([row], target)}
+    encrypt_steps([row.id for row in rows if row.id not in refused])
+    return refused
+
+
+def _try_to_rename(rows: Sequence[RenamedJob], target: JobDefinition) -> bool:
+    try:
+        with keys_unlocked():
+            rename_jobs(
+                connection(),
+                rows,
+                name=target.name,
+                version=target.payload_version,
+                runs_once=(target.max_attempts or get_settings().default_max_attempts) == 1,
+            )
+    except KeyLocked:
+        return False
+    return True
+
+
+def _wake(moved: Iterable[ActiveJob], queue: str | None) -> None:
+    due = (job for job in moved if job.status in {JobStatus.PENDING, JobStatus.BLOCKED})
+    wake_queues(connection(), Counter(queue or job.queue_name for job in due))
+
+
+def _offer_again(moved: Iterable[ActiveJob]) -> None:
+    """End the delay of the jobs that a worker couldn't run under their old name or queue."""
+    claims = {job.pk: job.claims for job in moved if job.status == JobStatus.RETRYABLE}
+    refusals = JobAttempt.objects.using(connection().alias).filter(
+        job_id__in=claims, fingerprint=NEEDS_NEWER_CODE
+    )
+    ids = [
+        JobId(pk) for pk, claim in refusals.values_list("job_id", "claim") if claims[pk] == claim
+    ]
+    if ids:
+        due = reschedule_jobs(connection(), ids, at=None, delay=None)
+        wake_queues(connection(), Counter(job.queue_name for job in due if job.queue_name))
+
+
+def _gate_of(job: ActiveJob) -> str | None:
+    return job.held_by or (job.group_key and f"{GROUP}{job.tenant_id}/{job.group_key}")

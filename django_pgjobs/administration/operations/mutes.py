@@ -1,0 +1,53 @@
+"""Mute error groups, so that they aren't reported as problems."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from django.db import connections, transaction
+
+from ...conf import get_settings
+from ...definitions.attempts.errors import family_of
+from ...store.monitoring.mutes import mute_error, unmute_error
+from ..actors import Actor, name_of, require
+from ..all_shards import on_all_shards
+from ..audit import record
+
+MUTE_ERROR: Final = "django_pgjobs.mute_error"
+
+
+@on_all_shards
+def mute(actor: Actor, fingerprint: str) -> None:
+    """Stop reporting the errors with this fingerprint as a problem.
+
+    They are reported again after a new release, or when ten times as many jobs die of them a day.
+
+    Raises:
+        PermissionRequired: the actor may not mute errors.
+    """
+    require(actor, MUTE_ERROR)
+    settings = get_settings()
+    with transaction.atomic(using=settings.database):
+        mute_error(
+            connections[settings.database],
+            fingerprint,
+            muted_by=name_of(actor),
+            release=settings.current_release,
+        )
+        record(actor, "mute error", fingerprint)
+
+
+@on_all_shards
+def unmute(actor: Actor, fingerprint: str) -> None:
+    """Report the errors with this fingerprint as a problem again.
+
+    Raises:
+        PermissionRequired: the actor may not mute errors.
+    """
+    require(actor, MUTE_ERROR)
+    alias = get_settings().database
+    with transaction.atomic(using=alias):
+        # A mute of the whole family would keep it muted.
+        for muted in dict.fromkeys([fingerprint, family_of(fingerprint)]):
+            if unmute_error(connections[alias], muted):
+                record(actor, "unmute error", muted)

@@ -1,0 +1,72 @@
+"""Change the priority of jobs that are already enqueued."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from django.db import connections, transaction
+
+from ...conf import get_settings
+from ...definitions.definition import priority_problems
+from ...exceptions import OperationError
+from ...parsing import plain
+from ...store.administer import PrioritizedJob, prioritize_jobs
+from ...store.execute import JobId
+from ..actors import Actor, require
+from ..all_shards import on_shards_of_jobs
+from ..audit import record
+from .rescheduling import RESCHEDULE_JOB
+from .selection import retry_locked, wanted_ids, within_reach
+
+
+@dataclass(frozen=True, slots=True)
+class Prioritization:
+    """The result of changing the priority of jobs, as lists of job ids.
+
+    Attributes:
+        changed: jobs that have the new priority.
+        skipped: jobs that had finished, don't exist, or were locked on every try.
+    """
+
+    changed: list[JobId]
+    skipped: list[JobId]
+
+
+@on_shards_of_jobs
+def prioritize(actor: Actor, ids: Iterable[int], priority: int) -> Prioritization:
+    """Change the priority of unfinished jobs. For a running job, it applies to the next attempt.
+
+    Among the jobs of one tenant, those with a higher priority are claimed first.
+
+    Raises:
+        PermissionRequired: the actor may not reschedule jobs.
+        OperationError: an id isn't a positive integer, or the priority is out of range.
+    """
+    require(actor, RESCHEDULE_JOB)
+    priority = plain(priority)
+    for problem in priority_problems(priority):
+        raise OperationError(problem)
+    wanted = wanted_ids(ids)
+    answers = retry_locked(
+        within_reach(actor, wanted), lambda missing: _prioritize(actor, missing, priority)
+    )
+    return Prioritization(
+        changed=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]
+    )
+
+
+def _prioritize(actor: Actor, ids: list[JobId], priority: int) -> list[PrioritizedJob]:
+    """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
+    alias = get_settings().database
+    with transaction.atomic(using=alias):
+        found = prioritize_jobs(connections[alias], ids, priority=priority)
+        if found:
+            record(
+                actor,
+                "change priority",
+                ids=[job.id for job in found],
+                tenants={job.tenant_id for job in found},
+                details={"priority": priority},
+            )
+    return found

@@ -1,0 +1,115 @@
+"""Reschedule jobs: change when waiting jobs may start."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+from typing import Final
+
+from django.db import connections, transaction
+
+from ...conf import get_settings
+from ...exceptions import InvalidOption, OperationError
+from ...parsing import Duration
+from ...producer.after_commit import unblock_after_commit
+from ...producer.options import EnqueueOptions, aware
+from ...producer.waking import wake_queues
+from ...store.administer import RescheduledJob, reschedule_jobs
+from ...store.execute import JobId
+from ..actors import Actor, require
+from ..all_shards import on_shards_of_jobs
+from ..audit import record
+from .reasons import check_reason
+from .selection import retry_locked, wanted_ids, within_reach
+
+RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
+
+
+@dataclass(frozen=True, slots=True)
+class Rescheduling:
+    """The result of rescheduling jobs, as lists of job ids.
+
+    Attributes:
+        rescheduled: jobs that have the new time.
+        expiring: jobs left unchanged because they would expire before the new time.
+        skipped: jobs that are running, had finished, don't exist, or were locked on every try.
+    """
+
+    rescheduled: list[JobId]
+    expiring: list[JobId]
+    skipped: list[JobId]
+
+
+@on_shards_of_jobs
+def reschedule(
+    actor: Actor,
+    ids: Iterable[int],
+    *,
+    at: datetime | str | None = None,
+    delay: Duration | None = None,
+    reason: str = "",
+) -> Rescheduling:
+    """Change when waiting jobs may start. Without ``at`` or ``delay``, they may start now.
+
+    This applies to jobs that are pending, delayed, waiting to retry or blocked by a limit. A job
+    that depends on other jobs starts when they have finished and its time has come.
+
+    Args:
+        at: the earliest start. A naive datetime is interpreted in the default time zone.
+        delay: instead of ``at``, the time from now by the database server's clock.
+
+    Raises:
+        PermissionRequired: the actor may not reschedule jobs.
+        OperationError: an id isn't a positive integer, or the time is invalid.
+    """
+    require(actor, RESCHEDULE_JOB)
+    check_reason(reason)
+    wanted = wanted_ids(ids)
+    options = _options(at, delay)
+    instant = None if options.at is None else aware(options.at)
+    answers = retry_locked(
+        within_reach(actor, wanted),
+        lambda missing: _reschedule(actor, missing, instant, options.delay, reason),
+    )
+    return Rescheduling(
+        rescheduled=[job_id for job_id in answers if answers[job_id].is_rescheduled],
+        expiring=[job_id for job_id in answers if not answers[job_id].is_rescheduled],
+        skipped=[job_id for job_id in wanted if job_id not in answers],
+    )
+
+
+def _reschedule(
+    actor: Actor, ids: list[JobId], at: datetime | None, delay: timedelta | None, reason: str
+) -> list[RescheduledJob]:
+    """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
+    alias = get_settings().database
+    connection = connections[alias]
+    with transaction.atomic(using=alias):
+        found = reschedule_jobs(connection, ids, at=at, delay=delay)
+        moved = [job for job in found if job.is_rescheduled]
+        if moved:
+            record(
+                actor,
+                "reschedule jobs",
+                ids=[job.id for job in moved],
+                tenants={job.tenant_id for job in moved},
+                reason=reason,
+                details=_time(at, delay),
+            )
+        pending = Counter(job.queue_name for job in found if job.queue_name is not None)
+        wake_queues(connection, pending)
+        unblock_after_commit(job.gate for job in found if job.gate is not None)
+    return found
+
+
+def _time(at: datetime | None, delay: timedelta | None) -> dict[str, str]:
+    return {"at": at.isoformat()} if at else {"delay": str(delay or timedelta(0))}
+
+
+def _options(at: datetime | str | None, delay: Duration | None) -> EnqueueOptions:
+    try:
+        return EnqueueOptions().changed(at=at, delay=delay)
+    except InvalidOption as error:
+        raise OperationError(str(error)) from None

@@ -1,0 +1,237 @@
+"""Operations on schedules: pause, resume, run now, create and update."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from typing import Any, Final
+
+from django.conf import settings as django_settings
+from django.db import connections, models, transaction
+from django.db.models.functions import Now
+
+from ...conf import get_settings
+from ...definitions.arguments.payloads import encode
+from ...definitions.registry import registry
+from ...definitions.schedules.declaration import ScheduleOptions, declared
+from ...definitions.schedules.slots import Defaults, firing_of
+from ...exceptions import OperationError, PermissionRequired, ScheduleNotFound
+from ...models import CronSchedule
+from ...producer.jobs import Job
+from ...producer.waking import wake_queues
+from ...schedule_policies import Overlap
+from ...shards import on_shard
+from ...store.connections.hidden_values import bound_on_server
+from ...store.execute import JobId
+from ...store.schedules import find_held_slots, fire_slots, list_unfinished_jobs
+from ..actors import Actor, name_of, require
+from ..all_shards import shard_of_row
+from ..audit import record
+from ..schedule_columns import (
+    changed_columns,
+    encrypted_columns,
+    route_schedule,
+    shard_of_schedule,
+)
+from ..tenants import is_own, tenants_of, within
+from .redrives import KeyLocked, keys_unlocked
+
+CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
+PAUSE_SCHEDULE: Final = "django_pgjobs.pause_schedule"
+RUN_SCHEDULE: Final = "django_pgjobs.run_schedule"
+
+#: The columns that determine when a schedule is due.
+TIMING: Final = frozenset({"cron_expression", "timezone", "enabled"})
+
+
+def restart() -> dict[str, Any]:
+    """Return the values to write when a ``TIMING`` column changes, so no earlier tick fires."""
+    return {"active_since": Now(), "next_run_at": None, "queued_slot_at": None, "problem": ""}
+
+
+def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
+    """Pause a schedule. Return False if it was already paused.
+
+    Jobs that it already enqueued aren't affected. Ticks that pass during the pause never fire.
+
+    Raises:
+        PermissionRequired: the actor may not pause schedules.
+        ScheduleNotFound: the schedule doesn't exist.
+    """
+    require(actor, PAUSE_SCHEDULE)
+    with _locked(actor, schedule_id) as schedule:
+        if not schedule.enabled:
+            return False
+        _rows().filter(pk=schedule_id).update(enabled=False, queued_slot_at=None)
+        record(actor, "pause schedule", schedule.name, tenants=[schedule.tenant_id], reason=reason)
+    return True
+
+
+def resume_schedule(actor: Actor, schedule_id: int) -> bool:
+    """Resume a schedule from its next scheduled time. Return False if it wasn't paused.
+
+    Raises:
+        PermissionRequired: the actor may not resume schedules.
+        ScheduleNotFound: the schedule doesn't exist.
+    """
+    require(actor, PAUSE_SCHEDULE)
+    with _locked(actor, schedule_id) as schedule:
+        if schedule.enabled:
+            return False
+        _rows().filter(pk=schedule_id).update(enabled=True, **restart())
+        record(actor, "resume schedule", schedule.name, tenants=[schedule.tenant_id])
+    return True
+
+
+def run_schedule(actor: Actor, schedule_id: int) -> JobId:
+    """Enqueue a schedule's job now, in addition to its scheduled times, and return the job id.
+
+    This also works while the schedule is paused.
+
+    Raises:
+        PermissionRequired: the actor may not run schedules.
+        ScheduleNotFound: the schedule doesn't exist.
+        OperationError: its last job is unfinished and overlap isn't allowed, or the job is unique
+            and a duplicate is unfinished.
+    """
+    require(actor, RUN_SCHEDULE)
+    conf = get_settings()
+    defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
+    with _locked(actor, schedule_id) as schedule:
+        connection, last = connections[_alias()], schedule.last_job_id
+        if (
+            last is not None
+            and schedule.overlap != Overlap.ALLOW
+            # As in the scheduler: check after taking the lock, in a separate statement.
+            and list_unfinished_jobs(connection, [JobId(last)])
+        ):
+            raise OperationError(
+                f"Schedule {schedule.name!r} doesn't allow overlapping jobs, and its last job, "
+                f"#{last}, is unfinished. Wait for that job or cancel it."
+            )
+        definition = registry.find(schedule.job_name)
+        firing = firing_of(
+            schedule.pk,
+            schedule.name,
+            None,
+            definition,
+            defaults,
+            payload=encode(schedule.payload),
+            declared=registry.schedules,
+        )
+        held = find_held_slots(connection, [firing]) if firing.idempotency_key else []
+        if held:
+            raise OperationError(
+                f"{schedule.job_name} is unique, and job {held[0].job_id} is unfinished. Wait for "
+                "that job or cancel it."
+            )
+        try:
+            with keys_unlocked():
+                (fired,) = fire_slots(connection, [firing])
+        except KeyLocked:
+            raise OperationError(
+                f"{schedule.job_name} is unique, and another transaction is enqueueing it right "
+                "now. Try again."
+            ) from None
+        _rows().filter(pk=schedule_id).update(last_job_id=fired.job_id, last_run_at=Now())
+        wake_queues(connection, {fired.queue_name: 1})
+        record(
+            actor,
+            "run schedule",
+            schedule.name,
+            ids=[fired.job_id],
+            tenants=[schedule.tenant_id],
+        )
+    return fired.job_id
+
+
+def put_schedule(
+    actor: Actor,
+    job: Job[..., Any] | str,
+    *,
+    name: str,
+    arguments: Mapping[str, Any] | None = None,
+    **options: Any,
+) -> CronSchedule:
+    """Create or update a schedule that isn't declared in code.
+
+    Use this for schedules that are data, such as one per tenant in the tenant's time zone. After a
+    change to its cron expression or time zone, a schedule doesn't fire for earlier ticks.
+
+    Args:
+        job: a function decorated with ``@job``, or a job name.
+        name: the schedule's name, which is unique within its tenant.
+        arguments: the handler's arguments by name.
+        **options: the fields of :class:`ScheduleOptions`: cron or every, timezone and so on.
+
+    Raises:
+        PermissionRequired: the actor may not both change and run this tenant's schedules.
+        UnknownJob: no job with that name is registered in this process.
+        InvalidSchedule: the schedule is invalid.
+        OperationError: the name is declared in code, or the schedule would change shards.
+        ShardUnavailable: a shard that may have the schedule is down.
+    """
+    require(actor, CHANGE_SCHEDULE)
+    # A user who can write a schedule can run any job.
+    require(actor, RUN_SCHEDULE)
+    schedule = declared(
+        registry.get(job if isinstance(job, str) else job.name),
+        ScheduleOptions(**options),
+        name=name,
+        arguments={} if arguments is None else arguments,
+        max_payload_bytes=get_settings().max_payload_bytes,
+    )
+    if not is_own(actor, schedule.options.tenant):
+        raise PermissionRequired(
+            f"{name_of(actor)} doesn't have access to tenant {schedule.options.tenant}.",
+            permission=CHANGE_SCHEDULE,
+        )
+    columns = schedule.columns(default_timezone=django_settings.TIME_ZONE)
+    key = {"name": schedule.name, "tenant_id": schedule.options.tenant}
+    written = encrypted_columns(columns, schedule.options.tenant)
+    route = (schedule.options.tenant, columns["queue_name"], columns["job_name"])
+    with (
+        on_shard(route_schedule(schedule.name, *route)),
+        transaction.atomic(using=_alias()),
+        bound_on_server(connections[_alias()]),
+    ):
+        row, is_new = _rows().select_for_update().get_or_create(**key, defaults=written)
+        if is_new and _alias() != shard_of_schedule(*route):
+            raise OperationError(f"Schedule {name!r} was just moved to another shard. Try again.")
+        if row.owner:
+            raise OperationError(
+                f"Schedule {name!r} is declared in the code of {row.owner!r}. Change it there."
+            )
+        changed = changed_columns(row, columns)
+        if not is_new and changed:
+            again = restart() if changed & TIMING else {"next_run_at": None}
+            _rows().filter(pk=row.pk).update(**written, **again)
+            row.refresh_from_db(using=_alias())
+        if is_new or changed:
+            record(
+                actor,
+                "write schedule",
+                name,
+                tenants=[row.tenant_id],
+                details={"changed": sorted(changed)},
+            )
+    return row
+
+
+@contextmanager
+def _locked(actor: Actor, schedule_id: int) -> Iterator[CronSchedule]:
+    """Yield a schedule, locked in a transaction on its shard."""
+    with on_shard(shard_of_row(CronSchedule, schedule_id)), transaction.atomic(using=_alias()):
+        rows = within(_rows(), tenants_of(actor))
+        row = rows.select_for_update().filter(pk=schedule_id).first()
+        if row is None:
+            raise ScheduleNotFound(f"Schedule {schedule_id!r} doesn't exist.")
+        yield row
+
+
+def _rows() -> models.QuerySet[CronSchedule]:
+    return CronSchedule.objects.using(_alias())
+
+
+def _alias() -> str:
+    return get_settings().database

@@ -1,0 +1,355 @@
+"""Rebalancing: move a tenant's jobs to another shard with two-phase commit.
+
+::
+
+    source   lock, delete ... PREPARE                      COMMIT PREPARED
+    target         insert ...          audit entry, COMMIT
+
+The target's commit decides the outcome. Its audit log entry has the name of the prepared
+transaction, so recovery after a crash knows whether to commit that or roll it back. Until then the
+rows on the source stay locked, so no job can run on both shards.
+"""
+
+from __future__ import annotations
+
+import secrets
+from collections import defaultdict
+from dataclasses import dataclass, field
+from datetime import timedelta
+from time import monotonic, sleep
+from typing import Final
+
+from django.db import DatabaseError, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import DeadlockDetected, LockNotAvailable, UniqueViolation
+
+from ...conf import get_shards
+from ...exceptions import OperationError
+from ...models import ActiveJob, AuditEntry, Breaker, CronSchedule, QueueConfig
+from ...parsing import convert_durations
+from ...shards import on_shard, shard_of_tenant
+from ...store.administer import limit_lock_wait
+from ...store.maintenance.sequences import advance_sequence
+from ...store.pauses import read_job_pauses
+from ...store.shards import moves
+from ...store.shards.ids import find_known_ids
+from ..actors import Actor, require
+from ..audit import record
+from ..schedule_columns import shard_of_schedule
+from ..tenants import is_own
+from ..visibility import require_all_rows
+from .selection import BATCH, batched
+
+MOVE_TENANT: Final = "django_pgjobs.change_tenantconfig"
+
+#: The default time to wait for running jobs and locked rows.
+PATIENCE: Final = timedelta(minutes=5)
+
+#: Shorter than PostgreSQL's deadlock_timeout, so that in a deadlock it is the move that backs off.
+_LOCK_TIMEOUT: Final = "500ms"
+
+#: Seconds between tries.
+_PAUSE: Final = 0.2
+
+
+@dataclass(slots=True)
+class Moved:
+    """The result of a tenant move.
+
+    Attributes:
+        unfinished: the number of unfinished jobs moved.
+        finished: the number of finished jobs moved, because they can be redriven or are needed.
+        schedules: the number of schedules moved.
+        stayed: jobs left behind because they share a batch or dependency with one that can't move.
+        twins: moved jobs with the same idempotency key as a job on the target. Both will run.
+    """
+
+    unfinished: int = 0
+    finished: int = 0
+    schedules: int = 0
+    stayed: list[int] = field(default_factory=list)
+    twins: list[int] = field(default_factory=list)
+
+
+class _Busy(Exception):
+    """Another transaction is using a row that has to move. Nothing was changed."""
+
+
+@dataclass(frozen=True, slots=True)
+class TenantMove:
+    """Moves one tenant between shards. Every step is safe to repeat after any failure.
+
+    Args:
+        source: the alias of the shard that has the tenant's jobs.
+        target: the alias of the shard to move them to.
+        patience: how long to wait for running jobs and locked rows.
+
+    Raises:
+        PermissionRequired: the actor may not change tenants.
+        OperationError: the aliases aren't two shards, or the tenant isn't in the actor's scope.
+    """
+
+    actor: Actor
+    tenant: int
+    source: str = field(kw_only=True)
+    target: str = field(kw_only=True)
+    patience: timedelta = field(default=PATIENCE, kw_only=True)
+
+    def __post_init__(self) -> None:
+        require(self.actor, MOVE_TENANT)
+        for problem in convert_durations(self, "patience"):
+            raise OperationError(problem)
+        is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
+        if not (is_tenant and is_own(self.actor, self.tenant)):
+            raise OperationError(f"Tenant {self.tenant!r} is invalid, or you can't access it.")
+        if len({self.source, self.target} & get_shards().keys()) != len(self._both):
+            raise OperationError(
+                f"A move needs two different shards, not {self.source!r} and {self.target!r}. "
+                f"The shards are: {', '.join(get_shards())}."
+            )
+
+    def hold(self) -> None:
+        """Stop the tenant's jobs from starting on either shard, and wait for those on the source.
+
+        Raises:
+            OperationError: the move isn't possible, or jobs are still running (the hold stays).
+        """
+        self._settle_both()
+        if not moves.can_prepare(connections[self.source]):
+            raise OperationError(
+                f"A move needs two-phase commit, which is disabled on the server of "
+                f"{self.source!r}. Set max_prepared_transactions = 2 there and restart it."
+            )
+        self._check_stops()
+        for alias in self._both:
+            self._hold_on(alias)
+        jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
+        running = jobs.filter(locked_at__isnull=False).exclude(queue_name__in=_pinned_queues())
+        started = monotonic()
+        # A claim that started before the hold ignores it, and its jobs don't show as running yet.
+        # Nor has a message that was sent before the hold locked its job.
+        earlier = moves.list_claimers(connections[self.source])
+        while earlier := earlier & moves.list_claimers(connections[self.source]):
+            self._pause(started, "A worker is still claiming jobs, or a message is uncommitted")
+        while ids := list(running.values_list("pk", flat=True)[:1]):
+            self._pause(started, f"Job {ids[0]} is still running")
+
+    def run(self) -> Moved:
+        """Hold the tenant, move all of its jobs atomically, and release the hold.
+
+        Raises:
+            OperationError: new jobs aren't routed to the target yet, or ``hold`` failed.
+        """
+        if (home := shard_of_tenant(self.tenant)) != self.target:
+            raise OperationError(
+                f"New jobs of tenant {self.tenant} still go to {home!r}. First route them to "
+                f"{self.target!r} in all processes, with 'TENANTS' or PGJOBS['SHARD_OF_TENANT']."
+            )
+        self.hold()
+        started = monotonic()
+        while (moved := self._try_transfer()) is None:
+            self._pause(started, "Another transaction still locks one of the tenant's rows")
+        self.release()
+        return moved
+
+    def release(self) -> None:
+        """Release the hold, so that the tenant's jobs run again on whichever shard has them."""
+        self._settle_both()
+        for alias in self._both:
+            with on_shard(alias), transaction.atomic(using=alias):
+                if moves.release_tenant(connections[alias], self.tenant):
+                    record(self.actor, "release tenant", str(self.tenant), tenants=[self.tenant])
+
+    @property
+    def _both(self) -> tuple[str, str]:
+        return self.source, self.target
+
+    @property
+    def _prefix(self) -> str:
+        return f"{moves.MOVE} {self.tenant} to "
+
+    def _check_stops(self) -> None:
+        """Reject a move of jobs that an operator has stopped to a shard where they would run."""
+        jobs = ActiveJob.objects.using(self.source).filter(tenant_id=self.tenant)
+        jobs = jobs.exclude(queue_name__in=_pinned_queues())
+        stops = [
+            f"queue {name!r} is paused"
+            for name in sorted(_paused_queues(self.source) - _paused_queues(self.target))
+            if jobs.filter(queue_name=name).exists()
+        ]
+        stops += [
+            f"job {name!r} is paused"
+            for name in sorted(_paused_jobs(self.source) - _paused_jobs(self.target))
+            if jobs.filter(job_name=name).exists()
+        ]
+        opened_there = _opened_manually(self.target)
+        stops += [
+            f"circuit breaker {name!r} was opened manually"
+            for name, job_names in sorted(_opened_manually(self.source).items())
+            if name not in opened_there and jobs.filter(job_name__in=job_names).exists()
+        ]
+        if stops:
+            raise OperationError(
+                f"Stopped jobs of tenant {self.tenant} would run after the move: "
+                f"{' and '.join(stops)} on {self.source!r}, but not on {self.target!r}. Pause or "
+                "open it again, which applies to all shards, or resume or close it on all of them."
+            )
+
+    def _hold_on(self, alias: str) -> None:
+        seconds = max(1, round(self.patience.total_seconds()))
+        try:
+            with on_shard(alias), transaction.atomic(using=alias):
+                limit_lock_wait(connections[alias], timeout=f"{min(seconds, 86_400)}s")
+                moves.hold_tenant(connections[alias], self.tenant)
+                record(self.actor, "hold tenant", str(self.tenant), tenants=[self.tenant])
+        except DatabaseError as error:
+            if not _is_contention(error.__cause__):
+                raise
+            raise OperationError(
+                f"Nothing was moved: another transaction locks the settings of tenant "
+                f"{self.tenant} on {alias!r}. End it and try again, or release the tenant."
+            ) from error
+
+    def _pause(self, started: float, cause: str) -> None:
+        if monotonic() - started >= self.patience.total_seconds():
+            raise OperationError(
+                f"{cause}, so tenant {self.tenant} was not moved. Its jobs are still on hold: "
+                "try again, or release the tenant."
+            )
+        sleep(_PAUSE)
+
+    def _settle_both(self) -> None:
+        """Recover: commit or roll back the tenant's prepared transactions, as the target did."""
+        for alias in self._both:
+            if not connections[alias].get_autocommit():
+                raise OperationError("A tenant move can't run inside a transaction.")
+            with on_shard(alias):
+                require_all_rows()
+        for alias in self._both:
+            for name in moves.list_prepared(connections[alias], self._prefix):
+                _settle(name, alias, name.removeprefix(self._prefix).rpartition(" ")[0])
+
+    def _try_transfer(self) -> Moved | None:
+        source, target = connections[self.source], connections[self.target]
+        name = f"{self._prefix}{self.target} {secrets.token_hex(8)}"
+        try:
+            with on_shard(self.target), transaction.atomic(using=self.target):
+                moves.lock_arrivals(target)
+                with transaction.atomic(using=self.source):
+                    limit_lock_wait(source, timeout=_LOCK_TIMEOUT)
+                    before = limit_lock_wait(target, timeout=_LOCK_TIMEOUT)
+                    moved = self._transfer(source, target)
+                    limit_lock_wait(target, timeout=before)
+                    moves.prepare(source, name)
+                jobs = moved.unfinished + moved.finished
+                record(
+                    self.actor,
+                    "move tenant",
+                    name,
+                    count=jobs,
+                    tenants=[self.tenant],
+                    details={"from": self.source},
+                )
+        except _Busy:
+            return None
+        except DatabaseError as error:
+            if not _is_contention(error.__cause__):
+                raise
+            self._settle_both()
+            return None
+        return moved
+
+    def _transfer(self, source: BaseDatabaseWrapper, target: BaseDatabaseWrapper) -> Moved:
+        moves.disable_jit(source)
+        moves.disable_jit(target)
+        # Lock the schedules first, so that none fires a job that would be left behind.
+        rows = CronSchedule.objects.using(self.source).filter(tenant_id=self.tenant)
+        schedule_ids = [
+            row.pk
+            for row in rows.select_for_update().order_by("pk")
+            if shard_of_schedule(self.tenant, row.queue_name, row.job_name) == self.target
+        ]
+        # Removed schedules from an earlier stay on the target would replace these and never fire.
+        names = list(rows.filter(pk__in=schedule_ids).values_list("name", flat=True))
+        rows.using(self.target).filter(name__in=names, removed_at__isnull=False).delete()
+        ids, stayed = self._choose_jobs(source)
+        moved = Moved(schedules=len(schedule_ids), stayed=stayed)
+        for part in batched(ids, BATCH):
+            jobs = moves.take_jobs(source, part)
+            # One of the jobs was claimed or redriven at the last moment.
+            if find_known_ids(source, part):
+                raise _Busy
+            moved.twins += moves.put_jobs(target, jobs)
+            moved.unfinished += len(jobs.active)
+            moved.finished += len(jobs.completed)
+        moves.put_related_rows(
+            target, moves.take_related_rows(source, self.tenant, ids, schedule_ids)
+        )
+        # A job can depend only on lower ids, and bulk actions end at the last id.
+        advance_sequence(target, "jobs_id", past=max(ids, default=0))
+        return moved
+
+    def _choose_jobs(self, source: BaseDatabaseWrapper) -> tuple[list[int], list[int]]:
+        """Return the ids of the jobs and batches to move, and of the jobs that have to stay."""
+        pinned = _pinned_queues()
+        wanted = set(moves.lock_jobs_of_tenant(source, self.tenant, pinned))
+        # Breadth-first search for everything that they are linked to.
+        reached, frontier, links = set(wanted), wanted, []
+        while frontier:
+            found = [
+                link
+                for part in batched(sorted(frontier), BATCH)
+                for link in moves.list_links(source, part, self.tenant, pinned)
+            ]
+            links += found
+            frontier = {link.other_id for link in found if not link.must_stay} - reached
+            reached |= frontier
+        anchored = _anchored(links)
+        return sorted(reached - anchored), sorted(wanted & anchored)
+
+
+def _settle(name: str, source: str, target: str) -> None:
+    with transaction.atomic(using=target):
+        # Without the lock, the entry might be missing only because its transaction is still open.
+        moves.lock_arrivals(connections[target])
+        has_arrived = AuditEntry.objects.using(target).filter(subject=name).exists()
+        if moves.list_prepared(connections[source], name):
+            moves.decide(connections[source], name, commits=has_arrived)
+
+
+def _anchored(links: list[moves.Link]) -> set[int]:
+    """Return everything that is linked, directly or indirectly, to a job that must stay."""
+    neighbors = defaultdict(set)
+    for link in links:
+        neighbors[link.other_id].add(link.id)
+    anchored: set[int] = set()
+    frontier = {link.other_id for link in links if link.must_stay}
+    while frontier:
+        anchored |= frontier
+        frontier = {other for one in frontier for other in neighbors[one]} - anchored
+    return anchored
+
+
+def _is_contention(error: BaseException | None) -> bool:
+    if isinstance(error, UniqueViolation):
+        # A job with the same idempotency key as a moved job was just enqueued.
+        return error.diag.constraint_name == "jobs_active_idempotency"
+    return isinstance(error, LockNotAvailable | DeadlockDetected)
+
+
+def _pinned_queues() -> list[str]:
+    return [queue for shard in get_shards().values() for queue in shard.queues]
+
+
+def _paused_queues(alias: str) -> set[str]:
+    return set(QueueConfig.objects.using(alias).filter(paused=True).values_list("pk", flat=True))
+
+
+def _paused_jobs(alias: str) -> set[str]:
+    return {name for pause in read_job_pauses(connections[alias]) for name in pause.job_names}
+
+
+def _opened_manually(alias: str) -> dict[str, list[str]]:
+    """Return the job names of each declared breaker that only an operator can close."""
+    opened = Breaker.objects.using(alias).filter(state="open", retry_at=None, keyed_by=None)
+    return dict(opened.values_list("name", "job_names"))
