@@ -1,14 +1,20 @@
 """Outages: which errors mean that the database is unavailable for now, and which may pass.
 
-Both functions take psycopg's errors and Django's wrappers of them.
+The classification takes psycopg's errors and Django's wrappers of them.
 """
 
 from __future__ import annotations
 
+from traceback import walk_tb
 from typing import Final
 
 import psycopg
 from django import db
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.utils import DatabaseErrorWrapper
+
+#: Seconds for which the record of finished work waits for the database.
+LONGEST_OUTAGE: Final = 600.0
 
 #: SQLSTATEs and their prefixes.
 _UNAVAILABLE: Final = (
@@ -61,6 +67,20 @@ def is_unavailable(error: BaseException) -> bool:
 def is_transient(error: BaseException) -> bool:
     """Return whether one of our statements may succeed later: after an outage or a conflict."""
     return is_unavailable(error) or isinstance(_unwrapped(error), _TRANSIENT)
+
+
+def connection_of(error: BaseException) -> BaseDatabaseWrapper | None:
+    """Return the Django connection that raised an error. Only its traceback tells."""
+    for frame, _ in walk_tb(error.__traceback__):
+        if frame.f_code is DatabaseErrorWrapper.__exit__.__code__:
+            return getattr(frame.f_locals.get("self"), "wrapper", None)
+    return None
+
+
+def failed_to_connect(error: BaseException) -> bool:
+    """Return whether Django raised an error while connecting, before it sent the statement."""
+    frames = walk_tb(error.__traceback__)
+    return any(frame.f_code.co_name == "ensure_connection" for frame, _ in frames)
 
 
 def _unwrapped(error: BaseException) -> BaseException:

@@ -1,0 +1,75 @@
+"""Repeat our own writes on a Django connection until an outage is over."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator
+from time import monotonic, sleep
+from typing import TYPE_CHECKING, Final, TypeVar
+
+from django.db import Error
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg import errors
+
+from ...store.outages import LONGEST_OUTAGE, connection_of, is_unavailable
+
+if TYPE_CHECKING:
+    from .context import JobContext
+
+T = TypeVar("T")
+
+_CONFLICTS: Final = (errors.SerializationFailure, errors.DeadlockDetected, errors.LockNotAvailable)
+
+
+def outlast_outage(context: JobContext, write: Callable[[], T]) -> T:
+    """Like ``retry_write``, until the attempt is cancelled or has lost its lease."""
+    return retry_write(write, _pauses_of(context))
+
+
+def _pauses_of(context: JobContext) -> Iterator[float]:
+    started = monotonic()
+    # Often only this connection was lost.
+    yield 0.0
+    while (waited := monotonic() - started) < LONGEST_OUTAGE and not context.is_cancelled:
+        yield min(0.1 + waited, 1.0)
+
+
+def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
+    """Call ``write``. After an outage or a conflict, call it again after each of the ``pauses``.
+
+    It must be safe to repeat, because a statement can commit and its response be lost. In the
+    caller's transaction nothing is retried: that is lost as a whole.
+    """
+    remaining = iter(pauses)
+    while True:
+        try:
+            return write()
+        except Error as error:
+            connection = connection_of(error)
+            if connection is None or _is_in_transaction(connection):
+                raise
+            if is_unavailable(error) and not _has_session_state(connection):
+                _disconnect(connection)
+            elif not isinstance(error.__cause__, _CONFLICTS):
+                raise
+            if (pause := next(remaining, None)) is None:
+                raise
+            # In this block, so that a timeout during the pause has the outage as its context.
+            sleep(pause)
+
+
+def _is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
+    is_manual = connection.connection is not None and not connection.autocommit
+    return connection.in_atomic_block or is_manual
+
+
+def _has_session_state(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether the handler would go on without its advisory locks or its search_path."""
+    session = connection.connection
+    return session is not None and session is getattr(connection, "pgjobs_changed_session", None)
+
+
+def _disconnect(connection: BaseDatabaseWrapper) -> None:
+    if connection.connection is not None:
+        # Django's pool would hand out a read-only session again.
+        connection.connection.close()
+    connection.close()
