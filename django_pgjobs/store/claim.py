@@ -19,6 +19,7 @@ class ClaimedJob:
         losses: How many processes were lost with the job in flight since its last clean attempt.
         refused_by: The open circuit breaker that keeps the job from starting.
         waited_ms: How long the job had been due when it was claimed.
+        created_us: When it was enqueued, in microseconds since 1970.
         is_capped: Its tenant has a cap, so another job can start when this attempt ends.
         gates: The gates that the end of this attempt can open: its limits, its group, and itself.
         breaker: Its circuit breaker, if that is a keyed one.
@@ -44,6 +45,7 @@ class ClaimedJob:
     group_key: str | None = None
     refused_by: str | None = None
     waited_ms: int = 0
+    created_us: int = 0
     is_capped: bool = False
     gates: Sequence[str] = ()
     breaker: str | None = None
@@ -97,7 +99,7 @@ class Staged:
     next_due: timedelta | None
 
 
-_JOB_COLUMNS = 17
+_JOB_COLUMNS = 18
 
 
 def tenants_walked(limit: int) -> int:

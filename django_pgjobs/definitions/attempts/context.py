@@ -27,17 +27,18 @@ from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
 from .parents import parents_of
 from .progress import Progress
+from .uids import uid_of
 
 
 @dataclass(slots=True, kw_only=True, weakref_slot=True)
 class JobContext(BaseJobContext):
     """The current attempt of a job, as passed to its handler.
 
-    When you call an external system, use ``id`` as the idempotency key. Pass ``claims`` as a
+    When you call an external system, use ``uid`` as the idempotency key. Pass ``claims`` as a
     fencing token: it grows with each attempt, so the system can reject an older one.
 
     Attributes:
-        id: The job's id, which is the same in every attempt.
+        id: The job's id. After a failover or a restore that loses the job, another may get it.
         name: The job's registered name.
         queue: The queue that the job was claimed from.
         priority: Jobs with a higher priority are claimed first.
@@ -65,6 +66,7 @@ class JobContext(BaseJobContext):
     # Left out of repr(), so that logs never show it.
     arguments: dict[str, Any] = field(default_factory=dict, repr=False)
     _fence_token: int = 0
+    _created_us: int = 0
     _shard: str | None = None
     _meta: str | None = field(default=None, repr=False)
     _deadline: float | None = None
@@ -108,6 +110,15 @@ class JobContext(BaseJobContext):
         if self._progress is None:
             self._progress = Progress()
         self._progress.update(current, total, message)
+
+    @property
+    def uid(self) -> str:
+        """A UUID that is the same in every attempt of this job, and never belongs to another job.
+
+        Send it to an external system as the idempotency key. If the job makes several calls, add
+        a name to each, as in ``f"{context.uid}:refund"``. A redrive, a move and a rename keep it.
+        """
+        return uid_of(self.id, self._created_us, self._meta)
 
     @property
     def database(self) -> str:

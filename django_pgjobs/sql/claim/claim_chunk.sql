@@ -108,10 +108,11 @@ claimed AS (
         greatest(
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
-        ) AS waited_ms
+        ) AS waited_ms,
+        @microseconds(job.created_at) AS created_us
 )
 SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority,
     claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims,
     claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key,
-    claimed.refused_by, claimed.waited_ms
+    claimed.refused_by, claimed.waited_ms, claimed.created_us
 FROM claimed

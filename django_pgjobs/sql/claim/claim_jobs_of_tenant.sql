@@ -92,12 +92,13 @@ claimed AS (
         greatest(
             0,
             (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
-        ) AS waited_ms
+        ) AS waited_ms,
+        @microseconds(job.created_at) AS created_us
 )
 SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority,
     claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims,
     claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key,
-    claimed.refused_by, claimed.waited_ms, seen.is_alone, seen.is_capped
+    claimed.refused_by, claimed.waited_ms, claimed.created_us, seen.is_alone, seen.is_capped
 FROM claimed
 FULL JOIN (
     SELECT NOT EXISTS (SELECT FROM fronts WHERE tenant_id <> %(tenant_id)s::bigint) AS is_alone,
