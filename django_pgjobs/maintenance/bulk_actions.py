@@ -8,11 +8,12 @@ from datetime import timedelta
 from typing import Any
 
 import psycopg
-from django.db import DatabaseError, InternalError, OperationalError, connections
+from django.db import Error, connections
 
 from ..administration.bulk import work_on
 from ..conf import get_settings
 from ..store.administer import list_bulk_actions
+from ..store.outages import is_unavailable
 from .service import Report
 
 logger = logging.getLogger("django_pgjobs.maintenance")
@@ -37,7 +38,7 @@ class BulkActor:
         wrapper = connections[get_settings().database]
         try:
             touched = [action_id for action_id in action_ids if _work_on(action_id)]
-        except DatabaseError as error:
+        except Error as error:
             # After a failover, the session may be read-only and still pass Django's check. Close
             # the session itself, or a connection pool would hand it out again.
             if wrapper.connection is not None:
@@ -51,11 +52,11 @@ class BulkActor:
 
 
 def _work_on(action_id: int) -> int:
-    """Process a batch. Only server errors propagate, so a broken action cannot block others."""
+    """Process a batch. Only outages propagate, so a broken action cannot block others."""
     try:
         return work_on(action_id)
-    except (OperationalError, InternalError):
-        raise
-    except Exception:
+    except Exception as error:
+        if is_unavailable(error):
+            raise
         logger.exception("Bulk action %s failed, will retry until it is stopped", action_id)
         return 0

@@ -22,6 +22,7 @@ leader repeats it every 3 seconds, between two passes over the services, and a s
   do nothing. It steps down at the first connection error and retries as a candidate, with
   backoff. It leads again only if no standby holds the lease by then.
 - Database crash or failover: the table is unlogged and comes back empty. The first candidate wins.
+- Clock jump: forward, the row expires. Back, it ends over two terms ahead, which voids it.
 - Another session locks the row: each process that times out on the lock acts as a leader, so that
   one forgotten transaction cannot stop maintenance.
 
@@ -38,7 +39,8 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Callable, Sequence
 from datetime import timedelta
 from random import Random, SystemRandom
 from time import monotonic
@@ -55,6 +57,7 @@ from ..shards import on_shard
 from ..store.connections.sessions import RESPONSE_FACTOR, Session, SessionOptions, new_process_id
 from ..store.execute import read_statements
 from ..store.maintenance.upkeep import resign_leadership, take_leadership
+from ..store.outages import is_transient, is_unavailable
 from .breakers import BreakerKeeper
 from .bulk_actions import BulkActor
 from .celery_results import ResultPruner
@@ -71,7 +74,7 @@ from .reaper import Reaper
 from .reindexer import STATEMENT_TIMEOUT, Reindexer
 from .scheduler import Scheduler, SlotPruner
 from .sequences import SequenceKeeper
-from .service import MaintenanceService
+from .service import MaintenanceService, Report
 from .stager import Expirer, Stager
 from .statistics import MinutePruner, PendingSampler, StatisticsKeeper
 from .steps import Resumer
@@ -93,11 +96,16 @@ _RETRY: Final = 1.0
 #: Maximum delay after consecutive errors, in seconds.
 _LONGEST_RETRY: Final = 5.0
 
+#: The same for one service. Each try for a table lock makes workers wait, and a backup holds its
+#: locks for hours.
+_LONGEST_SERVICE_RETRY: Final = 15.0
+
 
 class Maintainer:
     """Runs every service at its interval while this process is the leader.
 
-    An error aborts the current step, never the loop.
+    An error aborts the current step, never the loop. After an outage or a lock timeout, the
+    service runs again within seconds, however long its interval is.
 
     Args:
         session: a dedicated connection.
@@ -123,6 +131,7 @@ class Maintainer:
         self._is_leader = False
         self._renew_at = 0.0
         self._due: dict[str, float] = {}
+        self._failures: Counter[str] = Counter()
         #: Grows with each pass of the loop and each step, so that a watchdog can detect a stall.
         self.progress = 0
 
@@ -209,34 +218,51 @@ class Maintainer:
                 pause = self._turn()
                 failures = 0
             except psycopg.Error as error:
-                # Log only the first line: the others may contain row data.
-                reason = str(error).partition("\n")[0]
                 logger.warning(
-                    "Maintenance failed, will retry: %s database=%s", reason, self._session.alias
+                    "Maintenance failed, will retry: %s database=%s",
+                    _reason(error),
+                    self._session.alias,
                 )
                 self._session.note_error(error)
                 self._is_leader = False
                 failures += 1
-                pause = min(_RETRY * 2.0 ** (failures - 1), _LONGEST_RETRY)
+                pause = _backoff(failures, _LONGEST_RETRY)
             self._stopping.wait(pause)
         self._resign()
         logger.info("maintenance stopped: process=%s", self._leader_id)
 
-    def run_once(self) -> dict[str, psycopg.Error]:
+    def run_once(self, is_stopped: Callable[[], bool] = lambda: False) -> dict[str, psycopg.Error]:
         """Run every service once, until it has no more work, whether or not this is the leader.
+
+        If the reaper gives expired leases a grace period, this waits for its end, or until
+        ``is_stopped``. The next process would only start another one, and never recover the jobs.
 
         Returns:
             The errors by service name. A service that fails does not stop the others.
         """
-        failed = {}
-        for service in self._services:
+        failed: dict[str, psycopg.Error] = {}
+        if waiting := self._run_each(self._services, failed):
+            logger.info("Waiting to see whether workers renew their expired leases")
+            while waiting and not is_stopped() and not self._stopping.wait(_RETRY):
+                waiting = self._run_each(waiting, failed)
+            # Make the recovered jobs pending, and unblock those behind them.
+            self._run_each(self._services, failed)
+        self._session.close()
+        return failed
+
+    def _run_each(
+        self, services: Sequence[MaintenanceService], failed: dict[str, psycopg.Error]
+    ) -> list[MaintenanceService]:
+        """Run the services, and add their errors to ``failed``. Return those that are waiting."""
+        waiting = []
+        for service in services:
             try:
-                self._run_service(service)
+                if self._run_service(service).is_waiting:
+                    waiting.append(service)
             except psycopg.Error as error:
                 self._session.note_error(error)
                 failed[service.name] = error
-        self._session.close()
-        return failed
+        return waiting
 
     def _turn(self) -> float:
         """Run the services that are due; return the number of seconds to sleep."""
@@ -250,7 +276,8 @@ class Maintainer:
             )
         if not leads:
             return _RETRY * (1 + self._random.random())
-        for service in self._services:
+        # An outage ends the pass. If it hits only one service, as a full disk can, that goes last.
+        for service in sorted(self._services, key=lambda one: self._failures[one.name]):
             if monotonic() >= self._due.get(service.name, 0.0) and not self._stopping.is_set():
                 self._run_in_turn(service)
         return max(0.0, min([*self._due.values(), monotonic() + _RETRY]) - monotonic())
@@ -273,19 +300,32 @@ class Maintainer:
         jitter = 0.9 + 0.2 * self._random.random()
         self._due[service.name] = monotonic() + service.interval.total_seconds() * jitter
         try:
-            self._run_service(service)
-        except errors.LockNotAvailable:
-            # Only one row or table is affected, so the other services can continue.
+            if self._run_service(service).is_blocked:
+                self._retry_soon(service)
+            else:
+                del self._failures[service.name]
+        except Exception as error:
+            if not (isinstance(error, psycopg.Error) and is_transient(error)):
+                logger.exception("The maintenance service %r failed", service.name)
+                return
+            # Repeating a statement that is too slow would keep the other services waiting.
+            if not (isinstance(error, errors.QueryCanceled) and self._failures[service.name]):
+                self._retry_soon(service)
+            if is_unavailable(error):
+                raise
+            self._session.note_error(error)
             logger.warning(
-                "The maintenance service %r hit a lock timeout, will retry", service.name
+                "The maintenance service %r failed, will retry: %s", service.name, _reason(error)
             )
-        except (psycopg.OperationalError, errors.ReadOnlySqlTransaction):
-            # The server has failed, not the service.
-            raise
-        except Exception:
-            logger.exception("The maintenance service %r failed", service.name)
 
-    def _run_service(self, service: MaintenanceService) -> None:
+    def _retry_soon(self, service: MaintenanceService) -> None:
+        self._failures[service.name] += 1
+        pause = _backoff(self._failures[service.name], _LONGEST_SERVICE_RETRY)
+        self._due[service.name] = min(self._due[service.name], monotonic() + pause)
+
+    def _run_service(self, service: MaintenanceService) -> Report:
+        """Run steps until the service has no more work; return the last report."""
+        report = Report()
         for _ in range(_MAX_STEPS):
             self.progress += 1
             # Some services use Django's connection too, and receivers look up the current shard.
@@ -296,7 +336,8 @@ class Maintainer:
                         type(service), service=service.name, report=report
                     )
             if not report.is_full or self._stopping.is_set():
-                return
+                break
+        return report
 
     def _resign(self) -> None:
         try:
@@ -307,6 +348,15 @@ class Maintainer:
         except psycopg.Error as error:
             logger.info("Could not resign leadership, it will expire instead: %s", error)
         self._session.close()
+
+
+def _backoff(failures: int, longest: float) -> float:
+    return min(_RETRY * 2.0 ** min(failures - 1, 10), longest)
+
+
+def _reason(error: psycopg.Error) -> str:
+    """Return only the first line of an error: the others may contain row data."""
+    return str(error).partition("\n")[0]
 
 
 def _new_reindexer(settings: PgJobsSettings) -> Reindexer:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
+from itertools import product
 from typing import Any, Final
 
 import psycopg
@@ -67,7 +68,7 @@ class Partitioner:
     name: str = "partitioner"
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
-        """Create and drop the partitions that are due. Locked ones are left for the next run."""
+        """Create and drop the partitions that are due. A locked table is left for a retry."""
         if self.retention is not None:
             prune_batches(connection, retention=self.retention, limit=batch_size)
         if self._may_run_ddl(connection):
@@ -76,22 +77,35 @@ class Partitioner:
 
     def _change_partitions(self, connection: psycopg.Connection[Any]) -> Report:
         now = read_clock(connection).now
-        today = now.astimezone(UTC).date()
         changed: list[str] = []
-        for table in PARTITIONED:
-            if find_default(connection, table=table) is None:
-                changed += _create_default(connection, table)
-            partitions = list_partitions(connection, table=table)
-            for day in missing_days(partitions, now, self.days_ahead):
-                changed += _create(connection, table, day, is_today=day == today)
-            for partition in past_retention(partitions, now, self.retention):
-                if table == "jobs_completed":
-                    _keep_dependencies(connection, partition)
-                changed += _remove(connection, table, partition, detaches=self.detaches)
-        # Last, because it may hit the statement timeout if there are many rows to move.
-        for table in PARTITIONED:
-            changed += _create_past(connection, table, today)
-        return Report(touched=changed)
+        locked: set[str] = set()
+        # Past days come last, because moving their rows may hit the statement timeout.
+        for change, table in product((self._change_due, _create_past), PARTITIONED):
+            try:
+                # Each try makes job completions wait, so one lock timeout per table is enough.
+                if table not in locked:
+                    changed.extend(change(connection, table, now))
+            except errors.LockNotAvailable:
+                logger.info("Lock timeout changing the partitions of %s, will retry", table)
+                locked.add(table)
+        return Report(touched=changed, is_blocked=bool(locked))
+
+    def _change_due(
+        self, connection: psycopg.Connection[Any], table: str, now: datetime
+    ) -> Iterator[str]:
+        if find_default(connection, table=table) is None:
+            yield from _create_default(connection, table)
+        partitions = list_partitions(connection, table=table)
+        for day in missing_days(partitions, now, self.days_ahead):
+            yield from _create(connection, table, day, is_today=day == now.astimezone(UTC).date())
+        for partition in past_retention(partitions, now, self.retention):
+            if table == "jobs_completed":
+                _keep_dependencies(connection, partition)
+            if self.detaches:
+                detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
+            else:
+                drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
+            yield partition.name
 
     def _may_run_ddl(self, connection: psycopg.Connection[Any]) -> bool:
         if self.ddl is not None:
@@ -175,8 +189,6 @@ def _covers(partition: Partition, day: date) -> bool:
 def _create_default(connection: psycopg.Connection[Any], table: str) -> list[str]:
     try:
         return [create_default(connection, table=table, lock_timeout=LOCK_TIMEOUT)]
-    except errors.LockNotAvailable:
-        logger.info("Lock timeout creating the DEFAULT partition of %s, will retry", table)
     except (errors.IntegrityError, errors.ProgrammingError) as error:
         logger.error(
             "%s has no DEFAULT partition, and none can be created: %s Move the rows of %s_default "
@@ -197,8 +209,6 @@ def _create(
             connection, table=table, day=day, lock_timeout=LOCK_TIMEOUT, is_today=is_today
         )
         return [name]
-    except errors.LockNotAvailable:
-        logger.info("Lock timeout creating the partition of %s for %s, will retry", table, day)
     except errors.DuplicateTable as error:
         logger.error(
             "The partition of %s for %s cannot be created: %s Attach or drop that table. Until "
@@ -211,11 +221,13 @@ def _create(
     return []
 
 
-def _create_past(connection: psycopg.Connection[Any], table: str, today: date) -> list[str]:
+def _create_past(connection: psycopg.Connection[Any], table: str, now: datetime) -> Iterator[str]:
     """Create partitions for days that maintenance missed, whose rows would never be dropped."""
+    today = now.astimezone(UTC).date()
     days = [day for day in list_default_days(connection, table=table) if day < today]
     missing = _uncovered(list_partitions(connection, table=table), days) if days else []
-    return [name for day in missing for name in _create(connection, table, day)]
+    for day in missing:
+        yield from _create(connection, table, day)
 
 
 def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition) -> None:
@@ -226,17 +238,3 @@ def _keep_dependencies(connection: psycopg.Connection[Any], partition: Partition
     keep_members(connection, **bounds)
     delete_cursors(connection, **bounds)
     delete_steps(connection, **bounds)
-
-
-def _remove(
-    connection: psycopg.Connection[Any], table: str, partition: Partition, *, detaches: bool
-) -> list[str]:
-    try:
-        if detaches:
-            detach_partition(connection, partition, table=table, lock_timeout=LOCK_TIMEOUT)
-        else:
-            drop_partition(connection, partition, lock_timeout=LOCK_TIMEOUT)
-    except errors.LockNotAvailable:
-        logger.info("Lock timeout removing the partition %s, will retry", partition.name)
-        return []
-    return [partition.name]

@@ -4,22 +4,33 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from time import monotonic
 from typing import Any, Final
 
 import psycopg
+from psycopg import errors
 
 from .. import signals
 from ..states import JobStatus
-from ..store.maintenance.upkeep import ReapedAttempt, grant_grace, read_clock, reap_leases
+from ..store.maintenance.upkeep import (
+    ReapedAttempt,
+    ServerClock,
+    grant_grace,
+    list_expiring_leases,
+    read_clock,
+    read_reaper_run,
+    reap_leases,
+    record_reaper_run,
+)
 from ..store.monitoring.minutes import MinuteCount, count_minute
 from ..store.monitoring.statistics import DEAD, LOST, Statistic, add_statistics
 from .service import Report
 
-#: The fraction of a lease by which a run may be late, or the two clocks may disagree. Beyond that,
-#: the reaper assumes that it was suspended or that a clock has jumped.
+#: The fraction of a lease that may pass unobserved. A worker renews at least every third of a
+#: lease, so its leases outlast that much, and it renews them within that much.
 _TOLERANCE: Final = 0.5
 
 
@@ -28,9 +39,12 @@ class Reaper:
     """Ends attempts whose lease has expired.
 
     An expired lease only proves that a worker is dead if the worker was able to renew it. That is
-    in doubt after a server restart, a clock jump, or a suspension or error of the reaper itself.
-    Every running attempt then gets a grace period of one lease before anything is reaped.
-    Otherwise, a server restart would run every job in flight twice.
+    in doubt after a server restart, an outage or a clock jump. Each leaves a gap between two runs
+    on the server's clock. The time of the last run is stored, so any process sees the gap.
+
+    Every running attempt then gets a grace period of one lease before anything is reaped. A reaper
+    without an earlier run grants half a lease, because most likely its predecessor has died, and
+    that must not delay the recovery of jobs that died with it.
 
     See sql/maintain/reap_leases.sql for ``backoff_base``, ``backoff_cap`` and ``has_shards``.
     """
@@ -42,35 +56,82 @@ class Reaper:
     has_shards: bool = False
     name: str = "reaper"
     _last: tuple[datetime, float] | None = field(default=None, init=False)
+    _connection: psycopg.Connection[Any] | None = field(default=None, init=False)
+    #: The end of a grace period for leases that had already expired.
+    _waits_until: datetime | None = field(default=None, init=False)
+    #: The end of a grace period that could not be written to a locked row.
+    _pauses_until: datetime | None = field(default=None, init=False)
 
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Reap one batch, or grant a grace period instead."""
-        last, self._last = self._last, None
+        is_first = self._last is None
+        # A new connection means that there was an outage, even if no run fell into it.
+        last = self._last if connection is self._connection else None
+        self._last, self._connection = None, connection
+        # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
-        started = monotonic()
-        if last is None:
-            is_trusted = clock.uptime > self.lease
-        else:
-            is_trusted = not _has_gap(last, (clock.now, started), self.lease, self.interval)
-        if not is_trusted:
-            extended = grant_grace(connection, grace=self.lease)
-            self._last = (clock.now, started)
-            return Report(notes={"grace": len(extended)})
+        this = (clock.now, monotonic())
+        report = Report()
+        if is_first and self._has_restarted(clock):
+            report = self._grant(connection, clock, self.lease)
+        elif not self._is_continuous(connection, last, this):
+            report = self._grant(connection, clock, self.lease * (1 if last else _TOLERANCE))
+        elif not _is_open(connection, self._pauses_until, clock.now):
+            self._pauses_until = None
+            report = self._reap(connection, clock.now, batch_size)
+        if self._pauses_until is None:
+            with suppress(errors.LockNotAvailable):
+                record_reaper_run(connection, at=clock.now)
+        # Set only now: a run has to succeed to show that there was no outage.
+        self._last = this
+        return replace(report, is_waiting=_is_open(connection, self._waits_until, clock.now))
+
+    def _has_restarted(self, clock: ServerClock) -> bool:
+        # The uptime is negative if the clock was set back.
+        return timedelta(0) <= clock.uptime <= self.lease
+
+    def _is_continuous(
+        self,
+        connection: psycopg.Connection[Any],
+        last: tuple[datetime, float] | None,
+        this: tuple[datetime, float],
+    ) -> bool:
+        """Return whether this run follows one of this reaper, or of another, without a gap."""
+        if last is not None and not _has_gap(last, this, self.lease, self.interval):
+            return True
+        stored = read_reaper_run(connection)
+        return stored is not None and abs(this[0] - stored) <= self.lease * _TOLERANCE
+
+    def _grant(
+        self, connection: psycopg.Connection[Any], clock: ServerClock, grace: timedelta
+    ) -> Report:
+        until = clock.now + grace
+        expired = list_expiring_leases(connection, by=clock.now)
+        extended = grant_grace(connection, grace=grace, now=clock.now)
+        self._waits_until = until if expired and not self._has_restarted(clock) else None
+        self._pauses_until = until if set(expired) - set(extended) else None
+        return Report(notes={"grace": len(extended)})
+
+    def _reap(self, connection: psycopg.Connection[Any], now: datetime, batch_size: int) -> Report:
         reaped = reap_leases(
             connection,
             limit=batch_size,
             backoff_base=self.backoff_base,
             backoff_cap=self.backoff_cap,
             has_shards=self.has_shards,
+            now=now,
         )
         for attempt in reaped:
             signals.attempt_lost.send_robust(type(self), attempt=attempt)
-        # Set only now: a run has to succeed to show that there was no outage.
-        self._last = (clock.now, started)
         _count(connection, reaped)
         return Report(
             touched=[attempt.id for attempt in reaped], is_full=len(reaped) >= batch_size
         )
+
+
+def _is_open(connection: psycopg.Connection[Any], until: datetime | None, now: datetime) -> bool:
+    """Return whether a grace period is not over, and some lease has yet to be renewed in it."""
+    return until is not None and now <= until and bool(list_expiring_leases(connection, by=until))
 
 
 def _count(connection: psycopg.Connection[Any], reaped: Sequence[ReapedAttempt]) -> None:

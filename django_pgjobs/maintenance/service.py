@@ -18,11 +18,15 @@ class Report:
         touched: the ids or names of the changed rows.
         is_full: whether the step reached its batch size, so that there may be more to do.
         notes: additional values to log, by name.
+        is_blocked: whether a lock kept the step from some of its work, which is retried soon.
+        is_waiting: whether the step has started a grace period that a single run has to sit out.
     """
 
     touched: Sequence[Any] = ()
     is_full: bool = False
     notes: dict[str, Any] | None = None
+    is_blocked: bool = False
+    is_waiting: bool = False
 
 
 class MaintenanceService(Protocol):

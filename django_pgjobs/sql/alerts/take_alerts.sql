@@ -20,6 +20,8 @@ WITH taken AS (
         expires_at = clock_timestamp() + %(term)s::interval
     WHERE alerts.watcher_id = %(watcher_id)s::text
         OR alerts.expires_at < clock_timestamp()
+        -- The clock was set back. A holder that has died must not be waited for until it catches up.
+        OR alerts.expires_at > clock_timestamp() + 2 * %(term)s::interval
     RETURNING alerts.expires_at,
         alerts.state
 )

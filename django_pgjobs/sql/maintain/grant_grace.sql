@@ -1,7 +1,7 @@
 -- grant_grace: extend every running lease to at least `grace` from now.
 --
 -- grace  interval     usually a whole lease
--- now    timestamptz  null for the server's clock; only tests pass a value
+-- now    timestamptz  null for the server's clock
 --
 -- The reaper runs this after a period in which workers may have been unable to renew: a server outage, a
 -- pause of the reaper or a clock jump. Without it, a server restart would run every job in flight twice.

@@ -21,4 +21,6 @@ SET leader_id = %(leader_id)s::text,
     expires_at = clock_timestamp() + %(term)s::interval
 WHERE leader.leader_id = %(leader_id)s::text
     OR leader.expires_at < clock_timestamp()
+    -- The clock was set back. A holder that has died must not be waited for until it catches up.
+    OR leader.expires_at > clock_timestamp() + 2 * %(term)s::interval
 RETURNING leader.leader_id

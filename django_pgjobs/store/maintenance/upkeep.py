@@ -58,6 +58,21 @@ def grant_grace(
     return fetch_values(connection, "maintain/grant_grace", {"grace": grace, "now": now})
 
 
+def list_expiring_leases(connection: Executor, *, by: datetime) -> list[JobId]:
+    """Return the jobs whose lease ends by then. See sql/maintain/list_expiring_leases.sql."""
+    return fetch_values(connection, "maintain/list_expiring_leases", {"by": by})
+
+
+def record_reaper_run(connection: Executor, *, at: datetime) -> None:
+    """Store the time of a run. See sql/maintain/record_reaper_run.sql."""
+    execute(connection, "maintain/record_reaper_run", {"at": at})
+
+
+def read_reaper_run(connection: Executor) -> datetime | None:
+    """Return the time of the last run, if known. See sql/maintain/read_reaper_run.sql."""
+    return next(iter(fetch_values(connection, "maintain/read_reaper_run", {})), None)
+
+
 def read_clock(connection: Executor) -> ServerClock:
     """Return the server's clock. See sql/maintain/read_clock.sql."""
     (clock,) = fetch_rows(connection, "maintain/read_clock", {}, ServerClock)
