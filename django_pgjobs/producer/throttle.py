@@ -54,9 +54,8 @@ def _attempt(
 
 def _released(connection: BaseDatabaseWrapper, holders: Sequence[KeyHolder]) -> list[JobId]:
     """Return the finished jobs that did not succeed, or are no longer in the history."""
-    finished = {one.job_id: one.taken_at for one in holders if one.job_id and one.is_finished}
-    since = min((taken_at for taken_at in finished.values() if taken_at), default=None)
-    if since is None:
+    finished = {one.job_id: one.taken_at for one in holders if one.job_id and one.taken_at}
+    if not finished:
         return []
-    succeeded = find_successes(connection, [*finished], since=since - _MARGIN)
+    succeeded = find_successes(connection, [*finished], since=min(finished.values()) - _MARGIN)
     return [job_id for job_id in finished if job_id not in succeeded]

@@ -19,14 +19,12 @@ class KeyHolder:
     """The holder of the key at ``position`` (from 1). Without a job, the caller now holds it.
 
     Attributes:
-        taken_at: when that job was enqueued.
-        is_finished: it has finished, and its period is not over.
+        taken_at: when that job was enqueued, if it has finished.
     """
 
     position: int
     job_id: JobId | None
     taken_at: datetime | None
-    is_finished: bool | None
 
 
 @dataclass(frozen=True, slots=True)

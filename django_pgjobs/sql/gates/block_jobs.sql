@@ -47,7 +47,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     held_cost = held.cost,
     -- Or it would pass its breaker whenever the pause ends.
     is_probe = jobs_active.is_probe AND NOT starts_with(coalesce(held.gate, ''), @PAUSE_GATE),
-    attempt = jobs_active.attempt - 1,
+    attempt = greatest(jobs_active.attempt - 1, 0),
     claims = jobs_active.claims - 1,
     started_at = nullif(jobs_active.started_at, jobs_active.locked_at),
     locked_by = NULL,

@@ -28,9 +28,7 @@ CROSS JOIN LATERAL (
                 AND jobs_active.locked_at > clock_timestamp() - %(starts_within)s::interval
                 AND jobs_active.locked_at <= clock_timestamp()
                 AND jobs_active.id IS DISTINCT FROM %(own_id)s::bigint THEN 'claimed'
-            WHEN jobs_active.started_at IS NOT NULL THEN 'started'
-            -- It was redriven, and would resume with a cursor that belongs to its old arguments.
-            WHEN (SELECT job_cursors.job_id FROM job_cursors WHERE job_cursors.job_id = twin.id) IS NOT NULL THEN 'started'
+            WHEN @has_started(jobs_active) THEN 'started'
             WHEN jobs_active.expires_at <= clock_timestamp() THEN 'expired'
             ELSE 'waiting'
         END AS state

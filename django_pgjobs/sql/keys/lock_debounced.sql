@@ -45,9 +45,7 @@ locked AS MATERIALIZED (
                     ) AS twin
                 )
             )
-            AND jobs_active.started_at IS NULL
-            -- Or it was redriven, and would resume with a cursor or steps that belong to its old arguments.
-            AND (SELECT job_cursors.job_id FROM job_cursors WHERE job_cursors.job_id = jobs_active.id) IS NULL
+            AND NOT @has_started(jobs_active)
             AND coalesce(jobs_active.expires_at > statement_timestamp(), true)
             AND NOT @is_parent_gate(jobs_active.held_by)
         LIMIT 1

@@ -30,7 +30,7 @@ WITH outdated AS MATERIALIZED (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.id = earlier.job_id
-            AND jobs_active.started_at IS NULL
+            AND NOT @has_started(jobs_active)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 )

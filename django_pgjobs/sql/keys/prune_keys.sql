@@ -13,7 +13,7 @@ WITH gone AS MATERIALIZED (
             SELECT jobs_active.id
             FROM jobs_active
             WHERE jobs_active.id = job_keys.job_id
-                AND jobs_active.claims = 0
+                AND NOT @has_started(jobs_active)
         ) IS NULL
     ORDER BY job_keys.expires_at
     LIMIT %(limit)s::integer

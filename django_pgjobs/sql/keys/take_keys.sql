@@ -9,7 +9,7 @@
 -- Reads before it writes, so finding a key taken needs no lock and never waits for another reader. Taking
 -- a free key waits for an open transaction that has just taken it.
 --
--- Returns `position` (from 1) of each key; `job_id`, `taken_at` and `is_finished` of the job that holds it,
+-- Returns `position` (from 1) of each key; `job_id` of its holder and, if that has finished, `taken_at`;
 -- or nulls if the caller got it. A key is missing if another session took it meanwhile: try again.
 -- Locks   the rows of job_keys that it takes, in the order of their keys, until commit.
 -- Index   job_keys_pkey, jobs_active_idempotency
@@ -29,27 +29,17 @@ WITH wanted AS MATERIALIZED (
 held AS MATERIALIZED (
     SELECT wanted.position,
         holder.job_id,
-        holder.taken_at,
-        holder.is_finished
+        holder.taken_at
     FROM wanted
     CROSS JOIN LATERAL (
-        SELECT jobs_active.id AS job_id,
-            jobs_active.created_at AS taken_at,
-            false AS is_finished
-        FROM jobs_active
-        WHERE jobs_active.tenant_id = wanted.tenant_id
-            AND jobs_active.job_name = wanted.job_name
-            AND jobs_active.idempotency_key = wanted.idempotency_key
+        SELECT unfinished.id AS job_id,
+            NULL::timestamptz AS taken_at
+        FROM @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS unfinished
         UNION ALL
-        SELECT job_keys.job_id,
-            job_keys.taken_at,
-            true
-        FROM job_keys
-        WHERE job_keys.tenant_id = wanted.tenant_id
-            AND job_keys.job_name = wanted.job_name
-            AND job_keys.idempotency_key = wanted.idempotency_key
-            AND job_keys.expires_at > statement_timestamp()
-            AND job_keys.job_id <> ALL (%(released)s::bigint[])
+        SELECT period.job_id,
+            period.taken_at
+        FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS period
+        WHERE period.job_id <> ALL (%(released)s::bigint[])
         LIMIT 1
     ) AS holder
 ),
@@ -84,12 +74,10 @@ taken AS (
 )
 SELECT held.position,
     held.job_id,
-    held.taken_at,
-    held.is_finished
+    held.taken_at
 FROM held
 UNION ALL
 SELECT wanted.position,
-    NULL,
     NULL,
     NULL
 FROM taken

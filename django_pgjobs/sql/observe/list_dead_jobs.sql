@@ -7,7 +7,7 @@
 --
 -- Returns for each group `fingerprint` (may be null), `job_name`, `error_class`, `jobs`, `tenants` (0 if tenants
 -- are not used), `first_age` and `last_age` (the time since the first and the last of the jobs died), and
--- `is_redrivable` (false if each was erased, or has a duplicate that completed within its unique_for).
+-- `is_redrivable` (false if each was erased or superseded, or has a duplicate that completed within its unique_for).
 -- Index   jobs_completed_unsuccessful, in every partition
 SELECT dead.fingerprint,
     dead.job_name,
@@ -20,31 +20,15 @@ SELECT dead.fingerprint,
         CASE
             -- An erased job has no message. Checking that first avoids reading large arguments.
             WHEN dead.error_message IS NULL AND dead.payload ? '$erased' THEN false
-            WHEN dead.idempotency_key IS NULL THEN true
-            ELSE (
-                SELECT (
-                    SELECT holder.status
-                    FROM jobs_completed AS holder
-                    WHERE holder.id = job_keys.job_id
-                        AND holder.completed_at > %(since)s::timestamptz
-                    LIMIT 1
-                )
-                FROM job_keys
-                WHERE job_keys.tenant_id = dead.tenant_id
-                    AND job_keys.job_name = dead.job_name
-                    AND job_keys.idempotency_key = dead.idempotency_key
-                    AND job_keys.expires_at > statement_timestamp()
-            ) IS DISTINCT FROM 'completed'
+            WHEN @successor_of(dead) IS NOT NULL THEN false
+            ELSE @finished_holder(dead.tenant_id, dead.job_name, dead.idempotency_key, %(since)s::timestamptz) IS NULL
         END
     ) AS is_redrivable
 FROM (
-    SELECT jobs_completed.fingerprint,
-        jobs_completed.tenant_id,
-        jobs_completed.job_name,
+    SELECT @kept_columns(jobs_completed),
+        jobs_completed.fingerprint,
         jobs_completed.error_class,
         jobs_completed.error_message,
-        jobs_completed.idempotency_key,
-        jobs_completed.payload,
         jobs_completed.completed_at
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'

@@ -6,13 +6,10 @@
 -- Returns the 1-based `position` of each, and the `job_id` that holds the key.
 -- Index   jobs_active_idempotency
 SELECT slots.position,
-    jobs_active.id AS job_id
+    unfinished.id AS job_id
 FROM unnest(
     %(schedule_ids)s::bigint[],
     %(idempotency_keys)s::text[]
 ) WITH ORDINALITY AS slots (schedule_id, idempotency_key, position)
 JOIN cron_schedules ON cron_schedules.id = slots.schedule_id
-JOIN jobs_active
-    ON jobs_active.tenant_id = cron_schedules.tenant_id
-    AND jobs_active.job_name = cron_schedules.job_name
-    AND jobs_active.idempotency_key = slots.idempotency_key
+CROSS JOIN LATERAL @unfinished_holder(cron_schedules.tenant_id, cron_schedules.job_name, slots.idempotency_key) AS unfinished

@@ -1,0 +1,91 @@
+-- Who holds a unique key, and whose arguments are the latest. None of these takes a lock.
+-- docs/internals/gates.md explains where a key is stored.
+
+-- has_progress(job): whether a job would resume from a checkpoint or steps, which belong to its arguments.
+((SELECT saved.job_id FROM job_cursors AS saved WHERE saved.job_id = @job.id) IS NOT NULL)
+
+-- has_started(job): whether it is too late to change a job's arguments. A redrive clears started_at.
+(@job.started_at IS NOT NULL OR @has_progress(@job))
+
+-- key_of(job): the key that a job was enqueued with, whether or not it has it in the unique index.
+coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former_key')
+
+-- key_gate(tenant, name, key): the gate of the jobs that share a key, as in store.enqueue.key_gate.
+(@KEY_GATE || @tenant || '/'
+    || substr(encode(sha256(convert_to(@name, 'UTF8') || decode('00', 'hex') || convert_to(@key, 'UTF8')), 'hex'), 1, 32))
+
+-- superseded_gate(): where a superseded job is blocked until it is cancelled, so that no worker can claim it.
+(@KEY_GATE || 'superseded')
+
+-- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
+-- A job that only shares the key doesn't count while it is uncertain that it will run.
+(
+    SELECT holder.id
+    FROM pgjobs_jobs_with_key(@tenant, @name, @key, @key_gate(@tenant, @name, @key)) AS twin
+    CROSS JOIN LATERAL (
+        SELECT one.id, one.idempotency_key, one.held_by, one.meta FROM jobs_active AS one WHERE one.id = twin.id LIMIT 1
+    ) AS holder
+    WHERE holder.idempotency_key = @key
+        OR NOT @is_parent_gate(holder.held_by) AND holder.held_by IS DISTINCT FROM @superseded_gate()
+    ORDER BY (holder.meta ? 'former_key') IS TRUE, (holder.idempotency_key <> @key) IS TRUE, holder.id DESC
+    LIMIT 1
+)
+
+-- key_period(tenant, name, key): the row of job_keys for a key, unless its period is over.
+(
+    SELECT kept.job_id, kept.taken_at
+    FROM job_keys AS kept
+    WHERE kept.tenant_id = @tenant
+        AND kept.job_name = @name
+        AND kept.idempotency_key = @key
+        AND kept.expires_at > statement_timestamp()
+    LIMIT 1
+)
+
+-- keeps_key(id, since): whether a job that has finished since then holds its key for the rest of its unique_for.
+(SELECT ended.status = 'completed' FROM jobs_completed AS ended WHERE ended.id = @id AND ended.completed_at >= @since LIMIT 1)
+
+-- finished_holder(tenant, name, key, since): the id of the job that has finished since then and holds a key, or null.
+(SELECT period.job_id FROM @key_period(@tenant, @name, @key) AS period WHERE @keeps_key(period.job_id, @since))
+
+-- key_holder(tenant, name, key): the id of the job that holds a key, or null.
+coalesce(@unfinished_holder(@tenant, @name, @key), @finished_holder(@tenant, @name, @key, '-infinity'))
+
+-- is_debounced(job): whether a job was enqueued with debounce.
+coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
+
+-- successor_of(job): the id of the job whose arguments have superseded those of this one, or null.
+-- job_keys has that job under the key's gate, from the time of its replace or, with debounce, of its start.
+(
+    SELECT latest.job_id
+    FROM @key_period(
+        @job.tenant_id, @job.job_name, coalesce(@job.meta ->> 'key_gate', @key_gate(@job.tenant_id, @job.job_name, @key_of(@job)))
+    ) AS latest
+    WHERE latest.job_id <> @job.id
+        AND CASE
+            WHEN @job.meta ? 'former_key' THEN true
+            -- Its arguments can change until it starts.
+            WHEN @is_debounced(@job) AND @job.generation = 0
+                THEN (latest.taken_at, latest.job_id) > (coalesce(@job.started_at, @job.scheduled_at), @job.id)
+            ELSE (latest.taken_at, latest.job_id) > (@job.created_at, @job.id)
+        END
+)
+
+-- is_superseded(job): whether a claimed job must not start another attempt.
+CASE
+    WHEN @job.meta ? 'former_key' THEN true
+    -- Until its first start, a debounced job gets the latest arguments instead: see lock_outdated.
+    WHEN @is_debounced(@job) AND @job.generation = 0 AND @job.started_at = @job.locked_at THEN false
+    ELSE @successor_of(@job) IS NOT NULL
+END
+
+-- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
+coalesce(@job.idempotency_key, @key_of(@job))
+
+-- redrive_conflict(job): the id of the job that keeps a row of jobs_completed from being redriven, or null.
+-- A job with parents that never started only conflicts with one that has the same parents, as in an enqueue.
+CASE WHEN @job.idempotency_key IS NOT NULL OR @job.meta IS NOT NULL THEN coalesce(
+    @successor_of(@job),
+    @key_holder(@job.tenant_id, @job.job_name, @redriven_key(@job)),
+    CASE WHEN @job.started_at IS NOT NULL THEN @unfinished_holder(@job.tenant_id, @job.job_name, (@job.meta ->> 'shared_key')) END
+) END
