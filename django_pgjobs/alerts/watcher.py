@@ -18,6 +18,7 @@ import threading
 from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from contextlib import contextmanager, suppress
+from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from time import monotonic
@@ -27,6 +28,7 @@ import psycopg
 from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings, get_shards
+from ..observability.disruptions import find_write_problem
 from ..observability.health import Symptoms, read_symptoms
 from ..observability.problems import Kind, Problem
 from ..observability.schema import first_line
@@ -105,9 +107,9 @@ class Watcher:
                     self._check()
                 stored = self._ledger if self._save(self._term) else None
             except psycopg.Error as error:
-                self._session.note_error(error)
                 if checks:
                     self._note_failure(error)
+                self._session.note_error(error)
         for courier in self._couriers.values():
             courier.tick_off(self._outages.deliveries)
             courier.deliver([*self._outages.deliveries, *(stored.deliveries if stored else ())])
@@ -168,14 +170,21 @@ class Watcher:
                 self._settings.database,
             )
         elif self._ledger is not None:
-            problem = Problem(
-                _("The job tables cannot be read."),
-                _("The error is: %(error)s. Run manage.py pgjobs_doctor.")
-                % {"error": first_line(error)},
-                kind=Kind.UNAVAILABLE,
-                is_error=True,
-            )
-            self._note(self._outages, [problem], (), datetime.now(UTC))
+            self._note(self._outages, [self._explain(error)], (), datetime.now(UTC))
+
+    def _explain(self, error: psycopg.Error) -> Problem:
+        with suppress(psycopg.Error):
+            # Only ask a server that has responded.
+            if error.sqlstate and (problem := find_write_problem(self._session.connection)):
+                # A failover passes through several states, but is one incident.
+                return replace(problem, key=Kind.UNAVAILABLE)
+        return Problem(
+            _("The job tables cannot be read."),
+            _("The error is: %(error)s. Run manage.py pgjobs_doctor.")
+            % {"error": first_line(error)},
+            kind=Kind.UNAVAILABLE,
+            is_error=True,
+        )
 
     def _note(
         self, ledger: Ledger, problems: Sequence[Problem], ongoing: Iterable[str], now: datetime

@@ -21,6 +21,12 @@ from ..store.execute import Executor
 from ..store.maintenance.database_state import DatabaseState, read_database_state
 from ..store.maintenance.epochs import Epochs, read_epochs
 from ..store.maintenance.partitions import PARTITIONED, count_default_rows, measure_defaults
+from ..store.monitoring.disruptions import (
+    ClockStall,
+    ServerMode,
+    list_clock_stalls,
+    read_server_mode,
+)
 from ..store.monitoring.errors import DeadJobs, RefusedJobs, list_dead_jobs, list_refused_jobs
 from ..store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ..store.monitoring.mutes import list_muted_errors
@@ -37,6 +43,7 @@ from ..store.pauses import JobPauseState, read_job_pauses
 from ..store.schedules import LateSchedule, list_late_schedules
 from ..store.shards.ids import list_held_tenants
 from .causes import capped, fold
+from .disruptions import blame_server, problems_of_clock
 from .job_problems import (
     dead_jobs_problem,
     late_tenant_jobs,
@@ -53,7 +60,7 @@ from .lateness import (
     read_blocked,
 )
 from .mutes import is_muted
-from .problems import COUNT_AT_MOST, Problem, key_of
+from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
     late_schedule_problem,
@@ -97,6 +104,8 @@ class Symptoms:
         pauses: the job names that are paused.
         muted: for each muted fingerprint, its dead jobs when it was muted.
         slow_limits: the limits that are slow on purpose.
+        mode: whether the database accepts writes.
+        stalls: what is waiting because the server's clock was set back.
     """
 
     queues: list[QueueState]
@@ -114,6 +123,8 @@ class Symptoms:
     pauses: list[JobPauseState]
     muted: dict[str, int]
     slow_limits: Collection[str]
+    mode: ServerMode
+    stalls: list[ClockStall]
 
     @cached_property
     def problems(self) -> list[Problem]:
@@ -123,7 +134,7 @@ class Symptoms:
     @cached_property
     def causes(self) -> list[Problem]:
         """The causes, with their symptoms as consequences, errors first; empty if all is well."""
-        return fold(self._every_problem)
+        return fold(blame_server(self.mode, self._every_problem))
 
     @cached_property
     def ongoing(self) -> frozenset[str]:
@@ -162,6 +173,7 @@ class Symptoms:
             *problems_of_partitions(self.strays),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
+            *problems_of_clock(self.stalls),
         ]
         known = {problem.key for problem in problems}
         cancelled = map(cancelled_dependents_problem, backlog.cancelled)
@@ -205,9 +217,7 @@ class Health(Symptoms):
     def as_dict(self) -> dict[str, Any]:
         """Return plain values for JSON, with durations in seconds."""
         return {
-            "is_healthy": not self.problems,
-            "problems": [str(problem) for problem in self.problems],
-            "problem_details": [_problem_as_dict(problem) for problem in self.problems],
+            **problems_as_dict(self.problems),
             "blocked": [
                 {"queue": queue, "oldest_blocked_age_seconds": age.total_seconds()}
                 for queue, age in self.blocked_for.items()
@@ -276,6 +286,8 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
             pauses=read_job_pauses(connection),
             muted=list_muted_errors(connection, release=settings.current_release),
             slow_limits=settings.slow_limits,
+            mode=read_server_mode(connection),
+            stalls=list_clock_stalls(connection),
         )
 
 
@@ -340,17 +352,6 @@ def _read_dead_jobs(
 
 def _unmuted(dead: Iterable[DeadJobs], muted: dict[str, int]) -> list[DeadJobs]:
     return [jobs for jobs in dead if not is_muted(jobs.fingerprint, jobs.jobs, muted)]
-
-
-def _problem_as_dict(problem: Problem) -> dict[str, Any]:
-    return {
-        "key": problem.key,
-        "kind": problem.kind.value,
-        "severity": "error" if problem.is_error else "warning",
-        "text": problem.text,
-        "detail": problem.detail,
-        "consequences": [_problem_as_dict(one) for one in problem.consequences],
-    }
 
 
 def _schedule_as_dict(schedule: LateSchedule) -> dict[str, Any]:

@@ -11,7 +11,9 @@ from django.core.management.base import CommandError
 from ..conf import get_settings
 from ..shards import ask_each
 from ..store.connections.sessions import SessionOptions, connect
+from .disruptions import find_write_problem
 from .health import read_health
+from .problems import Kind, problems_as_dict
 from .schema import first_line, require_usable_schema
 
 
@@ -28,6 +30,9 @@ def _check() -> dict[str, Any]:
         with connect(
             settings.database, "pgjobs health", SessionOptions.from_settings(settings)
         ) as connection:
+            refusal = find_write_problem(connection)
+            if refusal and refusal.kind is Kind.STANDBY:
+                return problems_as_dict([refusal])
             return read_health(connection, settings).as_dict()
     except CommandError as error:
         return {"is_healthy": False, "problems": [str(error)]}

@@ -5,6 +5,7 @@ The health command, the metrics and the admin overview all report the same probl
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from datetime import timedelta
 from enum import StrEnum
@@ -56,6 +57,9 @@ class Kind(StrEnum):
     """What is wrong. The values are stable, and likely causes come before likely symptoms."""
 
     UNAVAILABLE = "unavailable"
+    STANDBY = "standby"
+    READ_ONLY = "read_only"
+    CLOCK = "clock"
     MAINTENANCE = "maintenance"
     NO_WORKERS = "no_workers"
     PAUSED_QUEUE = "paused_queue"
@@ -141,6 +145,26 @@ def describe(text: str, *sentences: str, kind: Kind, **fields: Any) -> Problem:
 def counted(jobs: int) -> str:
     """Return a bounded count, as in ``9,107`` or ``10,000+``."""
     return grouped(jobs) if jobs < COUNT_AT_MOST else f"{grouped(COUNT_AT_MOST)}+"
+
+
+def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:
+    """Return the part of a health report that lists its problems, as plain values for JSON."""
+    return {
+        "is_healthy": not problems,
+        "problems": [str(problem) for problem in problems],
+        "problem_details": [_details_of(problem) for problem in problems],
+    }
+
+
+def _details_of(problem: Problem) -> dict[str, Any]:
+    return {
+        "key": problem.key,
+        "kind": problem.kind.value,
+        "severity": "error" if problem.is_error else "warning",
+        "text": problem.text,
+        "detail": problem.detail,
+        "consequences": [_details_of(one) for one in problem.consequences],
+    }
 
 
 def _extent(tenants: int, age: timedelta | None) -> str:

@@ -12,6 +12,7 @@ from ..administration.visibility import hidden_tables
 from ..conf import get_settings, get_shards
 from ..migrations._names import REMEDY, find_hiding
 from ..migrations._sql import created_names
+from ..store.outages import is_unavailable
 from ..store.shards.ids import read_shard_number
 
 _APP = "django_pgjobs"
@@ -110,8 +111,10 @@ def command_error_for(error: Exception) -> CommandError:
     match error.__cause__ or error:
         case psycopg.errors.InsufficientPrivilege():
             advice = "Use a role with the privileges that manage.py pgjobs_roles prints."
-        case psycopg.errors.ReadOnlySqlTransaction():
-            advice = "Connect to the primary."
+        case psycopg.errors.ReadOnlySqlTransaction() | psycopg.NotSupportedError() if (
+            is_unavailable(error)
+        ):
+            advice = "The database is read-only or a standby. Connect to the primary."
         case _:
             advice = "Run manage.py pgjobs_doctor to check the database."
     return CommandError(f"Database error: {first_line(error)}. {advice}")
