@@ -58,7 +58,7 @@ claimed AS (
     UPDATE jobs_active AS job
     SET status = 'running',
         epoch = (SELECT last_value FROM jobs_running_epoch),
-        attempt = job.attempt + 1,
+        attempt = @attempt_of_claim(job),
         claims = job.claims + 1,
         locked_by = %(worker_id)s::text,
         locked_at = (SELECT now FROM clock),
@@ -69,7 +69,8 @@ claimed AS (
     WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
         AND job.locked_at IS NULL
     RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
-        job.fence_token, job.attempt, job.max_attempts, job.claims, job.payload::text AS payload,
+        job.fence_token, greatest(job.attempt, 1) AS attempt, job.max_attempts, job.claims,
+        job.payload::text AS payload,
         job.payload_version, job.losses, job.group_key,
         coalesce(
             (
