@@ -65,6 +65,7 @@ class Reaper:
     def run_once(self, connection: psycopg.Connection[Any], *, batch_size: int) -> Report:
         """Reap one batch, or grant a grace period instead."""
         is_first = self._last is None
+        grace = self.lease * (_TOLERANCE if self._connection is None else 1)
         # A new connection means that there was an outage, even if no run fell into it.
         last = self._last if connection is self._connection else None
         self._last, self._connection = None, connection
@@ -75,7 +76,7 @@ class Reaper:
         if is_first and self._has_restarted(clock):
             report = self._grant(connection, clock, self.lease)
         elif not self._is_continuous(connection, last, this):
-            report = self._grant(connection, clock, self.lease * (1 if last else _TOLERANCE))
+            report = self._grant(connection, clock, grace)
         elif not _is_open(connection, self._pauses_until, clock.now):
             self._pauses_until = None
             report = self._reap(connection, clock.now, batch_size)

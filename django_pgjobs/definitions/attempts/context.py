@@ -26,6 +26,7 @@ from ..steps.methods import BaseJobContext
 from .cursors import cursor_of, move_cursor
 from .logs import AttemptLog
 from .parents import parents_of
+from .persistence import outlast_outage
 from .progress import Progress
 from .uids import uid_of
 
@@ -135,7 +136,7 @@ class JobContext(BaseJobContext):
             LeaseLost: This attempt lost its lease. Another attempt is running or has run the job.
         """
         with on_shard(self.database):
-            return cursor_of(self.id, self._fence_token)
+            return outlast_outage(self, lambda: cursor_of(self.id, self._fence_token))
 
     def save_cursor(self, value: Any) -> None:
         """Save a checkpoint from which a later attempt can resume.
@@ -152,7 +153,7 @@ class JobContext(BaseJobContext):
             InvalidPayload: The value cannot be serialized, or takes more than 1 MB.
         """
         with on_shard(self.database):
-            move_cursor(self.id, self._fence_token, value)
+            outlast_outage(self, lambda: move_cursor(self.id, self._fence_token, value))
 
     async def acursor(self) -> Any:
         """Async version of ``cursor``."""
