@@ -18,14 +18,16 @@ class Event:
     """An event to deliver to a target.
 
     Attributes:
-        id: Unique within the source, and the same in every delivery. Receivers use it to detect
-            duplicates.
+        id: The id of the event's job, the same in every delivery. It can repeat after a failover
+            or a restore, so receivers detect duplicates by ``id`` and ``time`` together.
         source: The system that published the event.
         type: What happened, such as ``orders.placed``.
         time: When the event was published, by the publishing process's clock.
         data: The event's payload.
         key: Events with the same key are delivered in the order in which they were committed.
         address: The destination within the target: a topic, a queue or a URL.
+        uid: The same in every delivery, and never that of another event. Targets send it as the
+            deduplication id of the message. Defaults to ``id``.
 
     See: https://github.com/cloudevents/spec
     """
@@ -37,6 +39,10 @@ class Event:
     data: Any
     key: str | None
     address: str
+    uid: str = ""
+
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "uid", self.uid or self.id)
 
     def as_json(self) -> str:
         """Return the event as JSON. The text is the same in every delivery."""

@@ -19,6 +19,10 @@ from .targets import AsyncTarget, Target, get_target
 #: The most events per handler call.
 _CHUNK: Final = 100
 
+#: A key in the meta of an event's job. Without it, an earlier release has published the event, and
+#: may already have sent it under the job's id.
+HAS_UID: Final = "has_uid"
+
 #: Keeps an outage from using up the events' attempts, and one dead host from delaying others.
 OUTBOX: Final = Breaker("outbox", by=("target", "host"), minimum=5, period=timedelta(minutes=10))
 
@@ -100,6 +104,7 @@ def _events_of(target: Target | AsyncTarget, jobs: Sequence[ChunkedJob]) -> list
     return [
         Event(
             id=str(one.id),
+            uid=one.uid if HAS_UID in one.meta else "",
             source=target.source,
             **{name: one.arguments[name] for name in ("type", "time", "data", "key", "address")},
         )

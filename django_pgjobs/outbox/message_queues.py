@@ -145,7 +145,7 @@ class _Client:
             routing_key=event.address,
             content_type=CONTENT_TYPE,
             content_encoding="utf-8",
-            message_id=event.id,
+            message_id=event.uid,
             mandatory=True,
             **(_fifo_properties(event) if event.address.endswith(".fifo") else {}),
         )
@@ -184,7 +184,7 @@ def _fifo_properties(event: Event) -> dict[str, str]:
     Without them, kombu puts all events in one message group, which only one consumer can read at
     a time.
     """
-    own = f"{event.source}/{event.id}"
+    own = f"{event.source}/{event.uid}"
     texts = {
         "MessageGroupId": own if event.key is None else event.key,
         "MessageDeduplicationId": own,

@@ -78,7 +78,7 @@ class JetStream(AsyncTarget):
 
     async def _send(self, client: Client, event: Event) -> None:
         body = event.as_json().encode()
-        headers = {"Nats-Msg-Id": f"{event.source}/{event.id}", "Content-Type": CONTENT_TYPE}
+        headers = {"Nats-Msg-Id": f"{event.source}/{event.uid}", "Content-Type": CONTENT_TYPE}
         # nats-py checks the size without headers. The server counts them, and disconnects.
         if (size := len(body) + _size_of(headers)) > client.max_payload:
             raise EventRefused(

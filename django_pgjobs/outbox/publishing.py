@@ -12,7 +12,7 @@ from ..exceptions import InvalidOption
 from ..producer.enqueued import EnqueuedJob
 from ..producer.enqueueing import enqueue_one
 from ..producer.jobs import PreparedJob
-from .jobs import asend_events, send_events
+from .jobs import HAS_UID, asend_events, send_events
 from .targets import AsyncTarget, Target, get_target
 
 
@@ -75,6 +75,7 @@ def new_event(
         queue=target.queue,
         max_attempts=target.max_attempts,
         tenant=tenant,
+        meta={HAS_UID: True},
         group=None if key is None else _group_of(to, key, _other_host(target, where)),
     )
     return request.prepare(

@@ -152,12 +152,12 @@ class Webhooks(Target):
 
     def _signature(self, event: Event, body: bytes) -> dict[str, str]:
         timestamp = int(time())
-        signed = f"{event.id}.{timestamp}.".encode() + body
+        signed = f"{event.uid}.{timestamp}.".encode() + body
         signatures = [
             base64.b64encode(hmac.digest(_key_of(secret), signed, "sha256")).decode()
             for secret in self.secrets_of(event)
         ]
-        headers = {"webhook-id": event.id, "webhook-timestamp": str(timestamp)}
+        headers = {"webhook-id": event.uid, "webhook-timestamp": str(timestamp)}
         if signatures:
             headers["webhook-signature"] = " ".join(f"v1,{one}" for one in signatures)
         return headers

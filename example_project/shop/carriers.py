@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from typing import Final
+from zlib import crc32
 
 from django.conf import settings
 
@@ -19,7 +20,7 @@ class NotDeliverable(Exception):
     """No carrier delivers to the address."""
 
 
-def book(country: str, city: str, *, key: int) -> str:
+def book(country: str, city: str, *, key: str) -> str:
     """Book a shipment and return its tracking number.
 
     Args:
@@ -36,4 +37,4 @@ def book(country: str, city: str, *, key: int) -> str:
     if country in settings.SHOP_OFFLINE_CARRIERS:
         logger.warning("request %s to the carrier for %s got no response", key, country)
         raise ConnectionError(f"The carrier for {country} is not responding.")
-    return f"PKG-{key:06}"
+    return f"PKG-{crc32(key.encode()):010}"

@@ -51,7 +51,7 @@ def send_receipt(context: JobContext, *, order_id: int) -> None:
 def book_shipment(context: JobContext, *, order_id: int, country: str) -> str:
     """Book a shipment. If no carrier serves the address, the job is marked dead, not retried."""
     order = Order.objects.get(pk=order_id)
-    order.shipment = book(country, order.city, key=context.id)
+    order.shipment = book(country, order.city, key=context.uid)
     order.save(update_fields=["shipment"])
     return order.shipment
 

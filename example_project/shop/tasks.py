@@ -22,7 +22,7 @@ def mail_export(job_id: int) -> None:
     message = EmailMessage(
         subject=str(export),
         to=[export.merchant.email],
-        headers={"Message-ID": f"<export-{job_id}@shop.example>"},
+        headers={"Message-ID": f"<export-{job_id}-{export.finished_at.timestamp()}@shop.example>"},
     )
     message.attach("orders.csv", export.content, "text/csv")
     message.send()
