@@ -33,7 +33,7 @@ from ..observability.health import Symptoms, read_symptoms
 from ..observability.problems import Kind, Problem
 from ..observability.schema import first_line
 from ..shards import on_shard
-from ..store.alerts import save_alerts, take_alerts
+from ..store.alerts import AlertLease, save_alerts, take_alerts
 from ..store.connections.sessions import Session, SessionOptions, new_process_id
 from .alert import Alert
 from .channels import channels_of, request
@@ -77,6 +77,8 @@ class Watcher:
         }
         #: None while another process holds the lease.
         self._ledger: Ledger | None = None
+        #: The expiry of that process's lease, and when to give up waiting for it to change.
+        self._other: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Ledger()
         self._failures = 0
         self._check_at = self._heartbeat_at = self._reconnected_at = 0.0
@@ -123,7 +125,7 @@ class Watcher:
 
     def _check(self) -> None:
         connection = self._session.connection
-        lease = take_alerts(connection, watcher_id=self._id, term=self._term)
+        lease = self._take_lease()
         pause = self._interval
         if lease is None or lease.state is None:
             self._ledger = None
@@ -139,6 +141,19 @@ class Watcher:
         self._check_at = monotonic() + pause.total_seconds()
         self._failures = 0
         self._note(self._outages, [], (), datetime.now(UTC))
+
+    def _take_lease(self) -> AlertLease | None:
+        """Take the lease if it has expired, or would have, had the clock not been set back."""
+        expiry, give_up_at = self._other
+        lease = take_alerts(
+            self._session.connection,
+            watcher_id=self._id,
+            term=self._term,
+            abandoned=expiry if monotonic() >= give_up_at else None,
+        )
+        if lease is not None and lease.expires_at != expiry:
+            self._other = (lease.expires_at, monotonic() + 3 * self._term.total_seconds())
+        return lease
 
     def _trusted(self, symptoms: Symptoms) -> list[Problem]:
         """Return the problems, except for workers that an outage has kept from their heartbeat."""

@@ -17,9 +17,11 @@ class AlertLease:
     state: str | None
 
 
-def take_alerts(connection: Executor, *, watcher_id: str, term: timedelta) -> AlertLease | None:
+def take_alerts(
+    connection: Executor, *, watcher_id: str, term: timedelta, abandoned: datetime | None = None
+) -> AlertLease | None:
     """Acquire or renew the lease. See sql/alerts/take_alerts.sql."""
-    params = {"watcher_id": watcher_id, "term": term}
+    params = {"watcher_id": watcher_id, "term": term, "abandoned": abandoned}
     return next(iter(fetch_rows(connection, "alerts/take_alerts", params, AlertLease)), None)
 
 

@@ -2,6 +2,7 @@
 --
 -- watcher_id  text      unique for each process start
 -- term        interval  how long the lease lasts without renewal
+-- abandoned   timestamptz  also take a lease with this expiry, which its holder has stopped renewing; may be null
 --
 -- Returns one row: `now`, the `expires_at` of the lease, and the `state` as JSON, which is null if another
 -- process holds the lease. Returns no row if another process has just created it.
@@ -20,8 +21,7 @@ WITH taken AS (
         expires_at = clock_timestamp() + %(term)s::interval
     WHERE alerts.watcher_id = %(watcher_id)s::text
         OR alerts.expires_at < clock_timestamp()
-        -- The clock was set back. A holder that has died must not be waited for until it catches up.
-        OR alerts.expires_at > clock_timestamp() + 2 * %(term)s::interval
+        OR alerts.expires_at = %(abandoned)s::timestamptz
     RETURNING alerts.expires_at,
         alerts.state
 )
