@@ -13,6 +13,7 @@ from typing import Any, Final
 from django.db import connections, models
 
 from ..conf import get_settings
+from ..definitions.attempts.uids import UID, microseconds_of, uid_of
 from ..models import (
     ActiveJob,
     Breaker,
@@ -119,9 +120,20 @@ def count_for_quotas() -> None:
 
 def make_older(rows: models.QuerySet[Any], duration: timedelta) -> None:
     """Move all timestamps of the rows into the past."""
+    if rows.model in {ActiveJob, CompletedJob}:
+        _pin_uids(rows)
     instants = [
         field.name
         for field in rows.model._meta.concrete_fields
         if isinstance(field, models.DateTimeField)
     ]
     rows.update(**{name: models.F(name) - duration for name in instants})
+
+
+def _pin_uids(jobs: models.QuerySet[Any]) -> None:
+    """Keep the uids that handlers have seen, which are derived from ``created_at``."""
+    seen = jobs.filter(claims__gt=0).exclude(status="completed")
+    for pk, created_at, meta in seen.values_list("pk", "created_at", "meta"):
+        if UID not in (meta or {}):
+            uid = uid_of(pk, microseconds_of(created_at))
+            jobs.filter(pk=pk).update(meta=(meta or {}) | {UID: uid})
