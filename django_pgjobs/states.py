@@ -47,14 +47,18 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 #: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 
-#: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive moves a
-#: DEAD or CANCELLED job back to PENDING, or to BLOCKED if it has to wait for other jobs.
+#: The statuses in which a job begins, after an enqueue or a redrive.
+_INITIAL = frozenset({JobStatus.SCHEDULED, JobStatus.BLOCKED, JobStatus.PENDING})
+
+#: The legal transitions. The redrive of a parent can block a job that was waiting or pending.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
-    JobStatus.SCHEDULED: frozenset({JobStatus.PENDING, JobStatus.CANCELLED}),
-    JobStatus.FAILED: frozenset({JobStatus.PENDING, JobStatus.CANCELLED}),
-    JobStatus.RETRYABLE: frozenset({JobStatus.PENDING, JobStatus.CANCELLED}),
+    **dict.fromkeys(
+        WAITING, frozenset({JobStatus.PENDING, JobStatus.BLOCKED, JobStatus.CANCELLED})
+    ),
     JobStatus.BLOCKED: frozenset({JobStatus.SCHEDULED, JobStatus.PENDING, JobStatus.CANCELLED}),
-    JobStatus.PENDING: frozenset({JobStatus.RUNNING, JobStatus.SCHEDULED, JobStatus.CANCELLED}),
+    JobStatus.PENDING: frozenset(
+        {JobStatus.RUNNING, JobStatus.SCHEDULED, JobStatus.BLOCKED, JobStatus.CANCELLED}
+    ),
     JobStatus.RUNNING: frozenset(
         {
             JobStatus.COMPLETED,
@@ -67,6 +71,6 @@ TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
         }
     ),
     JobStatus.COMPLETED: frozenset(),
-    JobStatus.DEAD: frozenset({JobStatus.PENDING, JobStatus.BLOCKED}),
-    JobStatus.CANCELLED: frozenset({JobStatus.PENDING, JobStatus.BLOCKED}),
+    JobStatus.DEAD: _INITIAL,
+    JobStatus.CANCELLED: _INITIAL,
 }

@@ -139,5 +139,5 @@ def _of_batch(batch: Batch) -> ShownProgress:
     if counts.unfinished:
         percent = percent_of(finished, counts.total)
         return ShownProgress("running", percent, finished, counts.total)
-    succeeded = counts.completed == counts.total
+    succeeded = counts.completed + counts.unneeded == counts.total
     return ShownProgress("done" if succeeded else "failed", 100, finished, counts.total)

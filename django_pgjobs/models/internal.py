@@ -168,6 +168,7 @@ class JobDependency(InternalModel):
     is_batch = models.BooleanField()
     wants = models.TextField()
     status = JobStatusField(null=True)
+    fingerprint = models.TextField(null=True)
     result = models.JSONField(null=True)
 
     class Meta(InternalModel.Meta):
@@ -188,6 +189,7 @@ class BatchOutcome(InternalModel):
     batch_id = models.BigIntegerField()
     job_id = models.BigIntegerField()
     status = JobStatusField()
+    fingerprint = models.TextField(null=True)
     job_name = models.TextField()
     result = models.JSONField(null=True)
 

@@ -5,7 +5,7 @@ Like all unblocking, this is best effort: if the process dies, maintenance finis
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 from .. import signals
@@ -90,19 +90,26 @@ def _cancel(connection: Executor, judged: Sequence[ResolvedJob]) -> list[JobId]:
     reasons = {job.id: job.reason for job in judged if job.reason is not None}
     if not reasons:
         return []
-    behind = lock_descendants(connection, reasons, limit=_DESCENDANTS_AT_MOST)
-    reasons = _with_doomed(reasons, behind)
+    unneeded = [job.id for job in judged if job.id in reasons and job.is_unneeded]
+    if failed := reasons.keys() - unneeded:
+        reasons |= _doomed(
+            failed, lock_descendants(connection, failed, limit=_DESCENDANTS_AT_MOST)
+        )
     cancelled = cancel_jobs(
-        connection, list(reasons), reason=list(reasons.values()), error_class=_ERROR_CLASS
+        connection,
+        list(reasons),
+        reason=list(reasons.values()),
+        error_class=_ERROR_CLASS,
+        unneeded=unneeded,
     )
     return [job.id for job in cancelled]
 
 
-def _with_doomed(reasons: Mapping[JobId, str], behind: Iterable[Descendant]) -> dict[JobId, str]:
-    """Add the descendants that wait only for cancelled jobs and need one of them to succeed."""
-    doomed = dict(reasons)
+def _doomed(failed: set[JobId], behind: Iterable[Descendant]) -> dict[JobId, str]:
+    """Pass a failure down a chain, which would otherwise take one round for each link."""
+    ended, reasons = set[int](failed), {}
     for job in behind:
-        missed = [parent for parent in job.needs if parent in doomed]
-        if missed and all(parent in doomed for parent in job.awaits):
-            doomed[job.id] = f"Not run, because job {min(missed)} did not succeed."
-    return doomed
+        if (missed := ended.intersection(job.needs)) and ended.issuperset(job.awaits):
+            ended.add(job.id)
+            reasons[job.id] = f"Not run, because job {min(missed)} did not succeed."
+    return reasons

@@ -165,10 +165,16 @@ def cancel_jobs(
     *,
     reason: str | list[str],
     error_class: str | None = None,
+    unneeded: Sequence[JobId] = (),
 ) -> list[CancelledJob]:
     """Cancel jobs, with one reason for all or one for each. See sql/administer/cancel_jobs.sql."""
     reasons = reason if isinstance(reason, list) else [reason] * len(ids)
-    params = {"ids": list(ids), "reasons": reasons, "error_class": error_class}
+    params = {
+        "ids": list(ids),
+        "reasons": reasons,
+        "error_class": error_class,
+        "unneeded": list(unneeded),
+    }
     return fetch_rows(connection, "administer/cancel_jobs", params, CancelledJob)
 
 

@@ -5,18 +5,21 @@ from __future__ import annotations
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from datetime import timedelta
+from threading import Semaphore
 
 import pytest
 from django.db import connection as django_connection
 from django.db import transaction
 
-from django_pgjobs import enqueue_batch, operations, signals
+from django_pgjobs import JobContext, enqueue_batch, operations, signals
 from django_pgjobs.administration.operations import iter_redrives
 from django_pgjobs.definitions.attempts.parents import parents_of
 from django_pgjobs.maintenance.gates import GateKeeper
 from django_pgjobs.models import ActiveJob, CompletedJob
 from django_pgjobs.store.administer import keep_cancelled
+from django_pgjobs.store.gates.dependencies import find_busy_fallbacks
 from django_pgjobs.store.gates.hooks import DeclaredHook, declare_hooks
+from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 from tests.worker.test_dependencies import die, fate, held, ids
 from tests.worker.turns import Turns, registry_of
@@ -65,8 +68,19 @@ class TestTimes:
         assert ids(worker.drain()) == [approval.id]
         assert status(payment) == "scheduled"
 
-    def test_a_job_that_was_cancelled_on_request_runs_now(self, worker):
-        job = noop.using(delay=HOUR).enqueue()
+    def test_so_does_a_job_without_parents(self, worker):
+        job = noop.using(delay=HOUR, expires=HOUR).enqueue()
+        times = ActiveJob.objects.values_list("status", "scheduled_at", "expires_at")
+        before = times.get()
+        operations.cancel(job)
+
+        operations.redrive(job)
+
+        assert (worker.drain(), times.get()) == ([], before)
+
+    def test_a_job_that_was_backing_off_runs_now(self, worker):
+        job = noop.enqueue()
+        worker.fail(*worker.begin(), delay=HOUR)
         operations.cancel(job)
 
         operations.redrive(job)
@@ -212,6 +226,29 @@ class TestCancellingADependent:
             signals.jobs_cancelled.disconnect(receiver)
         assert sent == []
 
+    @pytest.mark.parametrize("polls", [1, 3])
+    def test_it_waits_for_an_open_redrive(self, worker, polls):
+        approval = dead(worker)
+        payment = noop.using(after=approval).enqueue()
+        polled = Semaphore(0)
+
+        def count_polls(execute, sql, *arguments):
+            if "find_contended" in sql:
+                polled.release()
+            return execute(sql, *arguments)
+
+        def cancel():
+            with closing(django_connection), django_connection.execute_wrapper(count_polls):
+                return operations.cancel(payment)
+
+        with ThreadPoolExecutor(1) as thread, transaction.atomic():
+            operations.redrive(approval)
+            done = thread.submit(cancel)
+            assert all(polled.acquire(timeout=30) for _ in range(polls))
+
+        assert done.result().cancelled == [payment.id]
+        assert ids(worker.drain()) == [approval.id]
+
     def test_not_even_if_the_redrive_has_already_found_it(self, worker):
         approval = noop.enqueue()
         payment = noop.using(after=approval).enqueue()
@@ -281,7 +318,7 @@ class TestJobsThatFollowAFailure:
 
         assert held() == {check.id: f"job {wire.id}"}
 
-    def test_a_fallback_that_has_started_continues(self, worker):
+    def test_a_fallback_that_is_retrying_waits_again(self, worker):
         wire = noop.enqueue()
         check = noop.using(after_failed=wire).enqueue()
         die(worker, *worker.begin())
@@ -289,7 +326,61 @@ class TestJobsThatFollowAFailure:
 
         operations.redrive(wire)
 
-        assert status(check) == "failed"
+        assert held() == {check.id: f"job {wire.id}"}
+
+    @pytest.mark.parametrize("is_batch", [False, True])
+    def test_a_job_is_not_redriven_while_its_fallback_is_in_flight(self, worker, is_batch):
+        parent = enqueue_batch([noop.prepare()]) if is_batch else noop.enqueue()
+        noop.using(after_failed=parent).enqueue()
+        (wire,) = worker.begin()
+        die(worker, wire)
+        (check,) = worker.begin()
+
+        assert find_busy_fallbacks(worker.connection, [wire.id]) == {wire.id: check.id}
+        assert operations.redrive(wire.id).skipped == [wire.id]
+        die(worker, check)
+        assert operations.redrive(wire.id).redriven == [wire.id]
+
+    def test_nor_while_its_fallback_is_locked(self, worker):
+        wire = dead(worker)
+        noop.using(after_failed=wire).enqueue()
+
+        with worker.connection.transaction():
+            worker.connection.execute("SELECT FROM jobs_active FOR UPDATE")
+            assert operations.redrive(wire).skipped == [wire.id]
+
+    def test_nor_while_its_fallback_is_between_two_steps(self, worker, declare):
+        @declare()
+        def by_check(context: JobContext) -> None:
+            context.sleep("clearing", HOUR)
+
+        wire = dead(worker)
+        by_check.using(after_failed=wire).enqueue()
+        run_jobs()
+
+        assert operations.redrive(wire).skipped == [wire.id]
+
+    def test_a_dependent_does_not_come_back_while_its_fallback_is_in_flight(self, worker):
+        approval = dead(worker)
+        wire = noop.using(after=approval).enqueue()
+        noop.using(after_failed=wire).enqueue()
+        worker.begin()
+
+        done = operations.redrive(approval)
+
+        assert (done.redriven, done.skipped) == ([approval.id], [wire.id])
+
+    def test_a_fallback_can_redrive_its_own_parent(self, worker, declare):
+        @declare()
+        def repair(context: JobContext) -> None:
+            operations.redrive(context.parents[0].id)
+
+        wire = dead(worker)
+        repair.using(after_failed=wire).enqueue()
+
+        run_jobs()
+
+        assert fate(wire)[0] == "completed"
 
     def test_a_fallback_gives_way_in_its_group(self, worker):
         wire = noop.using(group="g").enqueue()

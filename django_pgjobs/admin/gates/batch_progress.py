@@ -43,13 +43,13 @@ class BatchLine:
 
     @property
     def done(self) -> float:
-        """The share of completed jobs, from 0 to 1."""
-        return self.row.completed / max(1, self.total)
+        """The share of completed and unneeded jobs, from 0 to 1."""
+        return (self.row.completed + self.row.unneeded) / max(1, self.total)
 
     @property
     def failed(self) -> float:
-        """The share of dead and cancelled jobs, from 0 to 1."""
-        return (self.row.dead + self.row.cancelled) / max(1, self.total)
+        """The share of failed jobs, from 0 to 1."""
+        return (self.row.dead + self.row.cancelled - self.row.unneeded) / max(1, self.total)
 
     @property
     def time_left(self) -> timedelta | None:

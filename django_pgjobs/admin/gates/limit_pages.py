@@ -134,7 +134,6 @@ def describe_breakers(breakers: Sequence[Breaker]) -> list[BreakerLine]:
 
 def _read_groups(jobs: QuerySet[Any]) -> list[tuple[str, str, int]]:
     """Return the gate, key and blocked jobs of the longest groups among the first rows."""
-    # In the column's collation, "!" directly follows the space.
     blocked = jobs.filter(held_by__startswith=GROUP).order_by("held_by")
     counts = Counter(blocked.values_list("held_by", flat=True)[:COUNT_AT_MOST])
     return [(gate, gate.partition("/")[2], count) for gate, count in counts.most_common(_GROUPS)]

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
+from time import monotonic, sleep
 from typing import Final, Self
 
 from django.db import transaction
@@ -13,6 +14,7 @@ from ... import signals
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
+from ...store.gates.dependencies import find_contended
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
@@ -22,6 +24,10 @@ from .results import IterableResult
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
+
+#: Seconds that a cancellation waits for a redrive, and between its tries.
+_REDRIVE_TIMEOUT: Final = 10.0
+_PAUSE: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +70,7 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
     wanted = wanted_ids(ids)
     reason = as_reason(reason)
     text = attribution("Cancelled", actor, reason)
-    answers = retry_locked(
+    answers = _outlast_redrives(
         within_reach(actor, wanted), lambda missing: _cancel(actor, missing, text, reason)
     )
     cancelled = [i for i in answers if answers[i].status != JobStatus.RUNNING]
@@ -75,6 +81,24 @@ def cancel(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Cancellatio
         requested=[i for i in answers if answers[i].status == JobStatus.RUNNING],
         skipped=[job_id for job_id in wanted if job_id not in answers],
     )
+
+
+def _outlast_redrives(
+    ids: list[JobId], change: Callable[[list[JobId]], list[CancelledJob]]
+) -> dict[JobId, CancelledJob]:
+    """Cancel jobs, and try again for the dependents that an open redrive is bringing back.
+
+    This polls, because the caller's transaction may hold row locks and must not wait for more.
+    """
+    answers = retry_locked(ids, change)
+    deadline = monotonic() + _REDRIVE_TIMEOUT
+    while missed := set(ids) - answers.keys():
+        contended = find_contended(connection(), missed)
+        answers |= retry_locked(list(contended), change)
+        if not any(contended.values()) or monotonic() > deadline:
+            break
+        sleep(_PAUSE)
+    return answers
 
 
 def send_cancelled(ids: list[JobId]) -> None:

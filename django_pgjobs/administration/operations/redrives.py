@@ -11,6 +11,7 @@ from typing import Any, Final, Self, overload
 from django.db import DatabaseError, transaction
 from psycopg.errors import LockNotAvailable, UniqueViolation
 
+from ...definitions.attempts.context import running_job
 from ...parsing import plain
 from ...producer.after_commit import unblock_after_commit
 from ...producer.waking import wake_queues
@@ -23,6 +24,7 @@ from ...store.gates.dependencies import (
     hold_cancellations,
     hold_dependents,
     hold_jobs,
+    lock_fallbacks,
 )
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
@@ -52,8 +54,8 @@ class Redrive(IterableResult):
         conflicting: jobs, including dependents, left unchanged because another job holds their
             idempotency key: an unfinished job, or a completed one during its ``unique_for``.
         skipped: jobs that are neither dead nor cancelled, don't exist, are locked, were erased,
-            or were cancelled because of a dependency that is still not met. Includes dependents
-            that were locked or erased.
+            have a fallback that is under way or locked, or were cancelled because of a dependency
+            that is still not met. Includes dependents that could not come back.
     """
 
     redriven: list[JobId]
@@ -108,7 +110,7 @@ def redrive(actor: Actor, ids: Iterable[int], *, reason: str = "") -> Redrive:
 
     Dependent jobs that never ran because of them are restored too, with their start time and
     expiry, and wait for them again. So do the jobs that their failure has unblocked, unless those
-    have started.
+    are under way. A job that never started keeps a start time that is still in the future.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.
@@ -170,9 +172,11 @@ class KeyLocked(Exception):
 
 def _redrive_unlocked(ids: list[JobId]) -> list[RedrivenJob]:
     """Redrive jobs; one by one if an open transaction holds one of their idempotency keys."""
+    caller = running_job()
+    busy = lock_fallbacks(connection(), ids, caller=caller.id if caller else None)
     try:
         with keys_unlocked():
-            return redrive_jobs(connection(), ids)
+            return redrive_jobs(connection(), [job_id for job_id in ids if job_id not in busy])
     except KeyLocked:
         pass
     return [job for job_id in ids for job in _redrive_unlocked([job_id])] if len(ids) > 1 else []

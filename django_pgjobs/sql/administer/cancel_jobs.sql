@@ -3,6 +3,7 @@
 -- ids          bigint[]
 -- reasons      text[]    one for each id
 -- error_class  text      null for a manual cancellation
+-- unneeded     bigint[]  those of the jobs that were not needed, which is no failure
 --
 -- Rows that another session has locked are skipped, because a transaction that holds row locks must never
 -- wait for more. Call again for the ids that are missing from the result.
@@ -46,7 +47,7 @@ finished AS (
         clock_timestamp() AS finished_at,
         %(error_class)s::text AS error_class,
         found.reason AS error_message,
-        NULL AS fingerprint,
+        CASE WHEN found.id = ANY (%(unneeded)s::bigint[]) THEN @unneeded() END AS fingerprint,
         NULL AS result,
         NULL AS log
 ),
@@ -55,7 +56,7 @@ buried AS (
     RETURNING id,
         tenant_id,
         status,
-        @after_end(true) AS batch_id
+        @after_end(@has_failed(jobs_completed)) AS batch_id
 )
 SELECT requested.id,
     requested.tenant_id,

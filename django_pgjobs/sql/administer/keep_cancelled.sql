@@ -17,7 +17,7 @@ WITH found AS MATERIALIZED (
             jobs_completed.completed_at
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
-            AND jobs_completed.error_class = 'django_pgjobs.exceptions.DependencyNotMet'
+            AND @is_cancelled_by_parents(jobs_completed)
         LIMIT 1
         FOR UPDATE SKIP LOCKED
     ) AS job

@@ -35,6 +35,7 @@ finished AS MATERIALIZED (
         job.batch_id,
         job.job_name,
         job.status,
+        job.fingerprint,
         job.result
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
@@ -44,6 +45,7 @@ finished AS MATERIALIZED (
             jobs_completed.batch_id,
             jobs_completed.job_name,
             jobs_completed.status,
+            jobs_completed.fingerprint,
             jobs_completed.result
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
@@ -53,10 +55,11 @@ finished AS MATERIALIZED (
 ),
 purged AS MATERIALIZED (
     SELECT unfinished.id, unfinished.tenant_id, unfinished.batch_id, unfinished.job_name,
-        'cancelled' AS status, NULL AS result
+        'cancelled' AS status, NULL AS fingerprint, NULL AS result
     FROM unfinished
     UNION ALL
-    SELECT finished.id, finished.tenant_id, finished.batch_id, finished.job_name, finished.status, finished.result
+    SELECT finished.id, finished.tenant_id, finished.batch_id, finished.job_name,
+        finished.status, finished.fingerprint, finished.result
     FROM finished
 ),
 gone_unfinished AS (
@@ -91,14 +94,14 @@ gone_dependencies AS (
 batches AS MATERIALIZED (
     SELECT job_batches.id
     FROM job_batches
-    WHERE job_batches.id = ANY (ARRAY(SELECT purged.batch_id FROM purged WHERE purged.status > 'completed'))
+    WHERE job_batches.id = ANY (ARRAY(SELECT purged.batch_id FROM purged WHERE @has_failed(purged)))
     ORDER BY job_batches.id
     FOR NO KEY UPDATE
 ),
 counted AS (
     UPDATE job_batches
     SET purged = job_batches.purged + (
-        SELECT count(*) FROM purged WHERE purged.batch_id = job_batches.id AND purged.status > 'completed'
+        SELECT count(*) FROM purged WHERE purged.batch_id = job_batches.id AND @has_failed(purged)
     )
     WHERE job_batches.id = ANY (ARRAY(SELECT batches.id FROM batches))
 ),
@@ -115,10 +118,11 @@ readers AS MATERIALIZED (
     WHERE job_batches.id = ANY (ARRAY(SELECT purged.batch_id FROM purged))
 ),
 outcomes AS (
-    INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, job_name, result)
+    INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, fingerprint, job_name, result)
     SELECT purged.batch_id,
         purged.id,
         purged.status,
+        purged.fingerprint,
         purged.job_name,
         CASE WHEN readers.has_reader THEN purged.result END
     FROM purged
@@ -128,6 +132,7 @@ outcomes AS (
 noted AS (
     UPDATE job_dependencies
     SET status = purged.status,
+        fingerprint = purged.fingerprint,
         result = purged.result
     FROM purged
     WHERE job_dependencies.parent_id = purged.id

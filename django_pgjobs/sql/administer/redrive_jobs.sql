@@ -24,7 +24,8 @@ WITH found AS MATERIALIZED (
         job.claims,
         job.generation,
         job.error_class,
-        job.error_class IS NOT DISTINCT FROM 'django_pgjobs.exceptions.DependencyNotMet' AS is_dependent,
+        @is_cancelled_by_parents(job) AS is_dependent,
+        job.started_at IS NULL AND job.scheduled_at > statement_timestamp() AS is_early,
         job.priority,
         job.payload_version,
         job.job_name,
@@ -96,8 +97,8 @@ periods AS MATERIALIZED (
     ) AS held
 ),
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
--- The job is due now, and expires_at is dropped, or it would expire immediately. But an unstarted job with parents
--- keeps its time, and its expiry if they cancelled it: its turn has never come. hold_jobs then blocks it.
+-- The job is due now, and expires_at is dropped, or it would expire immediately. But a job whose time has not come
+-- keeps both, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents.
 -- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone.
 returned AS (
     INSERT INTO jobs_active (
@@ -128,18 +129,9 @@ returned AS (
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         found.tenant_id,
         found.created_at,
-        greatest(
-            statement_timestamp(),
-            (
-                SELECT found.scheduled_at
-                FROM job_dependencies
-                WHERE job_dependencies.job_id = found.id
-                    AND found.started_at IS NULL
-                LIMIT 1
-            )
-        ),
-        CASE WHEN found.is_dependent THEN found.expires_at END,
-        'pending',
+        CASE WHEN found.is_early THEN found.scheduled_at ELSE statement_timestamp() END,
+        CASE WHEN found.is_early OR found.is_dependent THEN found.expires_at END,
+        CASE WHEN found.is_early THEN 'scheduled' ELSE 'pending' END::job_status,
         0,
         found.max_attempts,
         found.claims,

@@ -38,9 +38,7 @@ OR EXISTS (
         GROUP BY job.held_by
     ) AS line
     WHERE CASE
-        WHEN @is_parent_gate(line.gate) THEN
-            (SELECT id FROM jobs_active WHERE id = @parent_of_gate(line.gate)) IS NULL
-            AND (SELECT id FROM jobs_active WHERE batch_id = @parent_of_gate(line.gate) ORDER BY id LIMIT 1) IS NULL
+        WHEN @is_parent_gate(line.gate) THEN NOT @is_awaited(@parent_of_gate(line.gate))
         WHEN starts_with(line.gate, @GROUP_GATE) THEN line.gate = (
             SELECT (SELECT held_by FROM jobs_active WHERE id = next.job_id)
             FROM pgjobs_next_of_group(line.gate) AS next

@@ -5,7 +5,7 @@
 -- Existing jobs that held the keys of members count too. Members that were deleted under database format 2,
 -- which did not save their outcome, count as cancelled unless they had succeeded.
 --
--- Returns the counts `unfinished`, `completed`, `dead` and `cancelled`.
+-- Returns the counts `unfinished`, `completed`, `dead`, `cancelled` and, of those, `unneeded`.
 -- Index   jobs_active_batch, jobs_completed_batch, in every partition
 WITH batch AS MATERIALIZED (
     SELECT job_batches.outsiders,
@@ -14,30 +14,29 @@ WITH batch AS MATERIALIZED (
     WHERE job_batches.id = %(batch_id)s::bigint
 ),
 kept AS MATERIALIZED (
-    SELECT outcome.status FROM pgjobs_batch_outcomes AS outcome WHERE outcome.batch_id = %(batch_id)s::bigint
+    SELECT saved.status, saved.fingerprint FROM pgjobs_batch_outcomes AS saved WHERE saved.batch_id = %(batch_id)s::bigint
+),
+outsiders AS MATERIALIZED (
+    SELECT jsonb_array_elements(batch.outsiders)::bigint AS id FROM batch
 ),
 members AS (
-    SELECT kept.status FROM kept
+    SELECT kept.status, kept.fingerprint FROM kept
     UNION ALL
-    SELECT 'pending'::job_status AS status
-    FROM jobs_active
-    WHERE jobs_active.batch_id = %(batch_id)s::bigint
+    SELECT 'pending', NULL FROM jobs_active WHERE jobs_active.batch_id = %(batch_id)s::bigint
     UNION ALL
-    SELECT jobs_completed.status
-    FROM jobs_completed
-    WHERE jobs_completed.batch_id = %(batch_id)s::bigint
+    SELECT job.status, @fingerprint_if_cancelled(job, '-infinity')
+    FROM jobs_completed AS job
+    WHERE job.batch_id = %(batch_id)s::bigint
     UNION ALL
-    SELECT coalesce(
-        (SELECT 'pending'::job_status FROM jobs_active WHERE jobs_active.id = outsider.id::bigint),
-        (SELECT jobs_completed.status FROM jobs_completed WHERE jobs_completed.id = outsider.id::bigint LIMIT 1)
-    )
-    FROM batch
-    CROSS JOIN jsonb_array_elements(batch.outsiders) AS outsider (id)
+    SELECT 'pending', NULL FROM outsiders WHERE @is_unfinished(outsiders.id)
+    UNION ALL
+    SELECT job.status, job.fingerprint FROM jobs_completed AS job WHERE job.id = ANY (ARRAY(SELECT outsiders.id FROM outsiders))
 )
 SELECT count(*) FILTER (WHERE members.status = 'pending')::integer AS unfinished,
     count(*) FILTER (WHERE members.status = 'completed')::integer AS completed,
     count(*) FILTER (WHERE members.status = 'dead')::integer AS dead,
     count(*) FILTER (WHERE members.status = 'cancelled')::integer
-        + greatest(0, (SELECT batch.purged FROM batch) - (SELECT count(*)::integer FROM kept WHERE kept.status > 'completed'))
-        AS cancelled
+        + greatest(0, (SELECT batch.purged FROM batch) - (SELECT count(*)::integer FROM kept WHERE @has_failed(kept)))
+        AS cancelled,
+    count(*) FILTER (WHERE @is_unneeded(members))::integer AS unneeded
 FROM members

@@ -4,7 +4,7 @@
 -- without  bigint[]  dependents that cannot come back, so the search does not pass through them
 -- limit    int       at least 1
 --
--- Returns `id` of each. Jobs that were cancelled manually are not included.
+-- Returns `id` of each. Jobs that were cancelled manually or were not needed are not included.
 -- Index   job_dependencies_parent, jobs_active_pkey, jobs_completed_pkey in every partition
 WITH RECURSIVE dependents AS (
     SELECT given.id
@@ -23,11 +23,11 @@ WITH RECURSIVE dependents AS (
     ) AS parent (id)
     JOIN job_dependencies ON job_dependencies.parent_id = parent.id
     WHERE (
-            SELECT jobs_completed.error_class
+            SELECT @is_cancelled_by_parents(jobs_completed) AND NOT @is_unneeded(jobs_completed)
             FROM jobs_completed
             WHERE jobs_completed.id = job_dependencies.job_id
             LIMIT 1
-        ) = 'django_pgjobs.exceptions.DependencyNotMet'
+        )
         AND job_dependencies.job_id <> ALL (%(without)s::bigint[])
 )
 SELECT dependents.id

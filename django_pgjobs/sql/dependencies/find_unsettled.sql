@@ -10,12 +10,6 @@
 -- Index   jobs_active_lines, jobs_active_pkey, jobs_active_batch
 SELECT named.gate
 FROM unnest(%(gates)s::text[], %(ids)s::bigint[]) AS named (gate, id)
-WHERE (
-        SELECT waiting.id
-        FROM jobs_active AS waiting
-        WHERE waiting.held_by = named.gate
-        ORDER BY waiting.tenant_id
-        LIMIT 1
-    ) IS NOT NULL
-    AND (SELECT parent.batch_id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
-    AND (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NULL
+WHERE @has_blocked_jobs(named.gate)
+    AND (SELECT @is_watched(parent) FROM jobs_active AS parent WHERE parent.id = named.id) IS NOT TRUE
+    AND NOT @has_unfinished_member(named.id)

@@ -2,9 +2,8 @@
 --
 -- ids  bigint[]  jobs that this transaction has redriven
 --
--- These are after_failed and after_ended jobs and batch callbacks that have not started. Those that are
+-- These are after_failed and after_ended jobs and batch callbacks that are not under way. Those that are
 -- still blocked on a parent are locked too, because other sessions see the failure until the commit.
--- An on_failure hook is left alone: it belongs to the end that is saved in its dependency.
 --
 -- Returns each `gate` to check after the commit: where the jobs wait now, where they waited, and their groups.
 -- Locks   jobs_active rows, SKIP LOCKED, and the job_places rows of jobs that lose their turn, until commit.
@@ -22,7 +21,7 @@ edges AS MATERIALIZED (
     FROM job_dependencies AS edge
     WHERE edge.parent_id = ANY (ARRAY(SELECT parents.id FROM parents))
         AND edge.wants <> 'success'
-        AND (edge.is_batch OR edge.status IS NULL)
+        AND NOT @is_hook(edge)
     GROUP BY edge.job_id
 ),
 found AS MATERIALIZED (
@@ -37,7 +36,7 @@ found AS MATERIALIZED (
             @group_gate(jobs_active.tenant_id, jobs_active.group_key) AS group_gate
         FROM jobs_active
         WHERE jobs_active.id = edges.job_id
-            AND jobs_active.started_at IS NULL
+            AND NOT @is_under_way(jobs_active)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),

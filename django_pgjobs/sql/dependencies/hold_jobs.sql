@@ -29,5 +29,5 @@ SET status = 'blocked',
     priority = jobs_active.priority
 FROM held
 WHERE jobs_active.id = held.id
-    AND jobs_active.status = 'pending'
+    AND jobs_active.status IN ('pending', 'scheduled')
 RETURNING jobs_active.held_by

@@ -22,12 +22,11 @@ WITH batch AS MATERIALIZED (
                 OR EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint)
             ) AS has_ended
     FROM (
-        -- A job with dependents but no batch has its own id in batch_id, and is not a member.
         SELECT (
             SELECT member.id
             FROM jobs_active AS member
             WHERE member.batch_id = %(batch_id)s::bigint
-                AND member.id <> %(batch_id)s::bigint
+                AND @is_member(member)
             ORDER BY member.id
             LIMIT 1
         ) IS NULL AS is_over

@@ -12,20 +12,20 @@ WITH batches AS MATERIALIZED (
     SELECT job_batches.id,
         pgjobs_batch_has_reader(job_batches.id) AS has_reader,
         EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = job_batches.id)
-            OR (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = job_batches.id ORDER BY member.id LIMIT 1)
-                IS NOT NULL AS is_needed
+            OR @has_unfinished_member(job_batches.id) AS is_needed
     FROM job_batches
     WHERE job_batches.created_at < %(ends_at)s::timestamptz
 )
-INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, job_name, result)
+INSERT INTO pgjobs_batch_outcomes (batch_id, job_id, status, fingerprint, job_name, result)
 SELECT batches.id,
     member.id,
     member.status,
+    member.fingerprint,
     member.job_name,
     CASE WHEN batches.has_reader THEN member.result END
 FROM jobs_completed AS member
 JOIN batches ON batches.id = member.batch_id
 WHERE member.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
     AND member.completed_at < %(ends_at)s::timestamptz
-    AND (batches.is_needed OR member.status > 'completed')
+    AND (batches.is_needed OR @has_failed(member))
 ON CONFLICT (batch_id, job_id) DO NOTHING

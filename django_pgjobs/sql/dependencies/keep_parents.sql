@@ -13,10 +13,12 @@
 -- Index   job_dependencies_parent
 UPDATE job_dependencies
 SET status = parent.status,
+    fingerprint = parent.fingerprint,
     result = parent.result
 FROM (
     SELECT jobs_completed.id,
         jobs_completed.status,
+        jobs_completed.fingerprint,
         jobs_completed.result
     FROM jobs_completed
     WHERE jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
@@ -24,12 +26,13 @@ FROM (
     UNION ALL
     SELECT jobs_completed.batch_id,
         jobs_completed.status,
+        jobs_completed.fingerprint,
         NULL
     FROM jobs_completed
     WHERE jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
         AND jobs_completed.completed_at < %(ends_at)s::timestamptz
-        AND jobs_completed.batch_id <> jobs_completed.id
-        AND jobs_completed.status > 'completed'
+        AND @is_member(jobs_completed)
+        AND @has_failed(jobs_completed)
 ) AS parent
 WHERE job_dependencies.parent_id = parent.id
     AND job_dependencies.status IS NULL

@@ -44,7 +44,7 @@ SELECT locked.id,
         SELECT edge.parent_id
         FROM job_dependencies AS edge
         WHERE edge.job_id = locked.id
-            AND (edge.is_batch OR (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id) IS NOT NULL)
+            AND (edge.is_batch OR @is_unfinished(edge.parent_id))
     ) AS awaits
 FROM locked
 ORDER BY locked.id

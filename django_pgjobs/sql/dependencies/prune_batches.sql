@@ -12,13 +12,7 @@ WITH forgotten AS (
                 SELECT old.id
                 FROM job_batches AS old
                 WHERE old.created_at < statement_timestamp() - %(retention)s::interval
-                    AND (
-                        SELECT jobs_active.id
-                        FROM jobs_active
-                        WHERE jobs_active.batch_id = old.id
-                        ORDER BY jobs_active.id DESC
-                        LIMIT 1
-                    ) IS NULL
+                    AND NOT @has_unfinished_member(old.id)
                     -- Dependents that are still blocked, or may be redriven, need the members' outcomes.
                     AND NOT EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = old.id)
                 ORDER BY old.id

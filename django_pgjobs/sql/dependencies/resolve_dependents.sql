@@ -9,13 +9,10 @@
 -- unblock_limits, this is a hint. It is a single statement so that everything is evaluated in one snapshot,
 -- because a parent may be redriven at any time.
 --
--- A parent's outcome is in the history, where a lookup probes every partition. So it is read only once,
--- however many dependents there are.
---
 -- Returns `id` of up to 500 blocked jobs, each with `queue_name` (it was unblocked), `gate` (it is now blocked
 -- there) or `reason` (its condition is not met, and the caller must cancel it). If all three are null, the
 -- job is scheduled for later, or it runs because of a failure and stays blocked unless is_locked. `needs_lock`
--- is true for such a job, and for one with a reason.
+-- is true for such a job, and for one with a reason. For `is_unneeded`, see the fragment verdicts.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
 WITH hint AS MATERIALIZED (
@@ -31,11 +28,8 @@ ended AS MATERIALIZED (
     ) AS named (gate, id)
     WHERE CASE
         WHEN starts_with(named.gate, @JOB_GATE)
-            THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = named.id) IS NULL
-        WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = named.id ORDER BY member.id LIMIT 1) IS NOT NULL
-            THEN false
-        WHEN (SELECT job.id FROM jobs_active AS job WHERE job.held_by = named.gate ORDER BY job.tenant_id LIMIT 1) IS NULL
-            THEN false
+            THEN NOT @is_unfinished(named.id)
+        WHEN @has_unfinished_member(named.id) OR NOT @has_blocked_jobs(named.gate) THEN false
         ELSE pgjobs_close_batch(named.id)
     END
 ),
@@ -61,9 +55,9 @@ next AS MATERIALIZED (
         WHERE edge.job_id = waiting.id
             AND CASE
                 WHEN NOT edge.is_batch
-                    THEN (SELECT parent.id FROM jobs_active AS parent WHERE parent.id = edge.parent_id) IS NOT NULL
+                    THEN @is_unfinished(edge.parent_id)
                 WHEN @BATCH_GATE || edge.parent_id IN (SELECT ended.gate FROM ended) THEN false
-                WHEN (SELECT member.id FROM jobs_active AS member WHERE member.batch_id = edge.parent_id ORDER BY member.id LIMIT 1) IS NOT NULL
+                WHEN @has_unfinished_member(edge.parent_id)
                     THEN true
                 ELSE NOT pgjobs_close_batch(edge.parent_id)
             END
@@ -71,84 +65,13 @@ next AS MATERIALIZED (
         LIMIT 1
     ) AS unfinished ON true
 ),
-edges AS MATERIALIZED (
-    SELECT job_dependencies.job_id,
-        job_dependencies.parent_id,
-        job_dependencies.is_batch,
-        job_dependencies.wants,
-        job_dependencies.status
-    FROM next
-    JOIN job_dependencies ON job_dependencies.job_id = next.id
-    WHERE next.gate IS NULL
-        AND job_dependencies.wants <> 'end'
-),
-parents AS MATERIALIZED (
-    SELECT named.parent_id,
-        CASE
-            -- A parent that cannot be found counts as failed. A batch has failed if any member has.
-            WHEN named.is_batch THEN coalesce(
-                (
-                    SELECT jobs_completed.status
-                    FROM jobs_completed
-                    WHERE jobs_completed.batch_id = named.parent_id
-                        AND jobs_completed.status > 'completed'
-                    LIMIT 1
-                ),
-                (
-                    SELECT kept.status
-                    FROM pgjobs_batch_outcomes AS kept
-                    WHERE kept.batch_id = named.parent_id
-                        AND kept.status > 'completed'
-                    LIMIT 1
-                ),
-                (
-                    SELECT 'cancelled'::job_status
-                    FROM job_batches
-                    WHERE job_batches.id = named.parent_id
-                        AND job_batches.purged > 0
-                ),
-                'completed'
-            )
-            ELSE coalesce(
-                (
-                    SELECT jobs_completed.status
-                    FROM jobs_completed
-                    WHERE jobs_completed.id = named.parent_id
-                    LIMIT 1
-                ),
-                'dead'
-            )
-        END AS status
+held AS MATERIALIZED (
+    SELECT verdict.id, verdict.reason, verdict.is_unneeded
     FROM (
-        SELECT DISTINCT edges.parent_id,
-            edges.is_batch
-        FROM edges
-        WHERE edges.status IS NULL
-    ) AS named
-),
-unwanted AS MATERIALIZED (
-    SELECT judged.job_id AS id,
-        coalesce('Not run, because ' || judged.missed || ' did not succeed.', 'Not run, because nothing failed.') AS reason
-    FROM (
-        SELECT edges.job_id,
-            min(@parent_gate(edges))
-                FILTER (WHERE edges.wants = 'success' AND coalesce(edges.status, parents.status) > 'completed') AS missed,
-            bool_or(coalesce(edges.status, parents.status) > 'completed') FILTER (WHERE edges.wants = 'failure') AS has_failed
-        FROM edges
-        LEFT JOIN parents ON parents.parent_id = edges.parent_id
-        GROUP BY edges.job_id
-    ) AS judged
-    WHERE judged.missed IS NOT NULL
-        OR NOT judged.has_failed
-),
--- A hook is exempt: its dependency stores the end that it belongs to.
-deferred AS MATERIALIZED (
-    SELECT DISTINCT edges.job_id AS id
-    FROM edges
-    WHERE NOT %(is_locked)s::boolean
-        AND edges.wants = 'failure'
-        AND edges.status IS NULL
-        AND edges.job_id NOT IN (SELECT unwanted.id FROM unwanted)
+        @verdicts(ARRAY(SELECT next.id FROM next WHERE next.gate IS NULL))
+    ) AS verdict
+    WHERE verdict.reason IS NOT NULL
+        OR verdict.is_fallback AND NOT %(is_locked)s::boolean
 ),
 sent AS (
     UPDATE jobs_active
@@ -164,8 +87,7 @@ sent AS (
     FROM next
     WHERE jobs_active.id = next.id
         AND jobs_active.status = 'blocked'
-        AND next.id NOT IN (SELECT unwanted.id FROM unwanted)
-        AND next.id NOT IN (SELECT deferred.id FROM deferred)
+        AND next.id NOT IN (SELECT held.id FROM held)
     RETURNING jobs_active.id,
         jobs_active.status,
         jobs_active.queue_name,
@@ -180,19 +102,9 @@ SELECT sent.id,
     CASE WHEN sent.status = 'pending' THEN sent.queue_name END AS queue_name,
     sent.held_by AS gate,
     NULL AS reason,
-    false AS needs_lock
+    false AS needs_lock,
+    false AS is_unneeded
 FROM sent
 UNION ALL
-SELECT unwanted.id,
-    NULL,
-    NULL,
-    unwanted.reason,
-    true
-FROM unwanted
-UNION ALL
-SELECT deferred.id,
-    NULL,
-    NULL,
-    NULL,
-    true
-FROM deferred
+SELECT held.id, NULL, NULL, held.reason, true, held.is_unneeded
+FROM held

@@ -2,8 +2,7 @@
 --
 -- ids  bigint[]
 --
--- A job counts as marked if batch_id is set, so a job outside a batch gets its own id there. A running job
--- may finish at this very moment, so the caller must check afterward whether it has.
+-- A running job may finish at this very moment, so the caller must check afterward whether it has.
 --
 -- Returns `id` of each job that is still unmarked because another session has locked it.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
@@ -11,7 +10,7 @@
 WITH unmarked AS MATERIALIZED (
     SELECT wanted.id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
-    WHERE (SELECT jobs_active.batch_id IS NULL FROM jobs_active WHERE jobs_active.id = wanted.id)
+    WHERE (SELECT NOT @is_watched(jobs_active) FROM jobs_active WHERE jobs_active.id = wanted.id)
 ),
 found AS MATERIALIZED (
     SELECT job.id
@@ -20,7 +19,7 @@ found AS MATERIALIZED (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.id = unmarked.id
-            AND jobs_active.batch_id IS NULL
+            AND NOT @is_watched(jobs_active)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),
@@ -29,7 +28,7 @@ marked AS (
     SET batch_id = jobs_active.id
     FROM found
     WHERE jobs_active.id = found.id
-        AND jobs_active.batch_id IS NULL
+        AND NOT @is_watched(jobs_active)
 )
 SELECT unmarked.id FROM unmarked
 EXCEPT

@@ -32,7 +32,7 @@ FROM @jobs
 -- The value is the job's batch_id, which is null if it cannot have dependents.
 CASE
     -- The function has nothing to do for an ordinary success, so skip the call.
-    WHEN jobs_completed.status = 'completed' AND jobs_completed.batch_id IS NULL AND jobs_completed.group_key IS NULL THEN NULL
+    WHEN jobs_completed.status = 'completed' AND NOT @is_watched(jobs_completed) AND jobs_completed.group_key IS NULL THEN NULL
     WHEN @with_hook THEN pgjobs_after_end(jobs_completed)
     -- It reads the status only to decide whether to enqueue the hook.
     ELSE pgjobs_after_end(jsonb_populate_record(jobs_completed, '{"status": "completed"}'))

@@ -13,6 +13,7 @@ SELECT batch.id,
     finished.completed,
     finished.dead,
     finished.cancelled + batch.purged AS cancelled,
+    finished.unneeded,
     ARRAY(
         SELECT DISTINCT member.job_name
         FROM (
@@ -66,9 +67,11 @@ CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE member.status = 'completed')::integer AS completed,
         count(*) FILTER (WHERE member.status = 'dead')::integer AS dead,
         count(*) FILTER (WHERE member.status = 'cancelled')::integer AS cancelled,
+        count(*) FILTER (WHERE @is_unneeded(member))::integer AS unneeded,
         max(member.completed_at) AS last_at
     FROM (
-        SELECT jobs_completed.status, jobs_completed.completed_at
+        SELECT jobs_completed.status, jobs_completed.completed_at,
+            @fingerprint_if_cancelled(jobs_completed, %(since)s::timestamptz) AS fingerprint
         FROM jobs_completed
         WHERE jobs_completed.batch_id = batch.id
             AND jobs_completed.completed_at > %(since)s::timestamptz

@@ -22,7 +22,7 @@ WITH edges AS MATERIALIZED (
             AND job_dependencies.wants = 'success'
         LIMIT 20
     ) AS edge
-    WHERE cancelled.error_class = 'django_pgjobs.exceptions.DependencyNotMet'
+    WHERE @is_cancelled_by_parents(cancelled)
 ),
 -- Jobs and batches take their ids from one sequence, so a parent's id matches only one of them.
 dead AS MATERIALIZED (

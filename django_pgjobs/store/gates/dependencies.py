@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
@@ -42,6 +42,7 @@ class ResolvedJob:
         gate: its next gate, if it is still blocked.
         reason: the reason, if it has to be cancelled.
         needs_lock: a redrive could change its fate, so it is decided after begin_cancellations.
+        is_unneeded: its cancellation is no failure.
     """
 
     id: JobId
@@ -49,6 +50,7 @@ class ResolvedJob:
     gate: str | None
     reason: str | None
     needs_lock: bool
+    is_unneeded: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,12 +101,17 @@ class Relative:
 
 @dataclass(frozen=True, slots=True)
 class BatchProgress:
-    """The number of jobs in a batch that are unfinished, and that are in each final state."""
+    """The number of jobs in a batch that are unfinished, and that are in each final state.
+
+    ``unneeded`` counts those of the cancelled jobs that are no failure: fallbacks that had no
+    reason to run, and the jobs after them.
+    """
 
     unfinished: int
     completed: int
     dead: int
     cancelled: int
+    unneeded: int = field(default=0, compare=False)
 
     @property
     def total(self) -> int:
@@ -219,9 +226,29 @@ def find_dependents(
     return fetch_values(connection, "dependencies/find_dependents", params)
 
 
-def find_unmet(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId | None]:
+def find_unmet(
+    connection: Executor, ids: Iterable[int], *, manual: bool = False
+) -> dict[JobId, JobId | None]:
     """Map jobs that can't run to the job that failed. See sql/dependencies/find_unmet.sql."""
-    return dict(run(connection, "dependencies/find_unmet", {"ids": bigints(ids)}))
+    return dict(
+        run(connection, "dependencies/find_unmet", {"ids": bigints(ids), "manual": manual})
+    )
+
+
+def find_busy_fallbacks(connection: Executor, ids: Iterable[int]) -> dict[JobId, JobId]:
+    """Map jobs to a fallback that is under way. See sql/dependencies/find_busy_fallbacks.sql."""
+    return dict(run(connection, "dependencies/find_busy_fallbacks", {"ids": bigints(ids)}))
+
+
+def lock_fallbacks(connection: Executor, ids: Iterable[int], *, caller: int | None) -> set[JobId]:
+    """Return the jobs whose fallbacks can't be held. See sql/dependencies/lock_fallbacks.sql."""
+    params = {"ids": bigints(ids), "caller": caller}
+    return set(fetch_values(connection, "dependencies/lock_fallbacks", params))
+
+
+def find_contended(connection: Executor, ids: Iterable[int]) -> dict[JobId, bool]:
+    """Map dependents to whether a redrive is open. See sql/dependencies/find_contended.sql."""
+    return dict(run(connection, "dependencies/find_contended", {"ids": bigints(ids)}))
 
 
 def read_parents(connection: Executor, job_id: int) -> list[EndedParent]:

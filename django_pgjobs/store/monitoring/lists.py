@@ -171,6 +171,7 @@ class BatchRow:
     completed: int
     dead: int
     cancelled: int
+    unneeded: int
     job_names: Sequence[str]
     last_at: datetime | None
     paused: str | None

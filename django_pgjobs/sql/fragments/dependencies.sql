@@ -1,0 +1,115 @@
+-- The rules for jobs that wait for other jobs and for batches. Jobs and batches take their ids from one sequence.
+
+-- is_watched(job): whether a job's worker looks for dependents when the job finishes.
+-- That holds for every member of a batch. Any other job with dependents has its own id in batch_id: see watch_jobs.
+(@job.batch_id IS NOT NULL)
+
+-- is_member(job): whether a job is in a batch, and not merely watched.
+(@job.batch_id <> @job.id)
+
+-- is_hook(edge): whether a dependency on a job that can be redriven is that of its on_failure hook.
+-- A hook belongs to one end of the job, which is saved in the dependency, so a redrive doesn't affect it.
+(NOT @edge.is_batch AND @edge.status IS NOT NULL)
+
+-- is_cancelled_by_parents(job): whether a row of jobs_completed was cancelled by its verdict, and not manually.
+(@job.error_class IS NOT DISTINCT FROM 'django_pgjobs.exceptions.DependencyNotMet')
+
+-- unneeded(): the fingerprint of a fallback that was cancelled because nothing failed, and of the jobs after it.
+'unneeded'
+
+-- is_unneeded(ended): whether a job has neither succeeded nor failed, because it was not needed.
+-- `ended` is a row of jobs_completed, or what is saved of one in job_dependencies or pgjobs_batch_outcomes.
+(@ended.fingerprint IS NOT DISTINCT FROM @unneeded())
+
+-- fingerprint_if_cancelled(job, since): for is_unneeded, so that all other members are counted in the index alone.
+CASE WHEN @job.status = 'cancelled' THEN (
+    SELECT same.fingerprint
+    FROM jobs_completed AS same
+    WHERE same.id = @job.id AND same.completed_at = @job.completed_at AND same.completed_at > @since
+) END
+
+-- has_failed(ended): whether a job counts as a failure for its batch and its dependents.
+(@ended.status > 'completed' AND NOT @is_unneeded(@ended))
+
+-- outcome(ended): success, failure or unneeded; null if the status is.
+CASE
+    WHEN @has_failed(@ended) THEN 'failure'
+    WHEN @is_unneeded(@ended) THEN 'unneeded'
+    WHEN @ended.status = 'completed' THEN 'success'
+END
+
+-- is_unfinished(job_id): whether a job can still run. Unlike EXISTS, this is always planned as one index probe.
+((SELECT probed.id FROM jobs_active AS probed WHERE probed.id = @job_id) IS NOT NULL)
+
+-- has_unfinished_member(batch_id): whether any job of a batch can still run.
+((SELECT member.id FROM jobs_active AS member WHERE member.batch_id = @batch_id ORDER BY member.id LIMIT 1) IS NOT NULL)
+
+-- is_awaited(parent_id): whether a job or batch has yet to finish.
+(@is_unfinished(@parent_id) OR @has_unfinished_member(@parent_id))
+
+-- has_blocked_jobs(gate): whether any job is blocked at a gate.
+((SELECT held.id FROM jobs_active AS held WHERE held.held_by = @gate ORDER BY held.tenant_id LIMIT 1) IS NOT NULL)
+
+-- parent_outcome(edge): one row with the `outcome` of a finished parent, and the `job_id` that decides it, if known.
+-- A job that cannot be found has failed. A batch has failed if any member has, in the history or no longer.
+SELECT coalesce((SELECT @outcome(ended) FROM jobs_completed AS ended WHERE ended.id = @edge.parent_id LIMIT 1), 'failure') AS outcome,
+    @edge.parent_id AS job_id
+WHERE NOT @edge.is_batch
+UNION ALL
+SELECT CASE
+        WHEN failed.id IS NOT NULL
+            OR (SELECT true FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = @edge.parent_id AND @has_failed(kept) LIMIT 1)
+            OR (SELECT job_batches.purged > 0 FROM job_batches WHERE job_batches.id = @edge.parent_id)
+            THEN 'failure'
+        ELSE 'success'
+    END,
+    failed.id
+FROM (SELECT) AS one
+LEFT JOIN (
+    SELECT ended.id FROM jobs_completed AS ended WHERE ended.batch_id = @edge.parent_id AND @has_failed(ended) LIMIT 1
+) AS failed ON true
+WHERE @edge.is_batch
+
+-- verdicts(ids): judge the jobs in an array, whose parents have all finished. One without a row runs in any case.
+-- Gives `id`, `reason` (why it must not run, or null), `is_unneeded` (that is no failure), `failed_id` (a job that
+-- had to succeed and failed, if known) and `is_fallback` (it needs a failure that a redrive could still undo).
+WITH edges AS MATERIALIZED (
+    SELECT edge.job_id, edge.parent_id, edge.is_batch, edge.wants, @outcome(edge) AS saved
+    FROM job_dependencies AS edge
+    WHERE edge.job_id = ANY (@ids)
+        AND edge.wants <> 'end'
+),
+-- A lookup in the history probes every partition, so each parent is read once, however many dependents it has.
+parents AS MATERIALIZED (
+    SELECT named.parent_id, parent.outcome, parent.job_id
+    FROM (SELECT DISTINCT edges.parent_id, edges.is_batch FROM edges WHERE edges.saved IS NULL) AS named
+    CROSS JOIN LATERAL (
+        @parent_outcome(named)
+    ) AS parent
+)
+SELECT edges.job_id AS id,
+    'Not run, because ' || coalesce(
+        min(@parent_gate(edges)) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'failure') || ' did not succeed.',
+        min(@parent_gate(edges)) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'unneeded') || ' was not needed.',
+        CASE WHEN bool_and(known.outcome <> 'failure') FILTER (WHERE edges.wants = 'failure') THEN 'nothing failed.' END
+    ) AS reason,
+    NOT bool_or(edges.wants = 'success' AND known.outcome = 'failure') AS is_unneeded,
+    min(parents.job_id) FILTER (WHERE edges.wants = 'success' AND known.outcome = 'failure') AS failed_id,
+    bool_or(edges.wants = 'failure' AND edges.saved IS NULL) AS is_fallback
+FROM edges
+LEFT JOIN parents ON parents.parent_id = edges.parent_id
+CROSS JOIN LATERAL (VALUES (coalesce(edges.saved, parents.outcome))) AS known (outcome)
+GROUP BY edges.job_id
+
+-- is_under_way(job): whether it is too late to make a job wait for its parents again.
+(@job.status = 'running' OR @job.started_at IS NOT NULL AND @has_progress(@job))
+
+-- fallbacks(ids): the `id` of each job in an array, with the `fallback_id` of each job that its failure has let go.
+SELECT failed.id,
+    edge.job_id AS fallback_id
+FROM jobs_completed AS failed
+JOIN job_dependencies AS edge ON edge.parent_id = ANY (ARRAY[failed.id, failed.batch_id])
+WHERE failed.id = ANY (@ids)
+    AND edge.wants = 'failure'
+    AND NOT @is_hook(edge)
+    AND (SELECT NOT @is_parent_gate(fallback.held_by) FROM jobs_active AS fallback WHERE fallback.id = edge.job_id)
