@@ -13,6 +13,8 @@ from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
 from ...observability.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
+from ...store.monitoring.explain import statements_for_psql
+from ...suggestions import suggest
 from ..names import check_queues
 from ..output import add_json_option, as_json
 from ..shard_command import ShardCommand
@@ -25,6 +27,7 @@ class Command(ShardCommand):
         parser.add_argument(
             "--queue", help="The queue to plan for. Defaults to PGJOBS['DEFAULT_QUEUE']."
         )
+        parser.add_argument("--sql", metavar="NAME", help="Only print this statement, for psql.")
         add_json_option(parser)
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
@@ -34,6 +37,9 @@ class Command(ShardCommand):
         return options
 
     def handle(self, *args: Any, **options: Any) -> None:
+        if name := options["sql"]:
+            self._print(name.rpartition("/")[2].removesuffix(".sql"))
+            return
         settings = get_settings()
         require_schema(settings.database)
         with connect(
@@ -53,6 +59,12 @@ class Command(ShardCommand):
                 f"{len(bad)} of {len(verdicts)} statements read too many rows. Compare the "
                 "indexes with docs/reference/schema.md, run ANALYZE, and check planner settings."
             )
+
+    def _print(self, name: str) -> None:
+        statements = statements_for_psql()
+        if name not in statements:
+            raise CommandError(f"There is no statement {name!r}. {suggest(name, statements)}")
+        self.stdout.write(f"{statements[name]};")
 
     def _lines_of(self, verdicts: Iterable[Verdict]) -> Iterator[str]:
         for verdict in verdicts:

@@ -153,7 +153,7 @@ returned AS (
         found.group_key,
         found.batch_id,
         found.payload,
-        found.meta - 'former_key'
+        found.meta - 'former_key' - 'outages'
     FROM found
     WHERE found.id NOT IN (SELECT periods.id FROM periods WHERE periods.is_taken)
     ON CONFLICT DO NOTHING

@@ -113,3 +113,6 @@ WHERE failed.id = ANY (@ids)
     AND edge.wants = 'failure'
     AND NOT @is_hook(edge)
     AND (SELECT NOT @is_parent_gate(fallback.held_by) FROM jobs_active AS fallback WHERE fallback.id = edge.job_id)
+
+-- has_progress(job): whether a job would resume from a checkpoint or steps, which belong to its arguments.
+((SELECT saved.job_id FROM job_cursors AS saved WHERE saved.job_id = @job.id) IS NOT NULL)

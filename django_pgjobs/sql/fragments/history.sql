@@ -39,8 +39,9 @@ CASE
 END
 
 -- attempt_columns(job): the columns of a running job that describe its attempt.
+-- The number is 0 on the row of a job with a single attempt, until its start is recorded.
 @job.id, @job.tenant_id, @job.job_name, @job.queue_name,
-@job.fence_token, @job.locked_by, @job.locked_at, @job.attempt, @job.claims, @job.generation
+@job.fence_token, @job.locked_by, @job.locked_at, greatest(@job.attempt, 1) AS attempt, @job.claims, @job.generation
 
 -- attempt_targets(): the columns of job_attempts that attempt_columns go into.
 job_id, tenant_id, job_name, queue_name,

@@ -40,3 +40,13 @@ def explain(
     ((plans,),) = cursor.fetchall()
     plan: dict[str, Any] = plans[0]["Plan"]
     return plan
+
+
+def statements_for_psql() -> dict[str, str]:
+    """Return all statements by their name in ``pg_stat_activity``, with ``:name`` parameters."""
+    return {
+        name.rpartition("/")[2]: PLACEHOLDER.sub(
+            lambda found: f"(:{found[1]})" if found[1] else "%", statement(name)
+        )
+        for name in statement_names()
+    }

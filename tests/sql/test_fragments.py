@@ -1,0 +1,69 @@
+"""Fragments are expanded as written, and each is the only definition of its rule."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from io import StringIO
+
+import pytest
+from django.core.management import CommandError, call_command
+from django.db import connection
+
+from django_pgjobs.gate_names import PREFIXES
+from django_pgjobs.sql.expansion import expand, fragments
+
+from .statements import FILES, PACKAGE, is_comment
+
+SHARED = "\n".join(path.read_text() for path in (PACKAGE / "sql" / "fragments").glob("*.sql"))
+SOURCES = {
+    file.path.stem: "\n".join(line for line in file.lines if not is_comment(line))
+    for file in FILES
+}
+
+
+def test_an_argument_can_have_commas_quotes_and_fragments():
+    text = expand("@group_gate(f(ARRAY[1, 2], '),'), @end_of_gates(@JOB_GATE))")
+
+    assert text == "('group ' || f(ARRAY[1, 2], '),') || '/' || (rtrim('job ') || '!'))"
+
+
+@pytest.mark.parametrize("source", ["@nothing()", "@nothing", "@group_gate(1)", "@gate_prefix(a"])
+def test_a_mistake_is_an_error(source):
+    with pytest.raises((KeyError, ValueError)):
+        expand(source)
+
+
+def test_each_fragment_is_defined_once_and_used():
+    defined = Counter(re.findall(r"(?m)^-- (\w+)\(.*?\): ", SHARED))
+    used = set(re.findall(r"@(\w+)\(", SHARED + "".join(SOURCES.values())))
+
+    assert defined == Counter(used) == Counter(list(fragments()))
+
+
+@pytest.mark.parametrize(
+    ("rule", "exempt"),
+    [
+        # Neither ends a row of jobs_active.
+        ("INSERT INTO jobs_completed", ["record_job", "put_jobs"]),
+        ("pgjobs_after_end", []),
+        ("DependencyNotMet", []),
+        *((f"'{prefix}'", []) for prefix in PREFIXES.values()),
+    ],
+)
+def test_no_statement_spells_out_a_shared_rule(rule, exempt):
+    assert [name for name, source in SOURCES.items() if rule in source] == exempt
+
+
+def test_a_printed_statement_runs_once_its_variables_are_set(db):
+    call_command("pgjobs_explain", sql="expire_jobs", stdout=(out := StringIO()))
+
+    with connection.cursor() as cursor:
+        cursor.execute(out.getvalue().replace(":limit", "5").replace(":now", "NULL"))
+        assert cursor.fetchall() == []
+    assert len(SOURCES) == len(FILES), "Statements are printed by name, so names must be unique."
+
+
+def test_an_unknown_statement_gets_a_suggestion(db):
+    with pytest.raises(CommandError, match="claim_jobs"):
+        call_command("pgjobs_explain", sql="claim_job")
