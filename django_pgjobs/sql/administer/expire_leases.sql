@@ -18,9 +18,7 @@ WHERE jobs_active.id = ANY (
         ARRAY(
             SELECT job.id
             FROM jobs_active AS job
-            WHERE job.status = 'running'
-                AND job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-                AND job.locked_at IS NOT NULL
+            WHERE @is_running(job)
                 AND job.locked_by = %(worker_id)s::text
                 AND job.lease_expires
                     BETWEEN statement_timestamp()

@@ -9,14 +9,7 @@
 -- Index   jobs_active_pkey
 UPDATE jobs_active
 SET queue_name = %(queue)s::text,
-    priority_worth = coalesce(
-        (
-            SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-            FROM queue_config
-            WHERE queue_config.queue_name = %(queue)s::text
-        ),
-        70368744177664
-    )::bigint,
+    priority_worth = @priority_worth(%(queue)s::text),
     -- In a kept epoch, claims start at a floor, and the new queue has none for these jobs.
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch)
 WHERE jobs_active.id = ANY (%(ids)s::bigint[])

@@ -138,14 +138,7 @@ returned AS (
         found.generation + 1,
         CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END,
         found.priority,
-        coalesce(
-            (
-                SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-                FROM queue_config
-                WHERE queue_config.queue_name = found.queue_name
-            ),
-            70368744177664
-        )::bigint,
+        @priority_worth(found.queue_name),
         found.payload_version,
         found.job_name,
         found.queue_name,

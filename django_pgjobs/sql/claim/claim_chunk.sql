@@ -71,49 +71,7 @@ picked AS MATERIALIZED (
     LIMIT least(%(limit)s::integer, (SELECT room FROM cap))
 ),
 claimed AS (
-    UPDATE jobs_active AS job
-    SET status = 'running',
-        epoch = (SELECT last_value FROM jobs_running_epoch),
-        attempt = @attempt_of_claim(job),
-        claims = job.claims + 1,
-        locked_by = %(worker_id)s::text,
-        locked_at = (SELECT now FROM clock),
-        started_at = coalesce(job.started_at, (SELECT now FROM clock)),
-        lease_expires = (SELECT now FROM clock) + %(lease)s::interval,
-        fence_token = nextval('jobs_fence') << 16 | floor(random() * 65536)::bigint,
-        priority = job.priority
-    WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
-        AND job.locked_at IS NULL
-    RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
-        job.fence_token, greatest(job.attempt, 1) AS attempt, job.max_attempts, job.claims,
-        job.payload::text AS payload,
-        job.payload_version, job.losses, job.group_key,
-        coalesce(
-            (
-                SELECT jsonb_object_agg(held.job_name, @PAUSE_GATE || pause.job_name)
-                FROM pgjobs_job_pauses AS pause
-                CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
-            ) ->> job.job_name,
-            (
-                SELECT jsonb_object_agg(held.job_name, @BREAKER_GATE || breakers.name)
-                FROM breakers
-                CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
-                WHERE breakers.state <> 'closed'
-                    AND breakers.keyed_by IS NULL
-            ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END
-        ) AS refused_by,
-        CASE
-            WHEN job.meta IS NOT NULL
-            THEN job.meta || jsonb_build_object('enqueued_at', job.created_at, 'began_at', job.locked_at)
-        END::text AS meta,
-        greatest(
-            0,
-            (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
-        ) AS waited_ms,
-        @microseconds(job.created_at) AS created_us
+    @mark_running((SELECT last_value FROM jobs_running_epoch))
 )
-SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority,
-    claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims,
-    claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key,
-    claimed.refused_by, claimed.waited_ms, claimed.created_us
+SELECT @claimed_columns()
 FROM claimed

@@ -190,60 +190,11 @@ last AS (
     WHERE taken.total = %(limit)s::integer
         AND (%(first_takes_all)s::boolean OR (SELECT is_truncated FROM totals))
 ),
--- 4. Mark them as running. Matching by ctid leaves the planner one plan: with a join on `picked`, it hashes the
--- whole table when it expects many rows. `locked_at` double-checks that they are unclaimed. Checking `status`
--- instead makes the planner read the whole claim index when it expects few rows.
+-- 4. Mark them as running.
 claimed AS (
-    UPDATE jobs_active AS job
-    SET status = 'running',
-        epoch = (SELECT newest FROM running_epochs),
-        attempt = @attempt_of_claim(job),
-        claims = job.claims + 1,
-        locked_by = %(worker_id)s::text,
-        locked_at = (SELECT now FROM clock),
-        started_at = coalesce(job.started_at, (SELECT now FROM clock)),
-        lease_expires = (SELECT now FROM clock) + %(lease)s::interval,
-        fence_token = nextval('jobs_fence') << 16 | floor(random() * 65536)::bigint,
-        -- A no-op. Unless the statement writes a column that claim_order is generated from, PostgreSQL 18
-        -- parses that expression again for each row, which is a sixth of the cost of a claim.
-        priority = job.priority
-    WHERE job.ctid = ANY (ARRAY(SELECT ctid FROM picked))
-        AND job.locked_at IS NULL
-    RETURNING job.id, job.job_name, job.tenant_id, job.queue_name, job.priority, job.claim_order,
-        job.fence_token, greatest(job.attempt, 1) AS attempt, job.max_attempts, job.claims,
-        job.payload::text AS payload,
-        job.payload_version, job.losses, job.group_key,
-        -- The pause or circuit breaker that keeps the job from starting. Both are read once per claim.
-        coalesce(
-            (
-                SELECT jsonb_object_agg(held.job_name, @PAUSE_GATE || pause.job_name)
-                FROM pgjobs_job_pauses AS pause
-                CROSS JOIN LATERAL unnest(pause.job_names) AS held (job_name)
-            ) ->> job.job_name,
-            (
-                SELECT jsonb_object_agg(held.job_name, @BREAKER_GATE || breakers.name)
-                FROM breakers
-                CROSS JOIN LATERAL unnest(breakers.job_names) AS held (job_name)
-                WHERE breakers.state <> 'closed'
-                    AND breakers.keyed_by IS NULL
-            ) ->> CASE WHEN NOT job.is_probe THEN job.job_name END
-        ) AS refused_by,
-        -- Only django.tasks jobs need these times, and they have a meta. Separate columns would slow down all jobs.
-        CASE
-            WHEN job.meta IS NOT NULL
-            THEN job.meta || jsonb_build_object('enqueued_at', job.created_at, 'began_at', job.locked_at)
-        END::text AS meta,
-        -- Integer arithmetic is cheap, and claim_order is derived from the time the job became due.
-        greatest(
-            0,
-            (SELECT milliseconds FROM clock) - job.claim_order - job.priority * job.priority_worth
-        ) AS waited_ms,
-        @microseconds(job.created_at) AS created_us
+    @mark_running((SELECT newest FROM running_epochs))
 )
-SELECT claimed.id, claimed.job_name, claimed.tenant_id, claimed.queue_name, claimed.priority,
-    claimed.claim_order, claimed.fence_token, claimed.attempt, claimed.max_attempts, claimed.claims,
-    claimed.payload, claimed.payload_version, claimed.meta, claimed.losses, claimed.group_key,
-    claimed.refused_by, claimed.waited_ms, claimed.created_us, seen.last_tenant, seen.carry, seen.reach,
+SELECT @claimed_columns(), seen.last_tenant, seen.carry, seen.reach,
     seen.mean_weight, seen.sole_tenant, seen.is_truncated, seen.capped
 FROM claimed
 -- Joining ON false appends the summary row, even if nothing was claimed.

@@ -5,23 +5,8 @@
 -- Returns `queue_name` of each. A queue in a kept epoch stays listed until its floors are next written,
 -- even if its last job has just been claimed.
 -- Index   jobs_active_claim
-
--- Loose index scan: jump from the first job of one queue to that of the next, with one probe each.
--- It starts from a dummy row that sorts before all queues.
 WITH RECURSIVE live AS (
-    SELECT last_value AS epoch, '' AS queue_name
-    FROM jobs_epoch_low
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM live
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name) > (live.epoch, live.queue_name)
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name
-        LIMIT 1
-    ) AS next
+    @live_queues()
 ),
 kept AS (
     SELECT 0::bigint AS epoch, '' AS queue_name

@@ -18,13 +18,7 @@ below AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT count(*) AS count
         FROM jobs_active
-        WHERE jobs_active.epoch = ANY (
-                ARRAY(
-                    SELECT generate_series(jobs_running_epoch_low.last_value, jobs_running_epoch.last_value)
-                    FROM jobs_running_epoch_low,
-                        jobs_running_epoch
-                )
-            )
+        WHERE jobs_active.epoch = ANY (@epochs(jobs_running_epoch_low, jobs_running_epoch))
             AND jobs_active.tenant_id = tenant_config.tenant_id
             AND jobs_active.status = 'running'
             AND jobs_active.locked_at IS NOT NULL
@@ -41,13 +35,7 @@ CROSS JOIN LATERAL (
     CROSS JOIN LATERAL (
         SELECT jobs_active.tenant_id
         FROM jobs_active
-        WHERE jobs_active.epoch = ANY (
-                ARRAY(
-                    SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value)
-                    FROM jobs_epoch_low,
-                        jobs_epoch
-                )
-            )
+        WHERE jobs_active.epoch = ANY (@epochs(jobs_epoch_low, jobs_epoch))
             AND jobs_active.queue_name = idle.queue_name
             AND jobs_active.tenant_id = below.tenant_id
             AND jobs_active.status = 'pending'

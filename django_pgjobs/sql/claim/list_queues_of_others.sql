@@ -28,13 +28,7 @@ CROSS JOIN LATERAL (
     CROSS JOIN LATERAL (
         SELECT jobs_active.tenant_id
         FROM jobs_active
-        WHERE jobs_active.epoch = ANY (
-                ARRAY(
-                    SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value)
-                    FROM jobs_epoch_low,
-                        jobs_epoch
-                )
-            )
+        WHERE jobs_active.epoch = ANY (@epochs(jobs_epoch_low, jobs_epoch))
             AND jobs_active.queue_name = served.queue_name
             AND jobs_active.tenant_id = given.tenant_id
             AND jobs_active.status = 'pending'

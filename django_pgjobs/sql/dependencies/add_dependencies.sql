@@ -72,7 +72,7 @@ held AS (
     UPDATE jobs_active
     SET status = 'blocked',
         held_by = last.gate,
-        -- A deliberate no-op: see claim_jobs.
+        -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM last
     WHERE jobs_active.id = last.job_id

@@ -45,7 +45,7 @@ held AS (
     SET status = 'blocked',
         held_by = found.gate,
         is_probe = false,
-        -- A deliberate no-op: see claim_jobs.
+        -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM found
     WHERE jobs_active.id = ANY (ARRAY(SELECT found.id FROM found))

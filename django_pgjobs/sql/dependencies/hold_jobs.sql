@@ -25,7 +25,7 @@ WITH held AS MATERIALIZED (
 UPDATE jobs_active
 SET status = 'blocked',
     held_by = held.gate,
-    -- A deliberate no-op: see claim_jobs.
+    -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM held
 WHERE jobs_active.id = held.id

@@ -20,6 +20,7 @@ WITH batch AS MATERIALIZED (
             AND (
                 (SELECT job_batches.is_closed FROM job_batches WHERE job_batches.id = %(batch_id)s::bigint)
                 OR EXISTS (SELECT FROM jobs_completed WHERE jobs_completed.batch_id = %(batch_id)s::bigint)
+                OR EXISTS (SELECT FROM pgjobs_batch_outcomes AS kept WHERE kept.batch_id = %(batch_id)s::bigint)
             ) AS has_ended
     FROM (
         SELECT (
@@ -35,7 +36,7 @@ WITH batch AS MATERIALIZED (
 UPDATE jobs_active
 SET batch_id = %(batch_id)s::bigint,
     meta = coalesce(jobs_active.meta, '{}') || jsonb_build_object('batch', %(batch_id)s::bigint),
-    -- A deliberate no-op: see claim_jobs.
+    -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM batch
 WHERE jobs_active.id = ANY (%(ids)s::bigint[])

@@ -82,7 +82,7 @@ sent AS (
         END::job_status,
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         held_by = next.gate,
-        -- A deliberate no-op: see claim_jobs.
+        -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM next
     WHERE jobs_active.id = next.id

@@ -18,24 +18,7 @@
 -- Returns `id` and `created_at`, or no row when an unfinished job of this tenant and name holds
 -- the key. Waits for a transaction that has written the same key and is still open.
 -- Locks   only the new row.
-INSERT INTO jobs_active (
-    epoch,
-    tenant_id,
-    created_at,
-    scheduled_at,
-    expires_at,
-    status,
-    max_attempts,
-    priority,
-    priority_worth,
-    payload_version,
-    job_name,
-    queue_name,
-    idempotency_key,
-    group_key,
-    payload,
-    meta
-)
+INSERT INTO jobs_active (@new_job_columns())
 SELECT (SELECT jobs_epoch.last_value FROM jobs_epoch),
     %(tenant_id)s::bigint,
     statement_timestamp(),
@@ -44,15 +27,7 @@ SELECT (SELECT jobs_epoch.last_value FROM jobs_epoch),
     CASE WHEN due.scheduled_at > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
     %(max_attempts)s::integer,
     %(priority)s::smallint,
-    -- How many milliseconds of waiting one priority step is worth: 2^46 in queues without aging.
-    coalesce(
-        (
-            SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-            FROM queue_config
-            WHERE queue_config.queue_name = %(queue)s::text
-        ),
-        70368744177664
-    )::bigint,
+    @priority_worth(%(queue)s::text),
     %(payload_version)s::smallint,
     %(job_name)s::text,
     %(queue)s::text,

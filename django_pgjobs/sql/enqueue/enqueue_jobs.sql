@@ -98,25 +98,7 @@ WITH given AS MATERIALIZED (
     ) AS ordered
 ),
 written AS (
-    INSERT INTO jobs_active (
-        id,
-        epoch,
-        tenant_id,
-        created_at,
-        scheduled_at,
-        expires_at,
-        status,
-        max_attempts,
-        priority,
-        priority_worth,
-        payload_version,
-        job_name,
-        queue_name,
-        idempotency_key,
-        group_key,
-        payload,
-        meta
-    )
+    INSERT INTO jobs_active (id, @new_job_columns())
     SELECT given.id,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         given.tenant_id,
@@ -126,14 +108,7 @@ written AS (
         CASE WHEN given.scheduled_at > statement_timestamp() THEN 'scheduled' ELSE 'pending' END::job_status,
         given.max_attempts,
         given.priority,
-        coalesce(
-            (
-                SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-                FROM queue_config
-                WHERE queue_config.queue_name = given.queue_name
-            ),
-            70368744177664
-        )::bigint,
+        @priority_worth(given.queue_name),
         given.payload_version,
         given.job_name,
         given.queue_name,

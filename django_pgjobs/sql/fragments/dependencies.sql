@@ -107,12 +107,9 @@ GROUP BY edges.job_id
 -- fallbacks(ids): the `id` of each job in an array, with the `fallback_id` of each job that its failure has let go.
 SELECT failed.id,
     edge.job_id AS fallback_id
-FROM jobs_completed AS failed
-JOIN job_dependencies AS edge ON edge.parent_id = ANY (ARRAY[failed.id, failed.batch_id])
-WHERE failed.id = ANY (@ids)
-    AND edge.wants = 'failure'
+FROM unnest(@ids) AS failed (id)
+CROSS JOIN LATERAL (SELECT job.batch_id FROM jobs_completed AS job WHERE job.id = failed.id LIMIT 1) AS ended
+JOIN job_dependencies AS edge ON edge.parent_id = ANY (ARRAY[failed.id, ended.batch_id])
+WHERE edge.wants = 'failure'
     AND NOT @is_hook(edge)
     AND (SELECT NOT @is_parent_gate(fallback.held_by) FROM jobs_active AS fallback WHERE fallback.id = edge.job_id)
-
--- has_progress(job): whether a job would resume from a checkpoint or steps, which belong to its arguments.
-((SELECT saved.job_id FROM job_cursors AS saved WHERE saved.job_id = @job.id) IS NOT NULL)

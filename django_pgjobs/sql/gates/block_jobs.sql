@@ -55,7 +55,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     lease_expires = NULL,
     fence_token = NULL,
     progress = NULL,
-    -- A deliberate no-op: see claim_jobs.
+    -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM held
 WHERE jobs_active.id = held.id

@@ -62,7 +62,7 @@ UPDATE jobs_active
 SET status = 'pending',
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = NULL,
-    -- A deliberate no-op: see claim_jobs.
+    -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM unblocked
 WHERE jobs_active.id = unblocked.id

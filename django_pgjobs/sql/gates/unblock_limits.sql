@@ -130,7 +130,7 @@ unblocked AS (
     SET status = 'pending',
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
         held_by = NULL,
-        -- A deliberate no-op: see claim_jobs.
+        -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM next
     -- Redundant, but without it the planner would scan the whole table to join many rows.

@@ -32,7 +32,7 @@ SET status = 'pending',
     epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
     held_by = NULL,
     held_cost = NULL,
-    -- A deliberate no-op: see claim_jobs.
+    -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 WHERE jobs_active.id = ANY (ARRAY(SELECT picked.id FROM picked))
     AND jobs_active.status = 'blocked'

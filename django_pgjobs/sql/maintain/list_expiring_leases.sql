@@ -6,7 +6,5 @@
 -- Index   jobs_active_running
 SELECT jobs_active.id
 FROM jobs_active
-WHERE jobs_active.status = 'running'
-    AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-    AND jobs_active.locked_at IS NOT NULL
+WHERE @is_running(jobs_active)
     AND jobs_active.lease_expires <= %(by)s::timestamptz

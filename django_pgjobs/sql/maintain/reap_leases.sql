@@ -33,9 +33,7 @@ WITH found AS MATERIALIZED (
         jobs_active.losses,
         jobs_active.cancel_requested
     FROM jobs_active
-    WHERE jobs_active.status = 'running'
-        AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-        AND jobs_active.locked_at IS NOT NULL
+    WHERE @is_running(jobs_active)
         AND jobs_active.lease_expires < coalesce(%(now)s::timestamptz, statement_timestamp())
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
@@ -44,9 +42,7 @@ company AS MATERIALIZED (
     SELECT jobs_active.locked_by
     FROM jobs_active
     WHERE EXISTS (SELECT FROM found)
-        AND jobs_active.status = 'running'
-        AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-        AND jobs_active.locked_at IS NOT NULL
+        AND @is_running(jobs_active)
         AND jobs_active.locked_by = ANY (ARRAY(SELECT found.locked_by FROM found))
 ),
 -- An earlier run may already have reaped the worker's other jobs. A lost child process leaves the same

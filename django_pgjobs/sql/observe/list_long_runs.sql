@@ -19,9 +19,7 @@ SELECT job.id,
 FROM jobs_active AS job
 LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
 LEFT JOIN job_workers ON job_workers.worker_id = job.locked_by
-WHERE job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-    AND job.locked_at IS NOT NULL
-    AND job.status = 'running'
+WHERE @is_running(job)
     AND statement_timestamp() - job.locked_at > least(queue_config.target, %(target)s::interval) / 2
 ORDER BY job.locked_at, job.id
 LIMIT %(limit)s::integer

@@ -97,9 +97,7 @@ owned AS (
     SELECT jobs_active.tenant_id,
         count(*)::integer AS running
     FROM jobs_active
-    WHERE jobs_active.status = 'running'
-        AND jobs_active.locked_at IS NOT NULL
-        AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+    WHERE @is_running(jobs_active)
     GROUP BY jobs_active.tenant_id
 ),
 lined AS (

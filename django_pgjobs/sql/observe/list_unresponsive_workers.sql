@@ -18,9 +18,7 @@ CROSS JOIN LATERAL (
         count(DISTINCT nullif(jobs_active.tenant_id, 0))::integer AS tenants,
         max(jobs_active.lease_expires) AS lease_expires
     FROM jobs_active
-    WHERE jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-        AND jobs_active.locked_at IS NOT NULL
-        AND jobs_active.status = 'running'
+    WHERE @is_running(jobs_active)
         AND jobs_active.locked_by = job_workers.worker_id
 ) AS held
 WHERE job_workers.heartbeat_at < statement_timestamp() - %(unresponsive_after)s::interval

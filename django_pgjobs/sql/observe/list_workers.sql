@@ -14,9 +14,7 @@ WITH held AS MATERIALIZED (
         (array_agg(jobs_active.id ORDER BY jobs_active.locked_at))[1] AS longest_id,
         max(jobs_active.lease_expires) AS leases_end
     FROM jobs_active
-    WHERE jobs_active.status = 'running'
-        AND jobs_active.locked_at IS NOT NULL
-        AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+    WHERE @is_running(jobs_active)
     GROUP BY jobs_active.locked_by,
         jobs_active.job_name
 )

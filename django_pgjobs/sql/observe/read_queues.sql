@@ -9,22 +9,8 @@
 -- the columns. `slots` is the jobs that its workers are running, plus those that they could start, in the
 -- queue's pools. Wait times come from read_waits.
 -- Index   jobs_active_claim, jobs_active_running
-
--- Loose index scans over the queues, as in claim/list_queues.
 WITH RECURSIVE live AS (
-    SELECT last_value AS epoch, '' AS queue_name
-    FROM jobs_epoch_low
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM live
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name) > (live.epoch, live.queue_name)
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name
-        LIMIT 1
-    ) AS next
+    @live_queues()
 ),
 kept AS (
     SELECT 0::bigint AS epoch, '' AS queue_name
@@ -96,9 +82,7 @@ owned AS (
     SELECT jobs_active.queue_name,
         count(*) AS running
     FROM jobs_active
-    WHERE jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-        AND jobs_active.locked_at IS NOT NULL
-        AND jobs_active.status = 'running'
+    WHERE @is_running(jobs_active)
     GROUP BY jobs_active.queue_name
 ),
 served AS (

@@ -19,9 +19,7 @@ SELECT (
     (
         SELECT count(*)::integer
         FROM jobs_active
-        WHERE jobs_active.status = 'running'
-            AND jobs_active.locked_at IS NOT NULL
-            AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
+        WHERE @is_running(jobs_active)
             AND jobs_active.lease_expires < clock_timestamp()
     ) AS expired_leases,
     -- Without the ORDER BY, a planner that expects many due jobs would choose a sequential scan, which reads the

@@ -12,22 +12,10 @@
 -- pending jobs.
 -- Index   jobs_active_claim
 
--- Loose index scan over the queues, as in claim/list_queues. In a kept epoch each tenant has a floor, below which
+-- In a kept epoch each tenant has a floor, below which
 -- the index has only the dead entries of jobs that were claimed long ago.
 WITH RECURSIVE live AS (
-    SELECT last_value AS epoch, '' AS queue_name
-    FROM jobs_epoch_low
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM live
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name) > (live.epoch, live.queue_name)
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name
-        LIMIT 1
-    ) AS next
+    @live_queues()
 ),
 starts AS (
     SELECT live.epoch,

@@ -8,22 +8,8 @@
 -- Returns `id` of each.
 -- Locks   enqueue_quotas rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_claim
-
--- Loose index scan over the queues of each epoch, as in claim/list_queues.
 WITH RECURSIVE live AS (
-    SELECT last_value AS epoch, '' AS queue_name
-    FROM jobs_epoch_low
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM live
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name) > (live.epoch, live.queue_name)
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name
-        LIMIT 1
-    ) AS next
+    @live_queues()
 ),
 due AS MATERIALIZED (
     SELECT enqueue_quotas.id,

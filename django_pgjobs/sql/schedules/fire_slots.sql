@@ -77,25 +77,7 @@ recorded AS (
 ),
 -- Options that the schedule does not set come from the job's definition.
 enqueued AS (
-    INSERT INTO jobs_active (
-        id,
-        epoch,
-        tenant_id,
-        created_at,
-        scheduled_at,
-        expires_at,
-        status,
-        max_attempts,
-        priority,
-        priority_worth,
-        payload_version,
-        job_name,
-        queue_name,
-        idempotency_key,
-        group_key,
-        payload,
-        meta
-    )
+    INSERT INTO jobs_active (id, @new_job_columns())
     SELECT recorded.job_id,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         cron_schedules.tenant_id,
@@ -109,15 +91,7 @@ enqueued AS (
         END::job_status,
         coalesce(cron_schedules.max_attempts, given.max_attempts),
         coalesce(cron_schedules.priority, given.priority),
-        coalesce(
-            (
-                SELECT extract(epoch FROM queue_config.priority_aging) * 1000
-                FROM queue_config
-                WHERE queue_config.queue_name
-                    = coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name)
-            ),
-            70368744177664
-        )::bigint,
+        @priority_worth(coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name)),
         cron_schedules.payload_version,
         cron_schedules.job_name,
         coalesce(nullif(cron_schedules.queue_name, ''), given.queue_name),
