@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 import os
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from contextvars import copy_context
 from functools import cache
+from itertools import count, islice
 from time import monotonic
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 from asgiref.sync import AsyncToSync
 from django.core import mail
@@ -19,6 +20,8 @@ from django.db import close_old_connections, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..conf import get_shards
+from ..definitions.attempts.context import running_job
+from ..definitions.attempts.persistence import outlast_outage, retry_write
 
 T = TypeVar("T")
 
@@ -27,6 +30,9 @@ _TRUSTED_FOR: Final = 1.0
 
 #: How many threads send the tasks that can't use their caller's connection.
 _SENDERS: Final = 4
+
+#: The retry policy that only replaces a stale connection.
+ONE_RETRY: Final = {"max_retries": 1}
 
 
 class _Kept(threading.local):
@@ -85,6 +91,15 @@ def without_connecting(alias: str) -> Iterator[None]:
         yield
     finally:
         connections[alias] = usual
+
+
+def call_retrying(function: Callable[[], T], policy: Mapping[str, Any]) -> T:
+    """Call a function again after an outage. Outside a job, follow one of Celery's policies."""
+    if (context := running_job()) is not None:
+        return outlast_outage(context, function)
+    growing = count(policy.get("interval_start", 0), policy.get("interval_step", 0.2))
+    pauses = (min(pause, policy.get("interval_max", 1)) for pause in growing)
+    return retry_write(function, islice(pauses, policy.get("max_retries")))
 
 
 def is_in_test(connection: BaseDatabaseWrapper) -> bool:

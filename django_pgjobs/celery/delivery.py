@@ -33,6 +33,7 @@ from kombu.utils.imports import symbol_by_name
 from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, claimed_meta, mark_final_error
 from ..definitions.attempts.continuations import Continuation
+from ..definitions.attempts.persistence import retry_write
 from ..outcomes import Cancel, Snooze
 from ..sentry import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
@@ -196,7 +197,7 @@ def _start(request: Any, context: JobContext) -> TaskState:
     claimed = ClaimedTask(context.id, context._fence_token, str(request.id), stamps)
     start = check_task if request.task.acks_late else acknowledge_task
     try:
-        state = start(kept_connection(context.database), claimed)
+        state = retry_write(lambda: start(kept_connection(context.database), claimed), [0.0])
     except Error as error:
         logger.warning("A task could not start and is requeued: id=%s %s", context.id, error)
         raise Snooze(_AFTER_OUTAGE) from None

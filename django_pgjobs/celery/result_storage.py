@@ -16,12 +16,12 @@ from celery import states
 from celery.app.task import Context
 from celery.backends.base import KeyValueStoreBackend
 from celery.exceptions import TimeoutError as CeleryTimeoutError
-from django.db import InterfaceError, OperationalError, connections
+from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import bytes_to_str, ensure_bytes
-from kombu.utils.functional import retry_over_time
 
 from ..conf import get_shards
+from ..definitions.attempts.persistence import is_in_transaction
 from ..store.celery_results import (
     delete_result,
     read_results,
@@ -30,6 +30,7 @@ from ..store.celery_results import (
 from .connections import (
     call_blocking,
     call_in_thread,
+    call_retrying,
     is_in_test,
     kept_connection,
 )
@@ -39,8 +40,6 @@ T = TypeVar("T")
 #: ``get()`` pauses for this share of the time that it has waited, and at least this many seconds.
 _PAUSE_SHARE: Final = 0.1
 _SHORTEST_PAUSE: Final = 0.005
-
-OUTAGES: Final = (OperationalError, InterfaceError)
 
 
 class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
@@ -102,18 +101,21 @@ class ResultStorage(KeyValueStoreBackend):  # type: ignore[misc]
     def _execute(self, statement: Callable[[BaseDatabaseWrapper], T], **policy: int) -> T:
         """Execute a statement outside the caller's transaction."""
 
-        def execute() -> T:
-            connection = repaired(kept_connection(results_alias()))
-            if connection.get_autocommit() or is_in_test(connection):
-                return statement(connection)
-            return call_in_thread(lambda: statement(connections[results_alias()]))
+        def execute_on(connection: BaseDatabaseWrapper) -> T:
+            return self._retry(lambda: statement(repaired(connection)), **policy)
 
-        return self._retry(execute, **policy)
+        def execute() -> T:
+            connection = kept_connection(results_alias())
+            if not is_in_transaction(connection) or is_in_test(connection):
+                return execute_on(connection)
+            return call_in_thread(lambda: execute_on(connections[results_alias()]))
+
+        return call_blocking(execute)
 
     def _retry(self, function: Callable[[], T], **policy: int) -> T:
         """Call a function until it gets through an outage, such as a failover."""
         policy = {**self.retry_policy, **policy}
-        return call_blocking(lambda: retry_over_time(function, OUTAGES, **policy))  # type: ignore[no-any-return]
+        return call_blocking(lambda: call_retrying(function, policy))
 
     def wait_for_pending(
         self,

@@ -19,7 +19,7 @@ from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import ResultSet, allow_join_result
 from celery.utils.functional import _regen
 from celery.utils.log import get_logger
-from django.db import connections
+from django.db import OperationalError, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import ensure_bytes
 
@@ -34,11 +34,11 @@ from ..store.celery_results import (
     read_chord_parts,
     read_results,
 )
+from ..store.outages import is_unavailable
 from .connections import (
-    call_blocking,
     without_connecting,
 )
-from .result_storage import OUTAGES, ResultStorage, expiry_of, repaired, results_alias
+from .result_storage import ResultStorage, expiry_of, repaired, results_alias
 
 logger: Final = get_logger(__name__)
 
@@ -121,7 +121,7 @@ class ResultBackend(ResultStorage):
 
     def add_to_chord(self, group_id: str, result: Any) -> None:
         # In the caller's transaction, whose rollback would also undo the new member.
-        call_blocking(lambda: enlarge_chord(connections[results_alias()], group_id, result.id))
+        self._retry(lambda: enlarge_chord(connections[results_alias()], group_id, result.id))
 
     def on_chord_part_return(self, request: Context, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group):
@@ -162,7 +162,7 @@ class ResultBackend(ResultStorage):
                 return
         # The body may belong on another shard. After a crash, the member's next run sends it.
         self._send_body(body, parts, shape)
-        self._delete_chord(part.group_id)
+        self._retry(lambda: self._delete_chord(part.group_id))
 
     def _delete_chord(self, group_id: str) -> None:
         with self._locked(group_id) as connection:
@@ -179,9 +179,9 @@ class ResultBackend(ResultStorage):
     def _send_body(self, body: Any, parts: Mapping[str, bytes], shape: bytes | None) -> None:
         try:
             body.delay(self._join(parts, self.decode(shape)))
-        except (ChordError, *OUTAGES):
-            raise
         except Exception as error:
+            if isinstance(error, ChordError | OperationalError) or is_unavailable(error):
+                raise
             raise ChordError(f"Callback error: {error!r}") from error
 
     def _join(self, parts: Mapping[str, bytes], shape: Any) -> list[Any]:

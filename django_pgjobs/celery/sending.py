@@ -3,33 +3,46 @@
 from __future__ import annotations
 
 import base64
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
-from datetime import UTC, datetime
-from functools import lru_cache
+from datetime import UTC, datetime, timedelta
+from functools import lru_cache, partial
+from time import monotonic, sleep
 from typing import Any, Final
 
 import psycopg
-from django.db import connections, transaction
+from celery import current_app
+from django.db import Error, ProgrammingError, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils import json
 from psycopg.pq import TransactionStatus
 
 from ..conf import get_settings, get_shards
 from ..definitions.attempts.context import running_job
+from ..definitions.attempts.persistence import is_in_transaction
 from ..definitions.definition import JobDefinition
 from ..exceptions import EnqueueError
 from ..producer.enqueueing import enqueue_one, new_job
 from ..producer.options import EnqueueOptions, current_tenant
 from ..shards import shard_for
+from ..store.celery_tasks import find_sent_task
 from ..store.enqueue import NewJob
+from ..store.outages import failed_to_connect, is_unavailable
 from ..store.roles import read_tenant_setting, set_tenant_setting
 from . import waiting
-from .connections import call_in_thread, is_in_test, without_connecting
+from .connections import ONE_RETRY, call_in_thread, call_retrying, is_in_test, without_connecting
 from .messages import STAMPS, TASK_ID, stamps_of
 from .options import TransportOptions
 
 #: Celery counts a task's retries itself. These attempts are only for workers that are lost.
 MAX_ATTEMPTS: Final = 10
+
+#: Seconds that the server gets to commit a statement whose connection was lost.
+_COMMIT_WITHIN: Final = 0.2
+
+#: How far the clock of a new primary may be ahead of the old one's.
+_CLOCK_SKEW: Final = timedelta(minutes=1)
 
 
 class TaskDefinition(JobDefinition):
@@ -101,11 +114,59 @@ class Outgoing:
         alias = shard_for(tenant=job.tenant_id, queue=job.queue)
         if self.options.is_immediate(job.job_name) and _is_in_transaction():
             tenant = _tenant_setting(alias, job)
-            call_in_thread(lambda: _enqueue_as(tenant, alias, job))
+            call_in_thread(
+                lambda: self._send_once(alias, job, partial(_enqueue_as, tenant, alias))
+            )
             return
         with without_connecting(alias):
-            enqueue_one(job)
+            self._send_once(alias, job, enqueue_one)
         waiting.note_sent(connections[alias], str(self.headers["id"]))
+
+    def _send_once(self, alias: str, job: NewJob, enqueue: Callable[[NewJob], object]) -> None:
+        """Retry an enqueue during an outage, unless it turns out to have been committed."""
+        started = monotonic()
+        doubt: Error | None = None
+
+        def send() -> None:
+            nonlocal doubt
+            _check_connected(connections[alias])
+            if doubt is not None and self._was_sent(alias, job, started, doubt):
+                return
+            try:
+                enqueue(job)
+            except Error as error:
+                if is_unavailable(error) and not failed_to_connect(error):
+                    doubt = error
+                raise
+
+        conf = current_app.conf
+        call_retrying(
+            send, conf.task_publish_retry_policy if conf.task_publish_retry else ONE_RETRY
+        )
+
+    def _was_sent(self, alias: str, job: NewJob, started: float, doubt: Error) -> bool:
+        sleep(_COMMIT_WITHIN)
+        running = running_job()
+        try:
+            return find_sent_task(
+                connections[alias],
+                str(self.headers["id"]),
+                job,
+                after_id=running.id if running and running.database == alias else 0,
+                within=timedelta(seconds=monotonic() - started) + _CLOCK_SKEW,
+            )
+        except ProgrammingError:
+            # The producer role may not read the history, so the caller has to decide.
+            raise doubt from doubt.__cause__
+
+
+def _check_connected(connection: BaseDatabaseWrapper) -> None:
+    """Raise if the server has closed an idle connection. This costs no round trip."""
+    if connection.connection is not None and not is_in_transaction(connection):
+        with connection.wrap_database_errors:
+            # The first read may only get the server's last message.
+            connection.connection.pgconn.consume_input()
+            connection.connection.pgconn.consume_input()
 
 
 def _tenant_setting(alias: str, job: NewJob) -> str:
@@ -132,7 +193,7 @@ def _enqueue_as(tenant: str, alias: str, job: NewJob) -> None:
 def _is_in_transaction() -> bool:
     """Return whether a rollback could undo an enqueue. What a test sends must stay in the test."""
     in_use = [connections[alias] for alias in {*get_shards(), "default"}]
-    is_open = any(one.connection is not None and not one.autocommit for one in in_use)
+    is_open = any(map(is_in_transaction, in_use))
     return is_open and not any(map(is_in_test, in_use))
 
 

@@ -3,17 +3,22 @@
 from __future__ import annotations
 
 from collections import defaultdict, deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
 from queue import Empty
-from typing import Any
+from typing import Any, TypeVar
 
+from django import db
 from django.core.exceptions import ImproperlyConfigured
+from kombu import exceptions
 from kombu.transport import virtual
 from kombu.utils import json
 
 from ..exceptions import EnqueueError
+from ..store.outages import is_unavailable
 from . import control, revoking
-from .connections import call_blocking
+from .connections import ONE_RETRY, call_blocking, call_retrying
 from .delivery import hold_retry
 from .loading import add_scheme, find_app
 from .options import TransportOptions
@@ -22,8 +27,31 @@ from .waiting import guard_results
 
 add_scheme()
 
+T = TypeVar("T")
+
 #: The replies to remote control commands that their senders have yet to collect, by queue.
 _replies: defaultdict[str, deque[dict[str, Any]]] = defaultdict(deque)
+
+
+class BrokerUnavailable(db.OperationalError, exceptions.OperationalError):  # type: ignore[misc]
+    """The database is unavailable. Callers may catch Django's class or Celery's."""
+
+
+@contextmanager
+def _as_broker() -> Iterator[None]:
+    try:
+        yield
+    except db.Error as error:
+        if not is_unavailable(error):
+            raise
+        # The traceback tells which connection has failed.
+        raise BrokerUnavailable(*error.args).with_traceback(error.__traceback__) from error
+
+
+def _ask(function: Callable[[], T]) -> T:
+    """Run a command that is safe to repeat."""
+    with _as_broker():
+        return call_blocking(lambda: call_retrying(function, ONE_RETRY))
 
 
 class Channel(virtual.Channel):  # type: ignore[misc]
@@ -53,7 +81,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
 
     def _send(self, outgoing: Outgoing) -> None:
         if not hold_retry(outgoing):
-            outgoing.send()
+            with _as_broker():
+                outgoing.send()
 
     def _is_event(self, exchange: str) -> bool:
         app = find_app()
@@ -81,7 +110,7 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         if "method" not in command:
             # The reply of a Celery worker that is draining the old broker.
             return
-        replies = call_blocking(lambda: control.answer(command))
+        replies = _ask(lambda: control.answer(command))
         for reply in replies if "reply_to" in command else ():
             headers = {"ticket": command["ticket"]}
             raw = self.prepare_message(json.dumps(reply), 0, "application/json", "utf-8", headers)
@@ -103,11 +132,11 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         declared = super().queue_declare(queue, **kwargs)
         if not passive:
             return declared
-        return declared._replace(message_count=call_blocking(lambda: control.count(str(queue))))
+        return declared._replace(message_count=_ask(lambda: control.count(str(queue))))
 
     def queue_purge(self, queue: str, **kwargs: Any) -> int:
         """Cancel the tasks that are ready to run in a queue, and return their number."""
-        return call_blocking(lambda: revoking.purge(queue))
+        return _ask(lambda: revoking.purge(queue))
 
     # kombu calls these two in its virtual transports.
 

@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from datetime import timedelta
 from typing import Any, Final, NamedTuple
 
+from .enqueue import NewJob
 from .execute import Executor, JobId, execute, fetch_values, run
 
 #: How long a revocation applies to tasks that are sent later, such as the next steps of a chain.
@@ -54,6 +55,15 @@ def prune_revocations(connection: Executor, *, limit: int) -> None:
     """Delete expired revocations. See sql/celery_tasks/prune_revocations.sql."""
     params = {"lifetime": REVOCATION_LIFETIME, "limit": limit}
     execute(connection, "celery_tasks/prune_revocations", params)
+
+
+def find_sent_task(
+    connection: Executor, task_id: str, job: NewJob, *, after_id: int, within: timedelta
+) -> bool:
+    """Return whether a send was committed. See sql/celery_tasks/find_sent_task.sql."""
+    task = {"task_id": task_id, "job_name": job.job_name, "queue": job.queue}
+    params = {**task, "after_id": after_id, "within": within}
+    return bool(run(connection, "celery_tasks/find_sent_task", params))
 
 
 def find_task_jobs(connection: Executor, task_ids: Iterable[str]) -> list[JobId]:

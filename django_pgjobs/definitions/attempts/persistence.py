@@ -45,7 +45,7 @@ def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
             return write()
         except Error as error:
             connection = connection_of(error)
-            if connection is None or _is_in_transaction(connection):
+            if connection is None or is_in_transaction(connection):
                 raise
             if is_unavailable(error) and not _has_session_state(connection):
                 _disconnect(connection)
@@ -57,7 +57,8 @@ def retry_write(write: Callable[[], T], pauses: Iterable[float]) -> T:
             sleep(pause)
 
 
-def _is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
+def is_in_transaction(connection: BaseDatabaseWrapper) -> bool:
+    """Return whether a statement would join a transaction. Doesn't connect."""
     is_manual = connection.connection is not None and not connection.autocommit
     return connection.in_atomic_block or is_manual
 
