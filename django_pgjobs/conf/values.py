@@ -104,8 +104,7 @@ class PgJobsSettings:
     tracing: str | None = None
     #: Maximum number of jobs per claim.
     claim_batch_size: int = 500
-    #: Whether a worker claims fast jobs before it has slots for them. If it crashes, prefetched
-    #: jobs with ``max_attempts=1`` are dead although they never started.
+    #: Whether a worker claims fast jobs before it has slots for them.
     prefetch: bool = True
     #: How long an attempt counts as alive without a lease renewal, and so how long a dead worker's
     #: jobs wait before they run again. If unset, it grows to cover three heartbeats.

@@ -36,7 +36,8 @@ class Ending:
         spread: The maximum random extra delay.
         log: The handler's log, if logs are captured.
         breaker: The job's circuit breaker, if that is a keyed one.
-        has_started: False for a requeued attempt whose handler was definitely not called.
+        has_started: Whether the handler was called. None to go by the record of its start.
+        outages: JSON text that counts the job's excused attempts. See worker/run/excuses.py.
         payload: Replaces the payload of a job that runs again, like ``max_attempts``.
         runs_hook: False if the job's ``on_failure`` hook must not run.
     """
@@ -55,7 +56,8 @@ class Ending:
     fingerprint: str | None = None
     log: str | None = None
     breaker: str | None = None
-    has_started: bool = True
+    has_started: bool | None = True
+    outages: str | None = None
     payload: str | None = None
     max_attempts: int | None = None
     runs_hook: bool = True
@@ -104,6 +106,14 @@ class Renewal:
     is_owned: bool
     cancel_requested: bool
     is_inspected: bool = False
+
+
+def start_attempts(
+    connection: Executor, attempts: Sequence[tuple[JobId, FenceToken]]
+) -> list[JobId]:
+    """Record starts, and return the jobs written. See sql/finish/start_attempts.sql."""
+    ids, tokens = map(list, zip(*attempts, strict=True))
+    return fetch_values(connection, "finish/start_attempts", {"ids": ids, "fence_tokens": tokens})
 
 
 def complete_jobs(
@@ -177,6 +187,7 @@ def end_attempts(
         "logs": [ending.log for ending in endings],
         "breakers": [ending.breaker for ending in endings],
         "has_started": [ending.has_started for ending in endings],
+        "outages": [ending.outages for ending in endings],
         "payloads": [ending.payload for ending in endings],
         "max_attempts": [ending.max_attempts for ending in endings],
         "without_hook": [ending.fence_token for ending in endings if not ending.runs_hook],

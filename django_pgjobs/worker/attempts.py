@@ -30,6 +30,7 @@ class Attempt:
         is_force_stopped: An operator has force stopped it, or another job of its chunk.
         has_begun: The handler may have been called.
         has_ended: An outcome has been submitted. Only the first one counts.
+        has_result: That outcome is more than a requeue.
         seconds: The handler's run time, or None until it returns.
         is_out_of_memory: The handler raised MemoryError.
     """
@@ -42,6 +43,7 @@ class Attempt:
     is_force_stopped: bool = False
     has_begun: bool = False
     has_ended: bool = False
+    has_result: bool = False
     seconds: float | None = None
     is_out_of_memory: bool = False
 
@@ -115,6 +117,7 @@ class AttemptsInFlight:
     ) -> None:
         self._attempts: dict[FenceToken, Attempt] = {}
         self._aside: set[FenceToken] = set()
+        self._given_up: set[FenceToken] = set()
         self._loads = loads
         self._below_caps: set[int] = set()
         self._changed = changed or threading.Condition()
@@ -140,6 +143,12 @@ class AttemptsInFlight:
             self._free_capacity(gone)
             self._aside.difference_update(attempt.job.fence_token for attempt in gone)
             self.note_below_caps({one.job.tenant_id for one in gone if one.job.is_capped})
+
+    def give_up(self, attempt: Attempt) -> None:
+        """Leave an attempt to the reaper. It may have run, so it must not pass for an orphan."""
+        with self._changed:
+            self._given_up.add(attempt.job.fence_token)
+        self.remove([attempt])
 
     def note_below_caps(self, tenant_ids: set[int]) -> None:
         """Note that these capped tenants have a free slot."""
@@ -183,9 +192,9 @@ class AttemptsInFlight:
             return list(self._attempts.values())
 
     def tokens(self) -> list[FenceToken]:
-        """Return the fencing tokens of the attempts in flight."""
+        """Return the fencing tokens of the attempts that are in flight or were given up."""
         with self._changed:
-            return list(self._attempts)
+            return [*self._attempts, *self._given_up]
 
     def wake_claimer(self) -> None:
         """End the current call of ``wait_for``, or the next one."""

@@ -100,7 +100,7 @@ class Feed:
         self.order = self._new_order(registry)
         self.tally = Tally(registry, worker.id)
         self.unblocker = Unblocker(self._prefer, listen=settings.listen)
-        self.finisher = self._new_finisher()
+        self.finisher = self._new_finisher(registry)
         self.heartbeat = self._new_heartbeat()
         self.admission = self._new_admission(registry)
         self.claimer = self._new_claimer()
@@ -142,7 +142,11 @@ class Feed:
             )
         return QueueOrder(queues, is_strict=self._worker.options.is_strict)
 
-    def _new_finisher(self) -> Finisher:
+    def _new_finisher(self, registry: Registry) -> Finisher:
+        def sees_context(job_name: str) -> bool:
+            job = registry.find(job_name)
+            return job is None or (bool(job.takes_context or job.chunk) and not job.is_foreign)
+
         return Finisher(
             session=self._new_session("finish"),
             worker_id=self._worker.id,
@@ -153,6 +157,7 @@ class Feed:
             tally=self.tally,
             measurements=self._measurements,
             unblocker=self.unblocker,
+            sees_context=sees_context,
         )
 
     def _new_heartbeat(self) -> Heartbeat:

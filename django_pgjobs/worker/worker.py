@@ -28,6 +28,7 @@ from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry
 from ..store.connections.sessions import RESPONSE_FACTOR, new_process_id
 from ..store.execute import WorkerId, read_statements
+from ..store.outages import LONGEST_OUTAGE
 from .attempts import Attempt
 from .capacity import MAX_PREFETCH_WAIT, Capacity, RunTime, Turns
 from .extensions import find_extension
@@ -181,7 +182,7 @@ class Worker:
                 self.worker_id,
                 reason.name.lower(),
             )
-            self._drain()
+            self._drain(reason)
         if self._extension:
             self._extension.worker_stopped()
         logger.info("worker stopped: worker=%s", self.worker_id)
@@ -248,7 +249,7 @@ class Worker:
 
     def _stop_as_isolated(self) -> None:
         """Stop because the database is unreachable, unless the worker serves other shards."""
-        if len(self._feeds) == 1:
+        if len(self._feeds) == 1 and not self.is_stopping:
             self._stops.put(StopReason.ISOLATED)
 
     def _set_draining(self, feed: Feed, is_drained: bool) -> None:
@@ -270,7 +271,7 @@ class Worker:
         for feed in self._feeds:
             feed.in_flight.wake_claimer()
 
-    def _drain(self) -> None:
+    def _drain(self, reason: StopReason) -> None:
         deadline = monotonic() + self._settings.shutdown_timeout.total_seconds()
         # Claimers stop first, so that no job arrives after the others are requeued. The timeout
         # is needed because a claim hangs when the network drops every packet.
@@ -293,6 +294,8 @@ class Worker:
         self._finisher.submit_all(
             [(one, self._steps.own_outcome(one) or released(one)) for one in left]
         )
+        if reason is StopReason.ISOLATED:
+            self._wait_for_database()
         deadline = monotonic() + _LAST_WRITE_TIMEOUT
         for feed in self._feeds:
             feed.finisher.stop(timeout=_until(deadline))
@@ -302,6 +305,18 @@ class Worker:
         if left:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
             logger.info(message, len(left), _named(left))
+
+    def _wait_for_database(self) -> None:
+        """Put off the exit while it would lose the outcomes of jobs that have run."""
+        deadline = monotonic() + LONGEST_OUTAGE
+        in_flight = self._feeds[0].in_flight
+        while _until(deadline) and any(attempt.has_result for attempt in in_flight.all()):
+            with suppress(Empty):
+                if self._stops.get(timeout=CHECK_EVERY) is StopReason.ASKED:
+                    return
+            # Only the exit stops a thread, whose job another worker may be running by now.
+            if self._pools.is_busy:
+                return
 
     def _submit(self, attempts: list[Attempt]) -> None:
         self._found_empty.clear()

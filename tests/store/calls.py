@@ -17,7 +17,8 @@ LEASE = timedelta(minutes=5)
 BACKOFF = {"backoff_base": timedelta(seconds=2), "backoff_cap": timedelta(minutes=10)}
 
 
-def claim_jobs(connection, **values):
+def claim_jobs(connection, *, starts=True, **values):
+    """Claim jobs. Unless ``starts`` is false, also start those that have a single attempt."""
     defaults = {
         "queue": "default",
         "worker_id": WORKER,
@@ -27,7 +28,11 @@ def claim_jobs(connection, **values):
         "offset": 0.5,
         "default_weight": 10,
     }
-    return claims.claim_jobs(connection, **{**defaults, **values})
+    claim = claims.claim_jobs(connection, **{**defaults, **values})
+    once = [(job.id, job.fence_token) for job in claim.jobs if job.max_attempts == 1]
+    if starts and once:
+        finish.start_attempts(connection, once)
+    return claim
 
 
 def claim_jobs_of_tenant(connection, **values):

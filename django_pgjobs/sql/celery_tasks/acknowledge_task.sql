@@ -6,21 +6,17 @@
 -- stamps       text[]    the keys of the task's stamps; null if it has none
 -- lifetime     interval  how long a revocation lasts
 --
--- This is Celery's early acknowledgment. A job that was enqueued with max_attempts = 1 would die with
--- a worker that had only prefetched it.
---
--- The commit doesn't wait for the disk, which would take longer than a small task. So the task can run
--- twice if the server loses its last moments and the worker dies too.
+-- This is Celery's early acknowledgment. Only the worker knows that a task has no acks_late, so its job
+-- is enqueued with more attempts. See fragments/starts.sql.
 --
 -- Returns `is_cancelled`, `is_redriven` and `is_revoked`, or no row if the lease is lost.
 -- Locks   the job's row, waiting, until commit.
 -- Index   jobs_active_pkey, pgjobs_celery_revocations_pkey
 UPDATE jobs_active AS job
-SET attempt = 1,
-    max_attempts = 1
+SET @use_only_attempt()
 WHERE job.id = %(id)s::bigint
     AND job.fence_token = %(fence_token)s::bigint
-    AND set_config('synchronous_commit', 'off', true) = 'off'
+    AND @commits_durably()
 RETURNING job.cancel_requested AS is_cancelled,
     job.generation > 0 AS is_redriven,
     EXISTS (

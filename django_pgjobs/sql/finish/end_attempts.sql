@@ -14,7 +14,8 @@
 -- fingerprints    text[]
 -- logs            text[]      the captured logs
 -- breakers        text[]      each job's circuit breaker, if that is a keyed one
--- has_started     boolean[]   for a released attempt, whether its handler was called
+-- has_started     boolean[]   whether the handler was called; null to go by the record of its start
+-- outages         text[]      the job's new counts of excused attempts, as JSON; null keeps them until a snooze
 -- payloads        text[]      the new payload of a job that runs again; null keeps it
 -- max_attempts    integer[]   its new max_attempts; null keeps it
 -- without_hook    bigint[]    the fencing tokens of the attempts after which no on_failure hook runs
@@ -23,12 +24,14 @@
 --
 -- The first matching rule gives the job's new status:
 --     cancel was requested, or outcome is cancelled    -> cancelled  (history)
---     released before it ever started, and replaced    -> cancelled  (history)
+--     superseded by newer arguments                    -> blocked, until cancel_superseded
+--     released after its only attempt started          -> dead       (history)
 --     released without a delay                         -> pending, attempt not counted
 --     snoozed, released                                -> retryable, attempt not counted
+--     timeout, lost before its start, up to 3 times    -> retryable, attempt not counted
 --     failed, timeout, lost: may not be retried        -> dead       (history)
 --     failed, timeout while its breaker is not closed  -> retryable, attempt not counted,
---                                                         unless max_attempts is 1
+--                                                         unless that was its only one
 --     failed, timeout, lost: the last attempt          -> dead       (history)
 --     failed, timeout, lost                            -> failed, retried after the backoff
 --
@@ -70,7 +73,8 @@ WITH given AS MATERIALIZED (
         unordered.breaker,
         unordered.payload,
         unordered.max_attempts,
-        unordered.outcome = 'released' AND NOT unordered.has_started AS is_unstarted
+        unordered.has_started,
+        unordered.outages
     FROM unnest(
         %(ids)s::bigint[],
         %(fence_tokens)s::bigint[],
@@ -88,7 +92,8 @@ WITH given AS MATERIALIZED (
         %(breakers)s::text[],
         %(payloads)s::text[],
         %(max_attempts)s::integer[],
-        %(has_started)s::boolean[]
+        %(has_started)s::boolean[],
+        %(outages)s::text[]
     ) AS unordered (
         id,
         fence_token,
@@ -106,36 +111,43 @@ WITH given AS MATERIALIZED (
         breaker,
         payload,
         max_attempts,
-        has_started
+        has_started,
+        outages
     )
     ORDER BY unordered.id
 ),
 owned AS MATERIALIZED (
     SELECT @attempt_columns(job),
-        given.outcome,
+        CASE WHEN verdict.is_interrupted THEN 'lost' ELSE given.outcome END AS outcome,
         given.delay,
         given.backoff_base,
         given.backoff_cap,
         given.spread,
-        given.error_class,
-        CASE WHEN given.is_unstarted AND job.is_superseded THEN 'Replaced by a newer job before it started.'
+        CASE WHEN verdict.is_interrupted THEN 'django_pgjobs.exceptions.JobInterrupted' ELSE given.error_class END AS error_class,
+        CASE
+            WHEN verdict.is_interrupted
+            THEN 'The job was interrupted after it started. It has max_attempts=1, so it will not run again. '
+                || 'Check what it has already done before you redrive it. '
+                || coalesce(given.error_message, 'Its worker stopped or could not record its outcome.')
             ELSE given.error_message
         END AS error_message,
-        given.is_unstarted,
+        job.is_unstarted,
+        given.outages,
         given.traceback,
-        given.fingerprint,
+        CASE WHEN verdict.is_interrupted THEN @fingerprint_of('interrupted') ELSE given.fingerprint END AS fingerprint,
         given.log,
         given.payload,
         given.max_attempts,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         CASE
             WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
-            WHEN given.is_unstarted AND job.is_superseded THEN 'cancelled'
+            WHEN job.is_superseded THEN 'blocked'
+            WHEN verdict.is_interrupted THEN 'dead'
             WHEN given.outcome = 'released' AND given.delay = interval '0' THEN 'pending'
             WHEN given.outcome IN ('snoozed', 'released') THEN 'retryable'
-            WHEN NOT given.may_retry THEN 'dead'
+            WHEN job.is_unstarted AND job.losses < 3 THEN 'retryable'
+            WHEN NOT given.may_retry OR job.runs_once THEN 'dead'
             WHEN given.outcome <> 'lost'
-                AND job.max_attempts > 1
                 AND (
                     EXISTS (
                         SELECT FROM breakers
@@ -156,9 +168,11 @@ owned AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT @attempt_columns(jobs_active),
             jobs_active.max_attempts,
+            jobs_active.losses,
+            @runs_once(jobs_active) AS runs_once,
+            NOT coalesce(given.has_started, @has_used_only_attempt(jobs_active)) AS is_unstarted,
             jobs_active.cancel_requested,
-            -- An enqueue with replace took this claim for a start, and added another job: see release_keys.
-            jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at AS is_superseded
+            @is_superseded(jobs_active) AS is_superseded
         FROM jobs_active
         WHERE jobs_active.id = given.id
             AND jobs_active.fence_token = given.fence_token
@@ -166,6 +180,9 @@ owned AS MATERIALIZED (
             AND jobs_active.status = 'running'
         FOR UPDATE
     ) AS job
+    CROSS JOIN LATERAL (
+        SELECT given.outcome = 'released' AND job.runs_once AND NOT job.is_unstarted AS is_interrupted
+    ) AS verdict
 ),
 recorded AS (
     INSERT INTO job_attempts (
@@ -193,8 +210,9 @@ recorded AS (
 waiting AS (
     UPDATE jobs_active
     SET status = owned.status,
+        held_by = CASE owned.status WHEN 'blocked' THEN @superseded_gate() END,
         epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-        attempt = jobs_active.attempt - (owned.status IN ('pending', 'retryable'))::integer,
+        attempt = greatest(jobs_active.attempt - (owned.status <> 'failed')::integer, 0),
         scheduled_at = CASE owned.status
             WHEN 'pending' THEN jobs_active.scheduled_at
             ELSE owned.finished_at + coalesce(
@@ -207,14 +225,19 @@ waiting AS (
                 )
             ) + CASE owned.status WHEN 'failed' THEN random() * owned.spread ELSE interval '0' END
         END,
-        losses = CASE owned.outcome
-            WHEN 'lost' THEN jobs_active.losses + 1
-            WHEN 'released' THEN jobs_active.losses
+        losses = CASE
+            WHEN owned.outcome = 'released' THEN jobs_active.losses
+            WHEN owned.outcome = 'lost' OR owned.is_unstarted THEN jobs_active.losses + 1
             ELSE 0
         END,
         started_at = CASE
             WHEN owned.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
             ELSE jobs_active.started_at
+        END,
+        meta = CASE
+            WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages'
+            WHEN owned.outages IS NULL THEN jobs_active.meta
+            ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
         END,
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
         max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
@@ -229,7 +252,7 @@ waiting AS (
         AND jobs_active.fence_token = owned.fence_token
         AND jobs_active.locked_by = %(worker_id)s::text
         AND jobs_active.status = 'running'
-        AND owned.status IN ('failed', 'pending', 'retryable')
+        AND owned.status NOT IN ('dead', 'cancelled')
     RETURNING jobs_active.id,
         jobs_active.status
 ),

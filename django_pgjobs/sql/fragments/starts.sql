@@ -1,4 +1,18 @@
--- When an attempt counts.
+-- When an attempt counts. A job with max_attempts = 1 must neither run twice, nor die with a worker
+-- that had only claimed it. So its attempt counts from its start, and any other job's from its claim.
+-- Workers of older releases count every claim, so their jobs are taken to have started.
+
+-- runs_once(job): whether a job may start only once.
+(@job.max_attempts = 1)
 
 -- attempt_of_claim(job): the value of `attempt` after a claim.
-(@job.attempt + 1)
+(@job.attempt + (NOT @runs_once(@job))::integer)
+
+-- use_only_attempt(): the assignments that record the start of a job that runs at most once.
+attempt = 1, max_attempts = 1
+
+-- has_used_only_attempt(job): whether that start is recorded, so that the running job must not run again.
+(@runs_once(@job) AND @job.attempt = 1)
+
+-- commits_durably(): true. A start that the server could forget would let the job run twice.
+(current_setting('synchronous_commit') IN ('on', 'remote_apply') OR set_config('synchronous_commit', 'on', true) = 'on')

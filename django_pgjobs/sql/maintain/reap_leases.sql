@@ -7,12 +7,13 @@
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 --     cancellation requested    -> cancelled  (history)
+--     superseded                -> blocked, until cancel_superseded
 --     a suspect that ran alone  -> dead       (history)
 --     the last attempt          -> dead       (history)
 --     otherwise                 -> failed: retried immediately until two attempts are used, then with backoff
 --
 -- If the worker had several jobs in flight, any one of them may have killed it, so the attempt is not
--- counted for any. The exception is max_attempts = 1: such a job must not run twice.
+-- counted for any. But a job with max_attempts = 1 runs again if and only if it had not started.
 --
 -- A job that was in flight in two lost processes becomes a suspect, and from then on runs in a child
 -- process. Losing the whole worker only proves a suspect guilty if the worker had no other job: hundreds
@@ -31,6 +32,9 @@ WITH found AS MATERIALIZED (
     SELECT @attempt_columns(jobs_active),
         jobs_active.max_attempts,
         jobs_active.losses,
+        @is_superseded(jobs_active) AS is_superseded,
+        @runs_once(jobs_active) AS runs_once,
+        @runs_once(jobs_active) AND NOT @has_used_only_attempt(jobs_active) AS is_unstarted,
         jobs_active.cancel_requested
     FROM jobs_active
     WHERE @is_running(jobs_active)
@@ -61,17 +65,22 @@ expired AS MATERIALIZED (
     SELECT @attempt_columns(found),
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         found.losses >= 2 AND NOT owners.had_company AS is_pill,
-        owners.had_company AND found.max_attempts > 1 AND found.losses < 2 AS is_given_back,
+        found.is_unstarted,
+        verdict.is_uncounted OR found.is_superseded AS is_uncounted,
         CASE
             WHEN found.cancel_requested THEN 'cancelled'
+            WHEN found.is_superseded THEN 'blocked'
             WHEN found.losses >= 2 AND NOT owners.had_company THEN 'dead'
-            WHEN owners.had_company AND found.max_attempts > 1 AND found.losses < 2 THEN 'failed'
+            WHEN verdict.is_uncounted THEN 'failed'
             WHEN found.attempt >= found.max_attempts THEN 'dead'
             ELSE 'failed'
         END::job_status AS status,
-        substr(encode(sha256(convert_to('lost ' || found.job_name, 'UTF8')), 'hex'), 1, 16) AS fingerprint
+        @fingerprint_of('lost ' || found.job_name) AS fingerprint
     FROM found
     JOIN owners ON owners.locked_by = found.locked_by
+    CROSS JOIN LATERAL (
+        SELECT CASE WHEN found.runs_once THEN found.is_unstarted ELSE owners.had_company AND found.losses < 2 END AS is_uncounted
+    ) AS verdict
 ),
 recorded AS (
     INSERT INTO job_attempts (
@@ -94,14 +103,19 @@ recorded AS (
 ),
 waiting AS (
     UPDATE jobs_active
-    SET status = 'failed',
-        attempt = jobs_active.attempt - expired.is_given_back::integer,
+    SET status = expired.status,
+        held_by = CASE expired.status WHEN 'blocked' THEN @superseded_gate() END,
+        attempt = greatest(jobs_active.attempt - expired.is_uncounted::integer, 0),
+        started_at = CASE
+            WHEN expired.is_unstarted THEN nullif(jobs_active.started_at, jobs_active.locked_at)
+            ELSE jobs_active.started_at
+        END,
         losses = jobs_active.losses + 1,
         is_probe = false,
         scheduled_at = expired.finished_at + random() * make_interval(
             secs => least(
                 extract(epoch FROM %(backoff_cap)s::interval),
-                extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(jobs_active.attempt, 30) - 1) - 1)
+                extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(expired.attempt, 30) - 1) - 1)
             )
         ),
         locked_by = NULL,
@@ -114,7 +128,7 @@ waiting AS (
         AND jobs_active.fence_token = expired.fence_token
         AND jobs_active.locked_by = expired.locked_by
         AND jobs_active.status = 'running'
-        AND expired.status = 'failed'
+        AND expired.status IN ('failed', 'blocked')
     RETURNING jobs_active.id
 ),
 finished AS (

@@ -66,7 +66,8 @@ class OrphanedClaims:
                         fence_token=attempt.fence_token,
                         outcome=Outcome.RELEASED,
                         delay=timedelta(0),
-                        has_started=False,
+                        # After a failover, this may be an attempt whose outcome was lost.
+                        has_started=None,
                     )
                     for attempt in lost
                 ],

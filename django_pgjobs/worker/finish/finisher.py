@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 import threading
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from queue import Empty, SimpleQueue
@@ -34,7 +34,7 @@ from ...store.gates.dependencies import gates_of
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
-from ..run.endings import is_interrupted, released, settled
+from ..run.endings import released, settled
 from ..run.reporting import report_interrupted
 from ..service_thread import ServiceThread
 from ..unblocker import Unblocker
@@ -67,6 +67,9 @@ class Finisher(ServiceThread):
     A statement that hits a locked row fails after the session's ``lock_timeout``. The outcomes of
     the locked jobs are then set aside, so that a long transaction delays only the jobs it locks.
 
+    Args:
+        sees_context: Returns whether the handler of a job can read ``is_cancelled``.
+
     Attributes:
         deaths: The number of jobs that became dead through an outcome recorded here.
     """
@@ -83,6 +86,7 @@ class Finisher(ServiceThread):
         tally: Tally,
         measurements: Measurements,
         unblocker: Unblocker,
+        sees_context: Callable[[str], bool] = lambda job_name: True,
     ) -> None:
         super().__init__(
             "pgjobs-finisher",
@@ -97,6 +101,7 @@ class Finisher(ServiceThread):
         self._tally = tally
         self._measurements = measurements
         self._unblocker = unblocker
+        self._sees_context = sees_context
         # None marks the end: see stop().
         self._submitted: SimpleQueue[Ended | None] = SimpleQueue()
         self._submitting = threading.Lock()
@@ -113,10 +118,19 @@ class Finisher(ServiceThread):
         """
         with self._submitting:
             is_first, attempt.has_ended = not attempt.has_ended, True
+        if attempt.is_lost and self._may_have_stopped_early(attempt, outcome):
+            # After an outage, the lease may turn out to be valid, and the outcome be recorded.
+            outcome = released(attempt)
         if isinstance(outcome, Ending):
             outcome = settled(attempt, outcome)
         if is_first:
+            attempt.has_result = not _is_requeue(outcome)
             self._submitted.put((attempt, outcome))
+
+    def _may_have_stopped_early(self, attempt: Attempt, outcome: AttemptOutcome) -> bool:
+        if isinstance(outcome, Ending):
+            return outcome.outcome is Outcome.CANCELLED
+        return isinstance(outcome, Success) and self._sees_context(attempt.job.job_name)
 
     def submit_all(self, ended: Iterable[Ended]) -> None:
         """Queue several outcomes, like ``submit``."""
@@ -263,8 +277,8 @@ class Finisher(ServiceThread):
         self.deaths += sum(job.status == JobStatus.DEAD for job in ended)
         statuses = {job.id: job.status for job in ended}
         for attempt, outcome in batch:
-            if is_interrupted(outcome) and attempt.job.id in statuses:
-                report_interrupted(attempt, statuses[attempt.job.id], self._worker_id)
+            if _is_requeue(outcome) and statuses.get(attempt.job.id) == JobStatus.DEAD:
+                report_interrupted(attempt, self._worker_id)
         return ended
 
     def _reduce(self, batch: Sequence[Ended], error: psycopg.Error) -> list[Sequence[Ended]]:
@@ -286,8 +300,12 @@ class Finisher(ServiceThread):
             instead = settled(attempt, released(attempt, delay=self._backoff_cap))
             if instead != outcome:
                 return [[(attempt, instead)]]
-        self._in_flight.remove([attempt])
+        self._in_flight.give_up(attempt)
         return []
+
+
+def _is_requeue(outcome: AttemptOutcome) -> bool:
+    return isinstance(outcome, Ending) and outcome.outcome is Outcome.RELEASED
 
 
 def parts_of(batch: Sequence[Ended]) -> list[Sequence[Ended]]:

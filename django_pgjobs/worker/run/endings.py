@@ -26,6 +26,7 @@ from ...definitions.attempts.errors import (
     traceback_of,
 )
 from ...definitions.definition import JobDefinition
+from ...definitions.pools import PROCESSES
 from ...definitions.retries import Backoff, chosen_delay, may_succeed
 from ...exceptions import (
     EncryptionKeyMissing,
@@ -38,8 +39,9 @@ from ...exceptions import (
 )
 from ...outcomes import Cancel, Retry, Snooze, Suspended, suspension_in
 from ...states import Outcome
-from ...store.finish import AttemptOutcome, Ending
+from ...store.finish import Ending
 from ..attempts import Attempt
+from .excuses import excused
 from .reporting import FAILURES, log
 
 #: A job that this process can't run, because it lacks the code, a key or the job's files, is
@@ -118,7 +120,7 @@ def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -
             return replace(ending, has_started=False)
     job_id, fence_token = attempt.key
     backoff = definition.backoff if isinstance(definition.backoff, Backoff) else None
-    return Ending(
+    failure = Ending(
         id=job_id,
         fence_token=fence_token,
         outcome=Outcome.TIMEOUT if isinstance(error, JobTimeout) else Outcome.FAILED,
@@ -132,6 +134,7 @@ def _failed(definition: JobDefinition, attempt: Attempt, error: BaseException) -
         traceback=traceback_of(error),
         fingerprint=fingerprint_of(error),
     )
+    return failure if isinstance(error, Retry) else excused(attempt, failure, error)
 
 
 def _delay(definition: JobDefinition, attempt: Attempt, error: BaseException) -> timedelta | None:
@@ -169,31 +172,15 @@ def released(attempt: Attempt, *, delay: timedelta = timedelta(0)) -> Ending:
 
 
 def settled(attempt: Attempt, ending: Ending) -> Ending:
-    """Return the ending to record, so that a started job with max_attempts=1 never runs twice."""
-    if ending.outcome is not Outcome.RELEASED:
+    """Add whether the handler was called, for the endings whose effect depends on that."""
+    runs_once = attempt.context.max_attempts == 1
+    is_cut_short = runs_once and ending.outcome in {Outcome.LOST, Outcome.TIMEOUT}
+    if not (is_cut_short or ending.outcome is Outcome.RELEASED):
         return ending
     if not (ending.has_started and attempt.has_begun):
         return replace(ending, has_started=False)
-    if attempt.context.max_attempts > 1:
-        return ending
-    cause = ending.error_message or "Its worker stopped or could not record its error."
-    error = JobInterrupted(
-        "The job was interrupted after it started. It has max_attempts=1, so it will not run "
-        f"again. Check what it has already done before you redrive it. {cause}"
-    )
-    return replace(
-        ending,
-        outcome=Outcome.LOST,
-        may_retry=False,
-        error_class=class_path(error),
-        error_message=message_of(error),
-        fingerprint=fingerprint_of(error),
-    )
-
-
-def is_interrupted(outcome: AttemptOutcome) -> bool:
-    """Return whether ``settled`` produced this outcome in place of a requeue."""
-    return isinstance(outcome, Ending) and outcome.error_class == class_path(JobInterrupted())
+    # Only the job's row tells how far a child process got.
+    return replace(ending, has_started=None) if runs_once and attempt.pool == PROCESSES else ending
 
 
 def for_newer_code(attempt: Attempt, error_class: str, problem: str) -> Ending:

@@ -4,7 +4,7 @@ A pool calls ``run`` and passes the outcome to the finisher, which records it. T
 
     1. look up the job's definition, and close obsolete database connections
     2. decode the arguments and start the timeouts      steps.py
-    3. send job_started                                 reporting.py
+    3. record a once-only start, and send job_started   starts.py, reporting.py
     4. call the handler through the middleware          handler_call.py, deadlines.py
     5. turn its result into a Success                   steps.py
        or its exception into an Ending                  endings.py
@@ -26,6 +26,8 @@ from datetime import timedelta
 from time import perf_counter
 from typing import Any, Self, TypeVar
 
+from asgiref.sync import sync_to_async
+
 from ... import signals
 from ...conf import PgJobsSettings
 from ...definitions.arguments.files import FILE_MARK
@@ -44,6 +46,7 @@ from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
 from .reporting import areport, asend, report, send, sentry_scope
+from .starts import begin, needs_start, record_starts
 from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
@@ -157,12 +160,16 @@ class Execution(Steps):
         chunk = Chunk(self, definition, attempt.together)
         chunk.decode()
         chunk.enter()
-        for job in chunk.jobs:
-            send(signals.job_started, definition, context=job)
         result = error = None
         started = perf_counter()
         try:
+            if starting := [one for one in chunk.decoded if needs_start(definition, one)]:
+                self._record_starts(definition, starting)
+            for job in chunk.jobs:
+                send(signals.job_started, definition, context=job)
+            started = perf_counter()
             if chunk.jobs:
+                begin(chunk.decoded)
                 result = self._call_in_time(definition, chunk.jobs[0])
         except BaseException as raised:
             error = raised
@@ -175,6 +182,8 @@ class Execution(Steps):
         try:
             self._enter(attempt)
             self.decode(definition, attempt)
+            if needs_start(definition, attempt):
+                self._record_starts(definition, [attempt])
             send(signals.job_started, definition, context=attempt.context)
             started = perf_counter()
             call_handler = self._call_in_transaction if definition.atomic else self._call
@@ -189,7 +198,14 @@ class Execution(Steps):
             report(end)
         return outcome
 
+    def _record_starts(self, definition: JobDefinition, attempts: list[Attempt]) -> None:
+        record_starts(attempts)
+        if not definition.atomic:
+            # The handler may run for hours before its first query, or have none.
+            clean_connections()
+
     def _call(self, definition: JobDefinition, attempt: Attempt) -> Success:
+        begin([attempt])
         return self.success(attempt, self._call_in_time(definition, attempt.context))
 
     def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
@@ -236,9 +252,12 @@ class AsyncExecution(Steps):
                 await asyncio.to_thread(self.decode, definition, attempt)
             else:
                 self.decode(definition, attempt)
+            if needs_start(definition, attempt):
+                await sync_to_async(record_starts)([attempt])
             if signals.job_started.receivers:
                 await asend(signals.job_started, definition, context=attempt.context)
             started = perf_counter()
+            begin([attempt])
             result = await self._get_result(definition, attempt.context)
             success = self.success(attempt, result)
         except GeneratorExit as error:
@@ -266,10 +285,13 @@ class AsyncExecution(Steps):
         try:
             await chunk.adecode()
             chunk.enter()
+            if starting := [one for one in chunk.decoded if needs_start(definition, one)]:
+                await sync_to_async(record_starts)(starting)
             if signals.job_started.receivers:
                 for job in chunk.jobs:
                     await asend(signals.job_started, definition, context=job)
             if chunk.jobs:
+                begin(chunk.decoded)
                 result = await self._get_result(definition, chunk.jobs[0])
         except BaseException as raised:
             error = raised

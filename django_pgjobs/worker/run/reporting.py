@@ -212,15 +212,15 @@ def send(signal: Signal, sender: object, **named: Any) -> None:
         signal.send_robust(sender, **named)
 
 
-def report_interrupted(attempt: Attempt, status: JobStatus, worker_id: WorkerId) -> None:
+def report_interrupted(attempt: Attempt, worker_id: WorkerId) -> None:
     """Report a job with max_attempts=1 that was interrupted, and so is not requeued."""
-    job = attempt.job
+    job, status = attempt.job, JobStatus.DEAD
     log(
         logging.ERROR,
         "A job with max_attempts=1 was interrupted and will not run again. id=%s name=%s",
         job.id,
         job.job_name,
-        extra=_capture_loss(attempt, "it was interrupted") if status == JobStatus.DEAD else None,
+        extra=_capture_loss(attempt, "it was interrupted"),
     )
     lost = ReapedAttempt(job.id, job.job_name, job.queue_name, worker_id, job.attempt, status)
     signals.attempt_lost.send_robust(None, attempt=lost)

@@ -23,7 +23,7 @@ from ...definitions.attempts.languages import activate_language
 from ...definitions.attempts.middleware import GetResult
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
-from ...exceptions import JobInterrupted, NewerPayload, StorageUnavailable, UnknownJob
+from ...exceptions import NewerPayload, StorageUnavailable, UnknownJob
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
@@ -69,7 +69,6 @@ class Steps:
             UndecodablePayload: The arguments cannot be decoded.
             EncryptionKeyMissing: This process doesn't have the key that encrypted them.
             StorageUnavailable: Their files cannot be read right now.
-            JobInterrupted: The worker has already requeued the job.
         """
         job = attempt.job
         if job.payload_version > definition.payload_version:
@@ -84,8 +83,6 @@ class Steps:
         start_timeouts(attempt.context, definition.effective_timeout, definition.progress_timeout)
         if definition.runs_at_most_once:
             attempt.context.max_attempts = 1
-        if not attempt.begin():
-            raise JobInterrupted("The job was requeued before its handler was called.")
 
     def success(self, attempt: Attempt, result: Any) -> Success:
         """Return the outcome of an attempt whose handler returned ``result``.
@@ -205,6 +202,11 @@ class Chunk:
             await asyncio.to_thread(self.decode)
         else:
             self.decode()
+
+    @property
+    def decoded(self) -> list[Attempt]:
+        """The attempts of ``jobs``, until the handler is called."""
+        return [attempt for attempt in self._attempts if _job_of(attempt).outcome is None]
 
     def enter(self) -> None:
         """Make the first job the running job of the thread or task, and activate its language."""

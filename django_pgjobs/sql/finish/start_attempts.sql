@@ -1,0 +1,26 @@
+-- start_attempts: record that the handler of jobs with max_attempts = 1 is about to be called.
+--
+-- ids           bigint[]
+-- fence_tokens  bigint[]  one per id
+--
+-- Safe to repeat. See fragments/starts.sql.
+--
+-- Returns the `id` of each job that may start. The others have lost their lease, or their row is locked.
+-- Locks   jobs_active rows, SKIP LOCKED, until commit.
+-- Index   jobs_active_pkey
+WITH held AS MATERIALIZED (
+    SELECT job.id
+    FROM unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[]) AS given (id, fence_token)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id
+        FROM jobs_active
+        WHERE jobs_active.id = given.id
+            AND jobs_active.fence_token = given.fence_token
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+)
+UPDATE jobs_active
+SET @use_only_attempt()
+WHERE jobs_active.id = ANY (ARRAY(SELECT held.id FROM held))
+    AND @commits_durably()
+RETURNING jobs_active.id

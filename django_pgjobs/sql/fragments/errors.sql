@@ -1,0 +1,4 @@
+-- The errors that statements record themselves.
+
+-- fingerprint_of(cause): the fingerprint that groups the errors with this cause.
+substr(encode(sha256(convert_to(@cause, 'UTF8')), 'hex'), 1, 16)

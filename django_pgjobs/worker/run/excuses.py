@@ -1,0 +1,81 @@
+"""Excuses: an attempt that failed because the job's own database was unavailable doesn't count.
+
+A handler can also cause such an error itself, by ending its session or filling the disk, and
+nothing tells that from an outage. So a job has a limited number of excuses, counted in its meta.
+"""
+
+from __future__ import annotations
+
+import json
+import logging
+from collections.abc import Iterator
+from dataclasses import replace
+from datetime import timedelta
+from typing import Final
+
+from django.db import connections
+
+from ...definitions.attempts.context import claimed_meta
+from ...exceptions import JobInterrupted, JobTimeout
+from ...states import Outcome
+from ...store.finish import Ending
+from ...store.outages import connection_of, failed_to_connect, is_unavailable
+from ..attempts import Attempt
+from .reporting import log
+
+#: An outage interrupts a job once, because nothing is claimed until it is over. But while only new
+#: connections are refused, workers go on claiming.
+_LIMITS: Final = {"interrupted": 5, "refused": 100, "unstarted": float("inf")}
+
+#: The delay grows by a second with each excuse, up to this many.
+_LONGEST_DELAY: Final = 30
+
+
+def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
+    """Return the ending that requeues a failed attempt, or ``failure`` if that counts."""
+    if (kind := _kind_of(attempt, failure, error)) is None:
+        return failure
+    used = claimed_meta(attempt.context).get("outages", {})
+    used[kind] = used.get(kind, 0) + 1
+    if used[kind] > _LIMITS[kind]:
+        return failure
+    message = "A database error interrupted a job, which is requeued: id=%s error=%s"
+    log(logging.WARNING, message, failure.id, failure.error_class)
+    return replace(
+        failure,
+        outcome=Outcome.RELEASED,
+        delay=timedelta(seconds=min(used[kind], _LONGEST_DELAY)),
+        fingerprint=None,
+        has_started=attempt.has_begun,
+        outages=json.dumps(used),
+    )
+
+
+def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | None:
+    outage = next((one for one in _chain(error) if _is_outage(one, attempt)), None)
+    if not attempt.has_begun:
+        return "unstarted" if outage or isinstance(error, JobInterrupted) else None
+    if outage is None or not failure.may_retry or attempt.context.max_attempts == 1:
+        return None
+    return "refused" if failed_to_connect(outage) else "interrupted"
+
+
+def _is_outage(error: BaseException, attempt: Attempt) -> bool:
+    if not is_unavailable(error) or (connection := connection_of(error)) is None:
+        return False
+    failed, own = connection.settings_dict, connections.settings[attempt.context.database]
+    is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
+    # A timeout that interrupts a query breaks the connection.
+    return is_own and not any(isinstance(one, JobTimeout) for one in _chain(error))
+
+
+def _chain(error: BaseException) -> Iterator[BaseException]:
+    """Yield an error, the errors that led to it, and the members of their groups."""
+    left: list[BaseException | None] = [error]
+    seen = set()
+    while left:
+        if (one := left.pop()) is not None and id(one) not in seen:
+            seen.add(id(one))
+            yield one
+            left += [one.__cause__, one.__context__]
+            left += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
