@@ -19,6 +19,7 @@ from django.db import Error, connections, transaction
 
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode
+from ..definitions.attempts.uids import microseconds_of
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..producer.enqueueing import insert_one
@@ -115,6 +116,7 @@ def _as_claimed(job: NewJob, job_id: JobId, now: datetime) -> ClaimedJob:
         payload=job.payload,
         payload_version=job.payload_version,
         meta=job.meta and encode(json.loads(job.meta) | times),
+        created_us=microseconds_of(now),
         shard=get_settings().database,
     )
 

@@ -12,6 +12,7 @@ jobs while the broker is down. The receiving end is consumer.py.
 
 from __future__ import annotations
 
+import json
 import logging
 import os
 from dataclasses import replace
@@ -31,6 +32,7 @@ from ..definitions.arguments.files import FILE_MARK
 from ..definitions.arguments.payloads import encode
 from ..definitions.attempts.context import JobContext
 from ..definitions.attempts.middleware import GetResult
+from ..definitions.attempts.uids import UID
 from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..producer.brokers import connect, default_transport_options, disconnect
@@ -123,8 +125,10 @@ def _hand_over(context: JobContext) -> dict[str, str] | None:
     ).first()
     if row is None:
         return None
+    # Each delivery of a message gets a new id.
+    row["meta"] = (row["meta"] or {}) | {UID: context.uid}
     texts = {name: encode(row[name]) for name in ("payload", "meta") if row[name] is not None}
-    job, key = NewJob(**(row | texts)), f"celery-{context.id}"
+    job, key = NewJob(**(row | texts)), f"celery-{context.uid}"
     return {"handed_over_as": key} if belongs_to_lane(job) and _publish(job, key) else None
 
 
@@ -159,7 +163,9 @@ def _message_of(job: NewJob) -> dict[str, Any]:
 
 
 def _publish_or_enqueue(job: NewJob) -> None:
-    key = f"celery-{uuid4()}"
+    uid = str(uuid4())
+    key = f"celery-{uid}"
+    job = replace(job, meta=encode(json.loads(job.meta or "{}") | {UID: uid}))
     if not _publish(job, key):
         enqueue_one(replace(job, idempotency_key=key))
 

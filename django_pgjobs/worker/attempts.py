@@ -98,6 +98,7 @@ def context_of(
         payload_version=job.payload_version,
         worker_id=worker_id,
         _fence_token=job.fence_token,
+        _created_us=job.created_us,
         _shard=job.shard,
         _meta=job.meta,
         _stopping=stopping,

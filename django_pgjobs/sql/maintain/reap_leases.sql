@@ -4,7 +4,7 @@
 -- backoff_base  interval     see end_attempts
 -- backoff_cap   interval     see end_attempts
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
--- now           timestamptz  null for the server's clock; only tests pass a value
+-- now           timestamptz  null for the server's clock
 --
 --     cancellation requested    -> cancelled  (history)
 --     superseded                -> blocked, until cancel_superseded
