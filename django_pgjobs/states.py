@@ -47,10 +47,8 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 #: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 
-#: The statuses in which a job begins, after an enqueue or a redrive.
-_INITIAL = frozenset({JobStatus.SCHEDULED, JobStatus.BLOCKED, JobStatus.PENDING})
-
-#: The legal transitions. The redrive of a parent can block a job that was waiting or pending.
+#: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive brings back
+#: a DEAD or CANCELLED job, and blocks the dependents that its failure had let go.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
     **dict.fromkeys(
         WAITING, frozenset({JobStatus.PENDING, JobStatus.BLOCKED, JobStatus.CANCELLED})
@@ -71,6 +69,6 @@ TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {
         }
     ),
     JobStatus.COMPLETED: frozenset(),
-    JobStatus.DEAD: _INITIAL,
-    JobStatus.CANCELLED: _INITIAL,
+    JobStatus.DEAD: frozenset({JobStatus.PENDING, JobStatus.BLOCKED}),
+    JobStatus.CANCELLED: frozenset({JobStatus.SCHEDULED, JobStatus.PENDING, JobStatus.BLOCKED}),
 }

@@ -13,6 +13,7 @@ from django_pgjobs.store.administer import cancel_jobs, redrive_jobs, reschedule
 from django_pgjobs.store.breakers import release_held_jobs
 from django_pgjobs.store.claim import stage_jobs
 from django_pgjobs.store.gates.admission import Refusal, block_jobs
+from django_pgjobs.store.gates.dependencies import hold_dependents
 from tests import factories
 from tests.invariants import check_invariants
 
@@ -47,15 +48,30 @@ def redrive(connection, job):
     redrive_jobs(connection, [job.id])
 
 
-def redrive_behind(connection, job):
-    """Redrive a job that waits for another one."""
-    parent = factories.pending_job(id=job.id - 1, generation=1)
+def depend(connection, job, parent):
     connection.execute(
         "INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants) "
         "VALUES (%s, %s, false, 'end')",
         [job.id, parent.id],
     )
+
+
+def redrive_behind(connection, job):
+    """Redrive a job that waits for another one."""
+    depend(connection, job, factories.pending_job(id=job.id - 1, generation=1))
     operations.redrive(None, [job.id])
+
+
+def redrive_parent(connection, job):
+    parent = factories.dead_job(id=job.id - 1)
+    depend(connection, job, parent)
+    redrive(connection, parent)
+    hold_dependents(connection, [parent.id])
+
+
+def redrive_early(connection, job):
+    CompletedJob.objects.update(started_at=None, scheduled_at=factories.server_now() - 60 * PAST)
+    redrive(connection, job)
 
 
 def put_off(connection, job):
@@ -104,6 +120,11 @@ WAYS = {
     ("dead", "blocked"): [redrive_behind],
     ("cancelled", "pending"): [redrive],
     ("cancelled", "blocked"): [redrive_behind],
+    ("cancelled", "scheduled"): [redrive_early],
+    **{
+        (status, "blocked"): [redrive_parent]
+        for status in ("scheduled", "failed", "retryable", "pending")
+    },
     **{
         (status, "cancelled"): [cancel]
         for status in ("scheduled", "failed", "retryable", "blocked", "pending")

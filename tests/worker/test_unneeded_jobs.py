@@ -61,7 +61,7 @@ def test_it_stays_neutral_when_it_leaves_the_history(worker, removal):
     progress = batch.progress()
     assert (progress.total, progress.cancelled, progress.unneeded) == (3, 1, 1)
     assert progress_shown(batch).state == "done"
-    (row,) = list_batches(worker.connection, [batch.id], counted=10, since=timezone.now() - HOUR)
+    (row,) = list_batches(worker.connection, {batch.id: timezone.now() - HOUR}, counted=10)
     assert BatchLine(row).failed == 0
 
 
