@@ -114,15 +114,9 @@ class PostgresServer:
         Raises:
             PostgresError: when the server does not start.
         """
-        base_dir = Path(tempfile.mkdtemp(prefix="pgjobs-"))
-        base_dir.chmod(0o711)
-        try:
-            server = cls(base_dir, version=version, settings=settings)
-            with _watched(server):
-                server.start()
-                yield server
-        finally:
-            shutil.rmtree(base_dir, ignore_errors=True)
+        with _temporary(version, settings) as server:
+            server.start()
+            yield server
 
     @property
     def pid(self) -> int | None:
@@ -213,6 +207,26 @@ class PostgresServer:
             self._halt(mode)
             self._launch(self.port)
 
+    @contextmanager
+    def standby(self) -> Iterator[PostgresServer]:
+        """Run a streaming standby of this server; stop and delete it at the end.
+
+        Raises:
+            PostgresError: when the copy fails, or the standby does not start.
+        """
+        with _temporary(self._version, self.settings) as standby:
+            standby._copy(self)
+            standby.start()
+            yield standby
+
+    def promote(self) -> None:
+        """Make this standby a primary, and wait until it accepts writes.
+
+        Raises:
+            PostgresError: when it is not a running standby.
+        """
+        self._control("promote")
+
     def remove(self) -> None:
         """Stop the server and delete its data.
 
@@ -267,6 +281,19 @@ class PostgresServer:
         finally:
             copy.unlink()
         directory.rename(self.data_dir)
+
+    def _copy(self, primary: PostgresServer) -> None:
+        shutil.copy(primary._password_path, self._password_path)
+        self.data_dir.mkdir(mode=0o700)
+        # Other users could read a password on the command line.
+        passfile = self.data_dir.with_name("pgpass")
+        with open(passfile, "x", opener=_private) as file:
+            file.write(f"*:*:*:*:{self._password_path.read_text()}")
+        give_to_server(passfile)
+        give_to_server(self.data_dir)
+        source = f"host={LOOPBACK} port={primary.port} user={USER} passfile='{passfile}'"
+        options = ["--write-recovery-conf", "--checkpoint=fast", "--no-sync", "--no-manifest"]
+        self._execute("pg_basebackup", *options, f"--dbname={source}", f"--pgdata={self.data_dir}")
 
     def _choose_port(self) -> int:
         if self._given_port is not None:
@@ -328,6 +355,19 @@ def _private(path: str, flags: int) -> int:
 def _quoted(value: Setting) -> str:
     text = ("off", "on")[value] if isinstance(value, bool) else str(value)
     return "'" + text.replace("'", "''") + "'"
+
+
+@contextmanager
+def _temporary(version: str, settings: Mapping[str, Setting] | None) -> Iterator[PostgresServer]:
+    """Yield a server that has no data yet, and delete it at the end."""
+    base_dir = Path(tempfile.mkdtemp(prefix="pgjobs-"))
+    base_dir.chmod(0o711)
+    try:
+        server = PostgresServer(base_dir, version=version, settings=settings)
+        with _watched(server):
+            yield server
+    finally:
+        shutil.rmtree(base_dir, ignore_errors=True)
 
 
 @contextmanager
