@@ -1,0 +1,35 @@
+"""Settings of the outage tests. No lease expires, so that a dropped outcome leaves a job stuck."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import environ
+
+SECRET_KEY = "for-tests-only"
+USE_TZ = True
+INSTALLED_APPS = [
+    "django.contrib.contenttypes",
+    "django.contrib.auth",
+    "django_pgjobs",
+    "tests.outages.apps.OutagesConfig",
+]
+DATABASES = {
+    "default": {
+        **environ.Env().db_url("DATABASE_URL"),
+        # Forked processes share these settings. Each finds its own proxy in PGPORT.
+        "PORT": "",
+        "OPTIONS": {"sslmode": "disable", "gssencmode": "disable"},
+    }
+}
+PGJOBS = {
+    "CELERY_APP": "tests.outages.jobs.app",
+    "LEASE_DURATION": timedelta(minutes=5),
+    "HEARTBEAT_INTERVAL": timedelta(seconds=0.25),
+    "POLL_INTERVAL": timedelta(seconds=0.1),
+    "BACKOFF_BASE": timedelta(seconds=0.01),
+    "PARTITIONS_AHEAD": 1,
+    # With one slot, the handlers send their statements in the same order every time.
+    "CONCURRENCY": 1,
+    "PROCESS_CONCURRENCY": 1,
+}
