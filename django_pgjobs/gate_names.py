@@ -23,10 +23,13 @@ PAUSE: Final = "job-pause "
 JOB: Final = "job "
 BATCH: Final = "batch "
 
-#: These block no jobs: ``job_places`` uses them to record the jobs that share a key.
-#: Followed by ``TENANT/HASH``; see ``store.keys.key_gate``.
+#: ``job_places`` uses these to record the jobs that share a key.
+#: Followed by ``TENANT/HASH``; see ``store.enqueue.key_gate``.
 KEY: Final = "key "
 DEBOUNCE: Final = "debounce "
+
+#: Where a superseded job is blocked until it is cancelled, so that no worker can claim it.
+SUPERSEDED: Final = f"{KEY}superseded"
 
 PREFIXES: Final = {
     "LIMIT": LIMIT,

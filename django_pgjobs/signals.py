@@ -23,9 +23,10 @@ a thread when the handler runs in an event loop.
     which is ``dead`` if this was its last attempt.
 ``jobs_cancelled(sender, job_ids, reason)``
     Jobs were cancelled while they were not running. ``reason`` is ``"cancelled"`` (by an operator
-    or by code), ``"expired"``, or ``"dependency"`` (a dependency did not finish with the required
-    status). It is sent after the commit, in the process that cancelled them. Cancelling a running
-    job sends ``job_finished`` instead.
+    or by code), ``"expired"``, ``"superseded"`` (by a job with newer arguments), or
+    ``"dependency"`` (a dependency did not finish with the required status). It is sent after the
+    commit, in the process that cancelled them. Cancelling a running job sends ``job_finished``
+    instead.
 ``lease_lost(sender, job_id, fence_token)``
     A worker has found that it no longer owns an attempt.
 ``maintenance_ran(sender, service, report)``

@@ -7,14 +7,13 @@ there may be an extra run but never a missed one.
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..store.enqueue import NewJob
-from ..store.keys import key_gate, lock_debounced, share_keys
+from ..store.keys import lock_debounced, share_keys
 from .enqueued import EnqueuedJob, handle_of
-from .inserting import insert_jobs
+from .inserting import insert_jobs, sharing
 from .replacement import change_jobs
 
 
@@ -28,14 +27,10 @@ def enqueue_debounced(
     if not jobs:
         return []
     ids = {position - 1: job_id for position, job_id in lock_debounced(connection, jobs).items()}
-    if ids:
-        change_jobs(connection, {job_id: jobs[index] for index, job_id in ids.items()})
-        share_keys(connection, {job_id: key_gate(jobs[index]) for index, job_id in ids.items()})
+    if changes := {job_id: jobs[index] for index, job_id in ids.items()}:
+        change_jobs(connection, changes)
+        share_keys(connection, changes)
     found = {index: handle_of(job_id, jobs[index], "replaced") for index, job_id in ids.items()}
-    new = {
-        index: replace(job, idempotency_key=None, key_gate=key_gate(job))
-        for index, job in enumerate(jobs)
-        if index not in ids
-    }
+    new = {index: sharing(job) for index, job in enumerate(jobs) if index not in ids}
     found.update(zip(new, insert_jobs(connection, list(new.values())), strict=True))
     return [found[index] for index in range(len(jobs))]

@@ -27,7 +27,7 @@ from ..store.execute import JobId
 from ..store.gates.admission import assign_positions
 from .enqueued import EnqueuedJob
 from .inserting import insert_jobs
-from .key_order import holder_not_found, in_key_order
+from .key_order import in_key_order
 from .links import check_members
 from .meta import encode_meta, meta_with_order
 from .options import EnqueueOptions, aware, current_tenant
@@ -38,9 +38,6 @@ from .unique import enqueue_unique, make_unique
 from .waking import note_woken, should_wake_for
 
 _NOTHING: Final[Mapping[str, Any]] = {}
-
-#: How often to retry when a key's holder has just finished.
-_TRIES: Final = 10
 
 
 def new_job(
@@ -131,15 +128,12 @@ def enqueue_one(job: NewJob) -> EnqueuedJob:
 def _insert_or_find(job: NewJob) -> EnqueuedJob:
     if get_settings().quotas:
         check_quotas([job])
-    for _ in range(_TRIES):
-        inserted = insert_one(job)
-        if inserted is not None:
-            return EnqueuedJob(inserted.id, job.job_name, created=True)
-        holders = find_unfinished(connections[get_settings().database], [job])
-        if holders:
-            return EnqueuedJob(holders[0].id, job.job_name, created=False)
-        # The holder finished between the two statements: the key is free.
-    raise holder_not_found(job)
+    if (inserted := insert_one(job)) is not None:
+        return EnqueuedJob(inserted.id, job.job_name, created=True)
+    if holders := find_unfinished(connections[get_settings().database], [job]):
+        return EnqueuedJob(holders[0].id, job.job_name, created=False)
+    # The holder finished between the two statements, or the key is only shared.
+    return _enqueue_traced([job])[0]
 
 
 def insert_one(job: NewJob) -> InsertedJob | None:
@@ -193,6 +187,10 @@ def enqueue_or_find(prepared: list[NewJob]) -> list[EnqueuedJob]:
         return []
     if get_settings().quotas and not any(map(_is_correction, prepared)):
         check_quotas(prepared)
+    return _enqueue_traced(prepared)
+
+
+def _enqueue_traced(prepared: list[NewJob]) -> list[EnqueuedJob]:
     if get_settings().tracing is None:
         return _enqueue_all(prepared)
     with _sending(prepared) as (span, traced):
@@ -212,7 +210,7 @@ def _sending(jobs: Sequence[NewJob]) -> AbstractContextManager[tuple[Any, list[N
 def _enqueue_all(prepared: list[NewJob]) -> list[EnqueuedJob]:
     alias = get_settings().database
     with transaction.atomic(using=alias):
-        if any(job.key_policy for job in prepared):
+        if any(job.key_policy or job.shared_key for job in prepared):
             enqueued = enqueue_unique(connections[alias], prepared)
         else:
             enqueued = in_key_order(connections[alias], prepared, insert_jobs)

@@ -2,21 +2,31 @@
 
 from __future__ import annotations
 
+import logging
+from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import repeat
 from typing import Final
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
-from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished
-from ..store.keys import share_keys
-from .enqueued import EnqueuedJob
+from ..store.enqueue import NewJob, copy_jobs, enqueue_job, enqueue_jobs, find_unfinished, key_gate
+from ..store.keys import find_sharers, share_keys
+from .enqueued import EnqueuedJob, handle_of
 from .key_order import ContendedKeyError
 from .links import link_jobs
 from .waking import wake_for
 
+logger = logging.getLogger("django_pgjobs")
+
 #: From this many jobs on, without keys, COPY is faster than an INSERT.
 COPY_FROM: Final = 100
+
+
+def sharing(job: NewJob) -> NewJob:
+    """Return a job that can be inserted while another has its key in the unique index."""
+    return replace(job, idempotency_key=None, shared_key=job.idempotency_key)
 
 
 def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
@@ -27,17 +37,40 @@ def insert_jobs(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list
     """
     if not jobs:
         return []
-    enqueued = _insert(connection, jobs)
+    enqueued = _find_or_insert(connection, jobs)
     pairs = zip(enqueued, jobs, strict=True)
     linked = [
-        (one.id, job) for one, job in pairs if one.created and (job.is_linked or job.key_gate)
+        (one.id, job) for one, job in pairs if one.created and (job.is_linked or job.shared_key)
     ]
     if linked:
         link_jobs(connection, linked)
-    if shared := {job_id: job.key_gate for job_id, job in linked if job.key_gate}:
+    if shared := {job_id: job for job_id, job in linked if job.shared_key}:
         share_keys(connection, shared)
     wake_for(connection, [job for job in jobs if not job.dependencies])
     return enqueued
+
+
+def _find_or_insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
+    """Check the keys that jobs share, and leave the others to the unique index."""
+    keyed = [index for index, job in enumerate(jobs) if job.idempotency_key and not job.key_policy]
+    if not keyed:
+        return _insert(connection, jobs)
+    sharers = find_sharers(connection, [jobs[index] for index in keyed])
+    holders = {keyed[position - 1]: job_id for position, job_id in sharers.items()}
+    found = {index: handle_of(one, jobs[index], "found") for index, one in holders.items() if one}
+    if new := {index: job for index, job in enumerate(jobs) if index not in found}:
+        found.update(zip(new, _insert(connection, list(new.values())), strict=True))
+    written = {index: jobs[index] for index in keyed if found[index].created}
+    shared = Counter(key_gate(job) for job in written.values() if job.shared_key)
+    for index, job in written.items():
+        if index in holders or (job.shared_key and shared[key_gate(job)] > 1):
+            logger.warning(
+                "Job %d (%s) has the same unique_by key as an unfinished job, but they wait for "
+                "different jobs, so both may run. To allow only one, pass an idempotency_key.",
+                found[index].id,
+                job.job_name,
+            )
+    return [found[index] for index in range(len(jobs))]
 
 
 def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
@@ -47,10 +80,9 @@ def _insert(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[Enq
         with connection.wrap_database_errors:
             ids = copy_jobs(connection, jobs)
         return list(map(EnqueuedJob, ids, [job.job_name for job in jobs], repeat(True)))
-    if not has_ids and len(jobs) == 1:
-        # The statement for one job is cheaper to plan than the one for many.
-        inserted = enqueue_job(connection, jobs[0])
-        created = {0: inserted.id} if inserted else {}
+    # The statement for one job is cheaper to plan, but it refuses a key that may be shared.
+    if not has_ids and len(jobs) == 1 and (inserted := enqueue_job(connection, jobs[0])):
+        created = {0: inserted.id}
     else:
         written = enqueue_jobs(connection, jobs, [job.id for job in jobs] if has_ids else None)
         created = {one.position - 1: one.id for one in written}

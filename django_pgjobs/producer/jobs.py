@@ -221,8 +221,8 @@ def _write_batch(name: str, rows: list[NewJob], callbacks: list[tuple[NewJob, st
         if outsiders := others - {member.id for member in members if member.created}:
             keep_outsiders(connections[alias], batch.id, outsiders)
         for row, wants in callbacks:
-            parents = (*row.dependencies, Dependency(batch.id, True, wants))
-            enqueue_one(replace(as_callback(row), dependencies=parents))
+            parent = Dependency(batch.id, True, wants)
+            enqueue_one(as_callback(row, parent, (member.id for member in members)))
     return batch
 
 

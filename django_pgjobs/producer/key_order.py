@@ -83,12 +83,8 @@ def _try(
         except ContendedKeyError:
             if not is_single:
                 return None
-    raise holder_not_found(jobs[0])
-
-
-def holder_not_found(job: NewJob) -> EnqueueError:
-    """Return the error for a key that stays taken by a job that cannot be found."""
-    return EnqueueError(
+    (job,) = jobs
+    raise EnqueueError(
         f"The idempotency key {job.idempotency_key!r} of {job.job_name} is taken, but the job "
         "that holds it could not be found. Either jobs with this key start and finish very "
         "quickly, or a row-level security policy hides them."

@@ -2,6 +2,9 @@
 
 The existing jobs with that key are its duplicates. They are read, locked and read again. If they
 changed in between, the attempt starts over, so a job is never inserted beside a waiting duplicate.
+
+A job that is inserted supersedes its duplicates. A running one is never locked, because it could
+not finish until the caller commits. It keeps the key in the unique index until after the commit.
 """
 
 from __future__ import annotations
@@ -9,41 +12,47 @@ from __future__ import annotations
 import time
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from datetime import timedelta
 from functools import partial
 from operator import attrgetter
 from typing import Final
 
-from django.db import transaction
+from django.db import IntegrityError, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..definitions.attempts.context import running_job
 from ..exceptions import JobAlreadyStarted
-from ..store.enqueue import NewJob, enqueue_jobs
+from ..gate_names import SUPERSEDED
+from ..shards import on_shard
+from ..store.enqueue import NewJob, enqueue_jobs, key_gate
 from ..store.execute import JobId
 from ..store.keys import (
     Duplicate,
     find_duplicates,
     find_started,
-    key_gate,
+    index_key,
+    keep_latest,
     lock_duplicates,
-    release_keys,
     replace_jobs,
-    share_keys,
+    supersede_jobs,
     wait_for_duplicates,
 )
 from .after_commit import unblock_after_commit
 from .enqueued import EnqueuedJob, handle_of
-from .inserting import insert_jobs
+from .inserting import insert_jobs, sharing
 from .key_order import ContendedKeyError, in_key_order
 from .waking import wake_queues
 
 #: A worker starts or requeues a job within this time of claiming it. Until then a limit or its
-#: group may still block it, so it is unknown whether the job has started.
+#: group may still block it, or it may start after a job that is added now.
 STARTS_WITHIN: Final = timedelta(seconds=1.5)
 
 #: Seconds between polls of a job that was just claimed.
 _PAUSE: Final = 0.01
+
+#: Tries to move a key after the commit, while its jobs are locked.
+_TRIES: Final = 10
 
 Duplicates = Mapping[int, Sequence[Duplicate]]
 
@@ -94,9 +103,7 @@ class _DuplicateSearch:
         positions = {job_id: number for number, ids in enumerate(seen, 1) for job_id in ids}
         gone = positions.keys() - {other.id for other in found}
         started = find_started(self._connection, gone) if gone else []
-        return [
-            Duplicate(positions[job_id], job_id, "started", holds_key=False) for job_id in started
-        ]
+        return [Duplicate(positions[job_id], job_id, "finished") for job_id in started]
 
 
 def _attempt(
@@ -104,16 +111,22 @@ def _attempt(
 ) -> list[EnqueuedJob]:
     # With several jobs, only inserts wait for other transactions, and they do so in key order.
     duplicates = _find_settled(search, jobs)
-    free = [index for index, job in enumerate(jobs) if _is_free(job, duplicates.get(index, ()))]
+    free = [index for index in range(len(jobs)) if _is_free(duplicates.get(index, ()))]
     taken = {index: duplicates[index] for index in duplicates.keys() - free}
+    replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
-    _await_holders(connection, [jobs[index] for index in unlocked])
-    found = _insert(connection, jobs, free, duplicates)
-    if taken:
+    _await_keys(connection, list(replacing.values()), [jobs[index] for index in unlocked])
+    found = _insert(connection, {index: jobs[index] for index in free}, duplicates)
+    if replacing:
         _lock(connection, jobs, taken)
-        if _states(search.find({index: jobs[index] for index in taken})) != _states(taken):
+        own = {one.id for one in found.values() if one.created}
+        if _states(search.find(replacing), own) != _states(duplicates, own):
             raise ContendedKeyError
         found |= _resolve(connection, jobs, taken)
+        latest = [index for index in replacing if _is_latest(found[index], taken.get(index, ()))]
+        keep_latest(
+            connection, [jobs[index] for index in latest], [found[index].id for index in latest]
+        )
     return [found[index] for index in range(len(jobs))]
 
 
@@ -139,32 +152,40 @@ def _find_settled(search: _DuplicateSearch, jobs: Sequence[NewJob]) -> Duplicate
     return {}
 
 
-def _is_free(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
-    """Return whether the job can be written without touching a duplicate."""
-    if _holders(duplicates) or any(other.state == "waiting" for other in duplicates):
-        return False
-    return not _started(duplicates) or _if_started(job) == "enqueue"
+def _is_free(duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether a job can be written without touching a duplicate."""
+    return not _holders(duplicates) and not _started(duplicates) and not _waiting(duplicates)
 
 
-def _await_holders(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
+def _is_latest(enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether a job supersedes all others. Those with different parents all have to run."""
+    return enqueued.created or (enqueued.outcome == "replaced" and len(duplicates) == 1)
+
+
+def _await_keys(
+    connection: BaseDatabaseWrapper, replacing: Sequence[NewJob], unlocked: Sequence[NewJob]
+) -> None:
     """Wait for open transactions that are changing these keys, without keeping a lock."""
-    if jobs:
-        with transaction.atomic(using=connection.alias):
-            enqueue_jobs(connection, jobs)
-            transaction.set_rollback(True, using=connection.alias)
+    for write, jobs in ((_lock_keys, replacing), (enqueue_jobs, unlocked)):
+        if jobs:
+            with transaction.atomic(using=connection.alias):
+                write(connection, jobs)
+                transaction.set_rollback(True, using=connection.alias)
+
+
+def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:
+    """Keep other calls of replace out, by writing the record that each of them writes."""
+    keep_latest(connection, jobs, [JobId(0)] * len(jobs))
 
 
 def _insert(
-    connection: BaseDatabaseWrapper,
-    jobs: Sequence[NewJob],
-    indexes: Sequence[int],
-    duplicates: Duplicates,
+    connection: BaseDatabaseWrapper, jobs: Mapping[int, NewJob], duplicates: Duplicates
 ) -> dict[int, EnqueuedJob]:
-    written = insert_jobs(connection, [jobs[index] for index in indexes])
-    found = dict(zip(indexes, written, strict=True))
+    written = insert_jobs(connection, list(jobs.values()))
+    found = dict(zip(jobs, written, strict=True))
     if any(jobs[index].key_policy and not one.created for index, one in found.items()):
         raise ContendedKeyError
-    added = [index for index in indexes if _started(duplicates.get(index, ()))]
+    added = [index for index in jobs if _started(duplicates.get(index, ()))]
     return found | {index: handle_of(found[index].id, jobs[index], "added") for index in added}
 
 
@@ -176,6 +197,12 @@ def _lock(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob], duplicates: D
     lock = wait_for_duplicates if len(jobs) == 1 else lock_duplicates
     if ids and len(lock(connection, ids)) < len(ids):
         raise ContendedKeyError
+    # Without a lock on the holder, adding a job may have to wait, which only a single key may do.
+    for index, some in duplicates.items():
+        if _adds(jobs[index], some) and not _holders(_to_change(jobs[index], some)):
+            if len(jobs) > 1:
+                raise ContendedKeyError
+            _lock_keys(connection, jobs)
 
 
 def _resolve(
@@ -184,39 +211,72 @@ def _resolve(
     """Replace the waiting duplicates, or apply ``if_started`` to those that have started."""
     found: dict[int, EnqueuedJob] = {}
     changes: dict[JobId, NewJob] = {}
-    holders: dict[int, JobId] = {}
+    added: dict[int, NewJob] = {}
     for index, some in duplicates.items():
-        job, changing = jobs[index], _to_change(jobs[index], some)
-        if not changing:
-            found[index] = _leave_started(job, _started(some)[0].id)
-        elif changing[0].state == "waiting":
-            changes |= {other.id: job for other in changing}
-            found[index] = handle_of(changing[0].id, job, "replaced")
+        job = jobs[index]
+        if waiting := _waiting(some):
+            changes |= {other.id: job for other in waiting}
+            found[index] = handle_of(waiting[0].id, job, "replaced")
+        elif _adds(job, some):
+            is_held = any(other.state == "running" for other in _holders(some))
+            added[index] = sharing(job) if is_held else job
         else:
-            holders[index] = changing[0].id
+            found[index] = _leave_started(job, _started(some)[0].id)
     if changes:
         change_jobs(connection, changes)
-    if holders:
-        # These inserts cannot wait: until the commit, others still see the old holders.
-        release_keys(connection, holders.values())
-        # So that if_started still finds a job that outlasts the one that took its key.
-        gates = {
-            job_id: key_gate(jobs[index])
-            for index, job_id in holders.items()
-            if not jobs[index].is_debounced
-        }
-        share_keys(connection, gates)
-        found |= _insert(connection, jobs, list(holders), duplicates)
+    _supersede(
+        connection, [one for index in added for one in _to_change(jobs[index], duplicates[index])]
+    )
+    found |= _insert(connection, added, duplicates)
+    for job in added.values():
+        if job.shared_key:
+            _take_key_after_commit(connection, job)
     return found
 
 
+def _supersede(connection: BaseDatabaseWrapper, locked: Sequence[Duplicate]) -> None:
+    if locked:
+        supersede_jobs(connection, [other.id for other in locked])
+        unblock_after_commit([SUPERSEDED])
+
+
+def _take_key_after_commit(connection: BaseDatabaseWrapper, job: NewJob) -> None:
+    """Move a key in the unique index to the latest job, where ``pgjobs_enqueue()`` looks for it.
+
+    If the running job has finished meanwhile, an enqueue that couldn't see the uncommitted job may
+    have taken the key. Its job is superseded too.
+    """
+    find = partial(find_duplicates, connection, [job], starts_within=timedelta(0), own_id=None)
+
+    def take_key() -> None:
+        for _ in range(_TRIES):
+            with (
+                on_shard(connection.alias),
+                suppress(IntegrityError),
+                transaction.atomic(using=connection.alias),
+            ):
+                ids = [other.id for other in find() if other.holds_key or other.is_latest]
+                if len(lock_duplicates(connection, ids)) == len(ids):
+                    locked = [other for other in find() if other.id in ids]
+                    for latest in (one for one in locked if one.is_latest and not one.holds_key):
+                        _supersede(connection, _holders(locked))
+                        index_key(connection, latest.id)
+                    return
+            time.sleep(_PAUSE)
+
+    transaction.on_commit(take_key, using=connection.alias, robust=True)
+
+
+def _adds(job: NewJob, duplicates: Sequence[Duplicate]) -> bool:
+    """Return whether the job is inserted in spite of its duplicates."""
+    return not _waiting(duplicates) and (not _started(duplicates) or _if_started(job) == "enqueue")
+
+
 def _to_change(job: NewJob, duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    """Return the duplicates that get new arguments, or else the one that must release the key."""
-    if waiting := [other for other in duplicates if other.state == "waiting"]:
-        return waiting
-    if _started(duplicates) and _if_started(job) != "enqueue":
-        return []
-    return _holders(duplicates)
+    """Return the duplicates that get new arguments, or else those that are superseded at once."""
+    if _adds(job, duplicates):
+        return [other for other in duplicates if other.state in {"started", "expired"}]
+    return _waiting(duplicates)
 
 
 def _leave_started(job: NewJob, job_id: JobId) -> EnqueuedJob:
@@ -232,15 +292,18 @@ def _holders(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
     return [other for other in duplicates if other.holds_key]
 
 
+def _waiting(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
+    return [other for other in duplicates if other.state == "waiting"]
+
+
 def _started(duplicates: Sequence[Duplicate]) -> list[Duplicate]:
-    return [other for other in duplicates if other.state == "started"]
+    return [other for other in duplicates if other.state in {"running", "started", "finished"}]
 
 
 def _if_started(job: NewJob) -> str | None:
     return job.key_policy.if_started if job.key_policy else None
 
 
-def _states(duplicates: Duplicates) -> set[tuple[JobId, str, bool]]:
-    return {
-        (other.id, other.state, other.holds_key) for some in duplicates.values() for other in some
-    }
+def _states(duplicates: Duplicates, own: set[JobId]) -> set[tuple[JobId, str, bool]]:
+    others = [other for some in duplicates.values() for other in some if other.id not in own]
+    return {(other.id, other.state, other.holds_key) for other in others}

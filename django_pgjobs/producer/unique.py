@@ -2,24 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Sequence
+import logging
+from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import replace
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ..definitions.arguments.dict_order import order_in
 from ..definitions.definition import JobDefinition
+from ..definitions.gates.keys import shortened
 from ..exceptions import InvalidOption
 from ..store.enqueue import KeyPolicy, NewJob
-from ..store.keys import key_gate
+from ..store.gates.dependencies import Dependency
 from .debounce import enqueue_debounced
 from .enqueued import EnqueuedJob, handle_of
 from .inserting import insert_jobs
-from .key_order import Attempt
+from .key_order import Attempt, in_key_order
 from .meta import meta_with_order
 from .options import EnqueueOptions
 from .replacement import enqueue_or_replace
 from .throttle import enqueue_throttled
+
+logger = logging.getLogger("django_pgjobs")
 
 
 def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions) -> None:
@@ -28,20 +32,17 @@ def make_unique(job: NewJob, definition: JobDefinition, options: EnqueueOptions)
     Raises:
         InvalidOption: the job cannot replace another one, or cannot have a key.
     """
+    job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
+    job.key_policy = definition.key_policy
     if options.dependencies:
-        # It must not be merged with a job that could run before its parents have finished.
-        if options.idempotency_key and definition.debounce is not None:
+        if not options.idempotency_key:
+            _key_by_parents(job, job.dependencies)
+        elif job.is_debounced:
             raise InvalidOption(
                 f"{definition.name} has debounce, which doesn't apply to a job that waits for "
                 "others. Pass either idempotency_key or after, not both."
             )
-        if options.idempotency_key:
-            job.key_policy = definition.key_policy
-        elif not definition.key_policy:
-            job.key_gate = key_gate(job, definition.unique_key_of(job.payload))
         return
-    job.idempotency_key = options.idempotency_key or definition.unique_key_of(job.payload)
-    job.key_policy = definition.key_policy
     if options.delay is None and options.at is None:
         job.delay = definition.debounce
     if options.replace:
@@ -75,19 +76,38 @@ def _policy_of_replace(
     )
 
 
-def as_callback(job: NewJob) -> NewJob:
-    """Return a job that is always inserted, because an existing duplicate might run too early.
+def as_callback(job: NewJob, batch: Dependency, member_ids: Iterable[int]) -> NewJob:
+    """Return a job that waits for a batch. A batch with the same members is the same parent."""
+    callback = replace(job, dependencies=(*job.dependencies, batch))
+    if job.idempotency_key:
+        members = [replace(batch, parent_id=member_id) for member_id in member_ids]
+        _key_by_parents(callback, [*job.dependencies, *(members or [batch])])
+    return callback
 
-    ``replace`` still finds it.
+
+def _key_by_parents(job: NewJob, parents: Sequence[Dependency]) -> None:
+    """Make a job a duplicate only of one with the same parents, unless it has ``unique_for``.
+
+    Any other job might run too early for it, or be cancelled by a parent that it doesn't have.
     """
-    policy = job.key_policy or KeyPolicy()
-    is_replaceable = job.idempotency_key and not policy.period and not job.is_debounced
-    gate = key_gate(job) if is_replaceable else job.key_gate
-    return replace(job, idempotency_key=None, key_policy=None, key_gate=gate)
+    if job.is_debounced:
+        job.idempotency_key = job.key_policy = None
+        return
+    if job.key_policy and job.key_policy.period:
+        if all(parent.wants != "failure" for parent in parents):
+            return
+        logger.warning(
+            "unique_for is not applied to %s as a fallback, because one that is never needed "
+            "would suppress the others. To apply it, pass after_failed with an idempotency_key.",
+            job.job_name,
+        )
+    job.shared_key, job.key_policy = job.shared_key or job.idempotency_key, None
+    conditions = ",".join(sorted({f"{parent.wants}:{parent.parent_id}" for parent in parents}))
+    job.idempotency_key = shortened(f"{job.shared_key} after {conditions}")
 
 
 def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> list[EnqueuedJob]:
-    """Insert jobs, some of which have a key policy, in the open transaction.
+    """Insert jobs, some of which have a key policy or share a key, in the open transaction.
 
     Every call takes the kinds of keys in the same order, and each kind in key order.
 
@@ -102,7 +122,7 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     for key, job in zip(keys, jobs, strict=True):
         merged[key] = _merge(merged[key], job) if key in merged else job
     found: dict[Hashable, EnqueuedJob] = {}
-    for write in (insert_jobs, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
+    for write in (_enqueue_dependents, enqueue_or_replace, enqueue_throttled, enqueue_debounced):
         some = {key: job for key, job in merged.items() if _writer_of(job) is write}
         found.update(zip(some, write(connection, list(some.values())), strict=True))
     first = {key: index for index, key in reversed(list(enumerate(keys)))}
@@ -112,10 +132,16 @@ def enqueue_unique(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> l
     ]
 
 
+def _enqueue_dependents(
+    connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]
+) -> list[EnqueuedJob]:
+    return in_key_order(connection, jobs, insert_jobs)
+
+
 def _writer_of(job: NewJob) -> Attempt:
-    if job.key_gate:
+    if job.shared_key:
         # These come first, so that a job that replaces finds them.
-        return insert_jobs
+        return _enqueue_dependents
     if job.is_debounced:
         return enqueue_debounced
     return enqueue_throttled if job.key_policy and job.key_policy.period else enqueue_or_replace
@@ -126,7 +152,14 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
     if later.key_policy is None or not later.key_policy.replaces:
         return first
     if later.key_policy.postpones:
-        return later
+        first = replace(
+            first,
+            scheduled_at=later.scheduled_at,
+            delay=later.delay,
+            expires_at=later.expires_at,
+            expires_in=later.expires_in,
+            key_policy=later.key_policy,
+        )
     return replace(
         first,
         payload=later.payload,

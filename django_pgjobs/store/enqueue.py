@@ -6,9 +6,11 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, fields
 from datetime import UTC, datetime, timedelta
 from functools import cache
+from hashlib import sha256
 from operator import attrgetter
 from typing import Any, Final
 
+from ..gate_names import DEBOUNCE, KEY
 from ..sql import statement
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
@@ -75,8 +77,8 @@ class NewJob:
     batch_id: int | None = None
     dependencies: tuple[Dependency, ...] = ()
     key_policy: KeyPolicy | None = None
-    #: The gate of a key that it may share with other jobs, so it isn't in the unique index.
-    key_gate: str | None = None
+    #: Its key, if other unfinished jobs may have it too, so that it isn't in the unique index.
+    shared_key: str | None = None
     #: From ``reserve_ids``; None for the next one.
     id: JobId | None = None
 
@@ -150,8 +152,14 @@ class ReservedIds:
 STRICT: Final = 2**46
 
 
+def key_gate(job: NewJob) -> str:
+    """Return the gate of all jobs with this one's key. It is hashed, so it holds no argument."""
+    digest = sha256(f"{job.job_name}\0{job.shared_key or job.idempotency_key}".encode())
+    return f"{DEBOUNCE if job.is_debounced else KEY}{job.tenant_id}/{digest.hexdigest()[:32]}"
+
+
 def enqueue_job(connection: Executor, job: NewJob) -> InsertedJob | None:
-    """Write one job; None when its key is taken. See sql/enqueue/enqueue_job.sql."""
+    """Write one job; None if its key is taken or shared. See sql/enqueue/enqueue_job.sql."""
     rows = run(connection, "enqueue/enqueue_job", params_of(job))
     return InsertedJob(*rows[0]) if rows else None
 
@@ -218,6 +226,7 @@ def params_of(job: NewJob) -> dict[str, Any]:
         "expires_at": job.expires_at,
         "expires_in": job.expires_in,
         "idempotency_key": job.idempotency_key,
+        "key_gate": job.idempotency_key and key_gate(job),
         "group_key": job.group_key,
         "meta": job.meta,
     }
@@ -306,7 +315,7 @@ def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:
 
 
 _all_but_payload: Final = attrgetter(
-    *(one.name for one in fields(NewJob) if one.name not in {"payload", "key_gate"})
+    *(one.name for one in fields(NewJob) if one.name not in {"payload", "shared_key"})
 )
 
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from datetime import datetime, timedelta
 from typing import Any
 
-from ..gate_names import DEBOUNCE, KEY
+from ..conf import LONGEST_DURATION, get_settings
 from .connections.arrays import bigints
-from .enqueue import KeyPolicy, NewJob
+from .enqueue import KeyPolicy, NewJob, key_gate
 from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
 
 
@@ -32,14 +31,17 @@ class Duplicate:
     """An unfinished job with the key at ``position`` (from 1) of a call.
 
     Attributes:
-        state: waiting, claimed (it may or may not start), started or expired.
+        state: waiting, claimed (it may or may not start), running, started (between attempts),
+            expired (it will never start), or finished (during the call, after starting).
         holds_key: it has the key in the unique index.
+        is_latest: it is the job of the last replace.
     """
 
     position: int
     id: JobId
     state: str
-    holds_key: bool
+    holds_key: bool = False
+    is_latest: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +58,15 @@ class Replaced:
 
 
 @dataclass(frozen=True, slots=True)
+class Superseded:
+    """A job that will not run again, the job that takes its place, and the gates it holds up."""
+
+    id: JobId
+    successor_id: JobId | None
+    gates: list[str]
+
+
+@dataclass(frozen=True, slots=True)
 class Outdated:
     """The id of a waiting debounced job, and the values of the latest job with its key."""
 
@@ -68,19 +79,20 @@ class Outdated:
     group_key: str | None
 
 
-def key_gate(job: NewJob, key: str | None = None) -> str:
-    """Return the gate name shared by all jobs with the key of ``job``, or with ``key``.
-
-    The key is hashed, so that the name is short and holds no argument.
-    """
-    digest = hashlib.sha256(f"{job.job_name}\0{key or job.idempotency_key}".encode()).hexdigest()
-    return f"{DEBOUNCE if job.is_debounced else KEY}{job.tenant_id}/{digest[:32]}"
-
-
-def share_keys(connection: Executor, gates: Mapping[JobId, str]) -> None:
+def share_keys(connection: Executor, jobs: Mapping[JobId, NewJob]) -> None:
     """Record keys that are not in the unique index. See sql/keys/share_keys.sql."""
-    params = {"ids": bigints(gates), "key_gates": list(gates.values())}
+    params = {
+        "ids": bigints(jobs),
+        "key_gates": [key_gate(job) for job in jobs.values()],
+        "keys": [None if job.is_debounced else job.shared_key for job in jobs.values()],
+    }
     execute(connection, "keys/share_keys", params)
+
+
+def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
+    """Return the holders of shared keys by position. See sql/keys/find_sharers.sql."""
+    params = {**_keys_and_gates(jobs), "have_parents": [bool(job.shared_key) for job in jobs]}
+    return dict(run(connection, "keys/find_sharers", params))
 
 
 def find_duplicates(
@@ -120,9 +132,24 @@ def find_started(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     return fetch_values(connection, "keys/find_started", {"ids": bigints(ids)})
 
 
-def release_keys(connection: Executor, ids: Iterable[JobId]) -> None:
-    """Remove the keys of locked jobs. See sql/keys/release_keys.sql."""
-    execute(connection, "keys/release_keys", {"ids": bigints(ids)})
+def supersede_jobs(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Remove the keys of locked jobs, and block them. See sql/keys/supersede_jobs.sql."""
+    execute(connection, "keys/supersede_jobs", {"ids": bigints(ids)})
+
+
+def index_key(connection: Executor, job_id: JobId) -> None:
+    """Put a locked job's shared key into the unique index. See sql/keys/index_key.sql."""
+    execute(connection, "keys/index_key", {"id": job_id})
+
+
+def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
+    """Return the claimed jobs that must not start. See sql/keys/find_superseded.sql."""
+    return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
+
+
+def hand_over_dependents(connection: Executor) -> list[Superseded]:
+    """Prepare superseded jobs for their cancellation. See sql/keys/hand_over_dependents.sql."""
+    return fetch_rows(connection, "keys/hand_over_dependents", {}, Superseded)
 
 
 def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:
@@ -166,6 +193,19 @@ def keep_keys(
     execute(connection, "keys/keep_keys", params)
 
 
+def keep_latest(connection: Executor, jobs: Sequence[NewJob], ids: Sequence[JobId]) -> None:
+    """Record that these jobs supersede all earlier ones with their keys."""
+    policy = KeyPolicy(period=_redrivable_for())
+    gates = [replace(job, idempotency_key=key_gate(job), key_policy=policy) for job in jobs]
+    if gates:
+        keep_keys(connection, gates, ids)
+
+
+def keep_debounced(connection: Executor, ids: Iterable[JobId]) -> None:
+    """Like ``keep_latest``, for jobs that are starting. See sql/keys/keep_debounced.sql."""
+    execute(connection, "keys/keep_debounced", {"ids": bigints(ids), "period": _redrivable_for()})
+
+
 def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetime) -> list[JobId]:
     """Return the finished jobs that have succeeded. See sql/keys/find_successes.sql."""
     params = {"ids": bigints(ids), "since": since}
@@ -175,6 +215,11 @@ def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetim
 def prune_keys(connection: Executor, *, limit: int) -> int:
     """Delete keys whose period is over. See sql/keys/prune_keys.sql."""
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))
+
+
+def _redrivable_for() -> timedelta:
+    # The history is deleted in whole days.
+    return (get_settings().history_retention or LONGEST_DURATION) + timedelta(days=2)
 
 
 def _policies(jobs: Sequence[NewJob]) -> list[KeyPolicy]:
@@ -194,5 +239,5 @@ def _keys(jobs: Sequence[NewJob]) -> dict[str, Any]:
     return {
         "tenant_ids": bigints(job.tenant_id for job in jobs),
         "job_names": [job.job_name for job in jobs],
-        "idempotency_keys": [job.idempotency_key for job in jobs],
+        "idempotency_keys": [job.shared_key or job.idempotency_key for job in jobs],
     }

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from time import monotonic
 from typing import Any, Final
 
 import psycopg
 
+from ..definitions.arguments.encryption import read_arguments
+from ..definitions.arguments.payloads import encode_value
+from ..definitions.definition import JobDefinition
 from ..definitions.registry import Registry
 from ..gate_names import LIMIT
 from ..producer.unblocking import GATES_AT_MOST, unblock_waiting
@@ -93,6 +97,22 @@ class Unblocker:
                     self._due[limit.gate] = (at, limit.last_tenant)
 
 
+def gate_arguments(definition: JobDefinition, job: ClaimedJob | Head) -> dict[str, Any]:
+    """Return the encoded arguments for a job's limits and breaker, which use the current names."""
+    arguments = definition.encoded_arguments(job.payload)
+    if arguments and definition.upcast and job.payload_version < definition.payload_version:
+        # The attempt runs into the same error, and reports it.
+        with suppress(Exception):
+            stored = read_arguments(job.payload, job_name=job.job_name, tenant_id=job.tenant_id)
+            current = definition.upcasted(stored, job.payload_version)
+            # The others need not be encodable: an upcast may return any object.
+            named = {
+                name: current[name] for name in current.keys() & definition.encoded_arguments("{}")
+            }
+            return definition.encoded_arguments(encode_value(named, "arguments"))
+    return arguments
+
+
 class StrayFinder:
     """Unblocks jobs that are blocked by a limit that a deploy has removed or given a new key.
 
@@ -123,6 +143,6 @@ class StrayFinder:
         definition = self._registry.find(head.job_name)
         if definition is None:
             return False
-        arguments = definition.encoded_arguments(head.payload)
+        arguments = gate_arguments(definition, head)
         gates = [limit.gate_of(head.tenant_id, arguments) for limit in definition.limits]
         return head.gate not in gates

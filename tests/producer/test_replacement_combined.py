@@ -205,8 +205,8 @@ class TestReplace:
 
         calls.end(connection, claimed, Outcome.RELEASED, has_started=False)
 
-        assert amounts(pay) == [3100]
-        assert CompletedJob.objects.get().status == "cancelled"
+        assert [run.arguments["amount"] for run in run_jobs()] == [3100]
+        assert CompletedJob.objects.get(pk=claimed.id).status == "cancelled"
 
     @pytest.mark.parametrize("backs_off", [False, True])
     @pytest.mark.parametrize("has_parent", [False, True])
@@ -229,7 +229,8 @@ class TestReplace:
 
         assert (skipped.id, skipped.outcome, skipped.created) == (first.id, "found", False)
         assert caught.value.job_id == first.id
-        assert (added.outcome, added.created, amounts(pay)) == ("added", True, [3000, 3200])
+        assert (added.outcome, added.created) == ("added", True)
+        assert amounts(pay) == ([3200] if backs_off else [3000, 3200])
 
     def test_a_bulk_insert_acts_like_one_enqueue_after_another(self, db, pay):
         replacing = pay.using(replace=True)

@@ -875,12 +875,12 @@ MUTANTS = [
     ),
     Mutant(
         "give new arguments to who has begun",
-        {"keys/lock_debounced": [("AND jobs_active.started_at IS NULL", "AND true")]},
+        {"keys/lock_debounced": [("jobs_active.started_at IS NOT NULL", "false")]},
         ("a job gets new arguments while it is claimed",),
     ),
     Mutant(
         "forget the key of a job that waits",
-        {"keys/prune_keys": [("AND jobs_active.claims = 0", "AND false")]},
+        {"keys/prune_keys": [("jobs_active.started_at IS NOT NULL", "true")]},
         oracle=a_key_is_kept_while_its_job_waits,
     ),
     Mutant(

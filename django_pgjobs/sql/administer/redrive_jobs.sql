@@ -3,7 +3,7 @@
 -- ids  bigint[]
 --
 -- The row moves back with the same id, so a job cannot be redriven twice. A job is not moved if another
--- holds its idempotency key. An erased job is ignored: neither it nor its hook would have arguments.
+-- holds its key or has superseded it. An erased job is ignored: neither it nor its hook would have arguments.
 --
 -- Returns `id`, `tenant_id`, `queue_name`, `is_redriven` (false: its key is taken) and `is_dependent` (it was
 -- cancelled because of its parents) of each dead or cancelled job whose row no other session locks.
@@ -68,33 +68,24 @@ WITH found AS MATERIALIZED (
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),
--- The keys whose unique_for period is not over. As in an enqueue, a dead or cancelled holder does not count.
--- The lock keeps out enqueues and other redrives, and fails if one has taken the key since the snapshot.
-periods AS MATERIALIZED (
-    SELECT found.id,
-        CASE
-            WHEN (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = held.job_id) IS NOT NULL THEN true
-            WHEN (SELECT jobs_completed.status FROM jobs_completed WHERE jobs_completed.id = held.job_id LIMIT 1)
-                = 'completed' THEN true
-            ELSE NOT EXISTS (
-                SELECT FROM job_keys
-                WHERE job_keys.tenant_id = found.tenant_id
-                    AND job_keys.job_name = found.job_name
-                    AND job_keys.idempotency_key = found.idempotency_key
-                    AND job_keys.job_id = held.job_id
-                FOR UPDATE SKIP LOCKED
-            )
-        END AS is_taken
+-- The lock on a unique_for period keeps out enqueues and other redrives. It fails if one has taken the key
+-- since the snapshot.
+free AS MATERIALIZED (
+    SELECT found.id
     FROM found
-    CROSS JOIN LATERAL (
-        SELECT job_keys.job_id
-        FROM job_keys
-        WHERE job_keys.tenant_id = found.tenant_id
-            AND job_keys.job_name = found.job_name
-            AND job_keys.idempotency_key = found.idempotency_key
-            AND job_keys.expires_at > statement_timestamp()
-        LIMIT 1
-    ) AS held
+    LEFT JOIN LATERAL @key_period(found.tenant_id, found.job_name, found.idempotency_key) AS held ON true
+    WHERE CASE
+        WHEN @redrive_conflict(found) IS NOT NULL THEN false
+        WHEN held.job_id IS NULL THEN true
+        ELSE EXISTS (
+            SELECT FROM job_keys
+            WHERE job_keys.tenant_id = found.tenant_id
+                AND job_keys.job_name = found.job_name
+                AND job_keys.idempotency_key = found.idempotency_key
+                AND job_keys.job_id = held.job_id
+            FOR UPDATE SKIP LOCKED
+        )
+    END
 ),
 -- `generation` grows by one and `claims` keeps counting, so earlier attempts stay in the job's history.
 -- The job is due now, and expires_at is dropped, or it would expire immediately. But a job whose time has not come
@@ -142,13 +133,14 @@ returned AS (
         found.payload_version,
         found.job_name,
         found.queue_name,
-        coalesce(found.idempotency_key, found.meta ->> 'former_key'),
+        @redriven_key(found),
         found.group_key,
         found.batch_id,
         found.payload,
         found.meta - 'former_key' - 'outages'
     FROM found
-    WHERE found.id NOT IN (SELECT periods.id FROM periods WHERE periods.is_taken)
+    WHERE found.id IN (SELECT free.id FROM free)
+    ORDER BY found.id
     ON CONFLICT DO NOTHING
     RETURNING id,
         tenant_id,
@@ -161,15 +153,23 @@ taken AS (
     UPDATE job_keys
     SET job_id = returned.id
     FROM returned
-    JOIN periods ON periods.id = returned.id
     WHERE job_keys.tenant_id = returned.tenant_id
         AND job_keys.job_name = returned.job_name
         AND job_keys.idempotency_key = returned.idempotency_key
+        AND job_keys.expires_at > statement_timestamp()
 ),
 -- Lets `replace` find the job again. Debounced jobs are excluded, because they would count as the latest.
 shared AS (
     INSERT INTO job_places (gate, job_id)
     SELECT returned.key_gate, returned.id FROM returned WHERE starts_with(returned.key_gate, @KEY_GATE)
+),
+-- An enqueue must not give its arguments to a debounced job that any later start supersedes.
+unshared AS (
+    DELETE FROM job_places
+    USING returned
+    WHERE job_places.gate = returned.key_gate
+        AND job_places.job_id = returned.id
+        AND starts_with(returned.key_gate, @DEBOUNCE_GATE)
 ),
 moved AS (
     DELETE FROM jobs_completed

@@ -12,11 +12,12 @@
 -- expires_at       timestamptz  null for expires_in
 -- expires_in       interval     null for never; counted from the scheduled time
 -- idempotency_key  text         null for none
+-- key_gate         text         of that key
 -- group_key        text         null for none
 -- meta             jsonb        null for none
 --
 -- Returns `id` and `created_at`, or no row when an unfinished job of this tenant and name holds
--- the key. Waits for a transaction that has written the same key and is still open.
+-- the key or may share it. Waits for a transaction that has written the same key and is still open.
 -- Locks   only the new row.
 INSERT INTO jobs_active (@new_job_columns())
 SELECT (SELECT jobs_epoch.last_value FROM jobs_epoch),
@@ -42,6 +43,8 @@ FROM (
         statement_timestamp()
     ) AS scheduled_at
 ) AS due
+WHERE %(key_gate)s::text IS NULL
+    OR NOT EXISTS (SELECT FROM job_places WHERE job_places.gate = %(key_gate)s::text)
 ON CONFLICT (tenant_id, job_name, idempotency_key) WHERE idempotency_key IS NOT NULL DO NOTHING
 RETURNING id,
     created_at

@@ -14,7 +14,7 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 (@KEY_GATE || @tenant || '/'
     || substr(encode(sha256(convert_to(@name, 'UTF8') || decode('00', 'hex') || convert_to(@key, 'UTF8')), 'hex'), 1, 32))
 
--- superseded_gate(): where a superseded job is blocked until it is cancelled, so that no worker can claim it.
+-- superseded_gate(): gate_names.SUPERSEDED.
 (@KEY_GATE || 'superseded')
 
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.

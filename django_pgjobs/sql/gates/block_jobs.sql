@@ -9,7 +9,7 @@
 -- Claims do not see a blocked job until it is unblocked. The gate may have opened just before the job
 -- was blocked, so the caller must check it afterward with unblock_limits or unblock_groups.
 --
--- Returns `id` of each job updated. A job is missing if its lease is lost, it was cancelled or replaced,
+-- Returns `id` of each job updated. A job is missing if its lease is lost, it was cancelled,
 -- or another session has locked its row. The caller must release those like any other attempt.
 -- Locks   jobs_active rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
@@ -31,7 +31,6 @@ WITH held AS MATERIALIZED (
             AND jobs_active.locked_by = %(worker_id)s::text
             AND jobs_active.status = 'running'
             AND NOT jobs_active.cancel_requested
-            AND (jobs_active.meta ? 'former_key' AND jobs_active.started_at = jobs_active.locked_at) IS NOT TRUE
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),

@@ -2,17 +2,19 @@
 --
 -- gates  text[]
 --
--- Returns `gate`, `tenant_id`, `job_name` and `payload` (JSON text) of each.
+-- Returns `gate`, `tenant_id`, `job_name`, `payload` (JSON text) and `payload_version` of each.
 -- Index   jobs_active_lines
 SELECT named.gate,
     job.tenant_id,
     job.job_name,
-    job.payload::text AS payload
+    job.payload::text AS payload,
+    job.payload_version
 FROM unnest(%(gates)s::text[]) AS named (gate)
 CROSS JOIN LATERAL (
     SELECT jobs_active.tenant_id,
         jobs_active.job_name,
-        jobs_active.payload
+        jobs_active.payload,
+        jobs_active.payload_version
     FROM jobs_active
     WHERE jobs_active.held_by = named.gate
     ORDER BY jobs_active.tenant_id, jobs_active.claim_order, jobs_active.id

@@ -7,13 +7,13 @@
 -- starts_within     interval  a worker starts or requeues a job within this time of claiming it
 -- own_id            bigint    the job whose handler is asking, which has started; null for none
 --
--- Returns `position` (from 1), `id`, `state`: waiting, claimed (it may or may not start), started or
--- expired, and `holds_key`: it has the key in the unique index.
+-- Returns `position` (from 1), `id`, `state`, `holds_key` and `is_latest`: see store.keys.Duplicate.
 -- Index   jobs_active_idempotency, jobs_active_pkey
 SELECT wanted.position,
     twin.id,
     job.state,
-    job.idempotency_key IS NOT NULL AS holds_key
+    job.idempotency_key IS NOT DISTINCT FROM wanted.idempotency_key AS holds_key,
+    twin.id IN (SELECT latest.job_id FROM @key_period(wanted.tenant_id, wanted.job_name, wanted.key_gate) AS latest) AS is_latest
 FROM unnest(
     %(tenant_ids)s::bigint[],
     %(job_names)s::text[],
@@ -24,12 +24,13 @@ CROSS JOIN pgjobs_jobs_with_key(wanted.tenant_id, wanted.job_name, wanted.idempo
 CROSS JOIN LATERAL (
     SELECT jobs_active.idempotency_key,
         CASE
-            WHEN jobs_active.started_at = jobs_active.locked_at
-                AND jobs_active.locked_at > clock_timestamp() - %(starts_within)s::interval
+            WHEN jobs_active.locked_at > clock_timestamp() - %(starts_within)s::interval
                 AND jobs_active.locked_at <= clock_timestamp()
                 AND jobs_active.id IS DISTINCT FROM %(own_id)s::bigint THEN 'claimed'
+            WHEN jobs_active.locked_at IS NOT NULL THEN 'running'
             WHEN @has_started(jobs_active) THEN 'started'
             WHEN jobs_active.expires_at <= clock_timestamp() THEN 'expired'
+            WHEN jobs_active.meta ? 'former_key' OR jobs_active.held_by = @superseded_gate() THEN 'expired'
             ELSE 'waiting'
         END AS state
     FROM jobs_active

@@ -98,6 +98,7 @@ class Head:
     tenant_id: int
     job_name: str
     payload: str
+    payload_version: int
 
 
 def declare_limits(connection: Executor, limits: Iterable[DeclaredLimit]) -> list[str]:

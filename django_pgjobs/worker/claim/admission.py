@@ -23,7 +23,7 @@ import psycopg
 from psycopg import errors
 
 from ...definitions.registry import Registry
-from ...gate_names import BREAKER, GROUP
+from ...gate_names import BREAKER, GROUP, SUPERSEDED
 from ...store.breakers import check_breakers
 from ...store.claim import ClaimedJob
 from ...store.execute import JobId, WorkerId
@@ -38,8 +38,9 @@ from ...store.gates.admission import (
     reserve_limits,
 )
 from ...store.gates.hooks import DeclaredHook, declare_hooks
-from ..unblocker import StrayFinder, Unblocker
-from .outdated import update_outdated
+from ...store.keys import keep_debounced
+from ..unblocker import StrayFinder, Unblocker, gate_arguments
+from .outdated import refuse_superseded, update_outdated
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -149,9 +150,10 @@ class Admission:
             admitted = [job for job in jobs if job.id not in refusals]
         self._reach = 0 if admitted else min(2 * len(jobs), self._max_reach)
         if self._debounced:
-            update_outdated(
-                connection, [job.id for job in jobs if job.job_name in self._debounced]
-            )
+            debounced = [job.id for job in jobs if job.job_name in self._debounced]
+            update_outdated(connection, debounced)
+            if starting := [job_id for job_id in debounced if job_id not in refusals]:
+                keep_debounced(connection, starting)
         return admitted
 
     def _surplus(
@@ -180,13 +182,14 @@ class Admission:
         self, connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]
     ) -> dict[JobId, Refusal]:
         self._load(connection, jobs)
+        refuse_superseded(connection, jobs)
         self._check_breakers(connection, jobs)
         refusals = {job.id: Refusal(job.id, job.refused_by) for job in jobs if job.refused_by}
         # Check groups even behind an open breaker: only a group's next job can be the probe.
         groups = [
             Entry(job.id, job.fence_token, f"{GROUP}{job.tenant_id}/{job.group_key}")
             for job in jobs
-            if job.group_key is not None
+            if job.group_key is not None and job.refused_by != SUPERSEDED
         ]
         # Including those of refused jobs: one may have been unblocked to use a free permit, which
         # must then go to the next job in line.
@@ -247,7 +250,7 @@ class Admission:
         for job in guarded.values():
             definition = self._guarded[job.job_name]
             if definition.breaker is not None:
-                arguments = definition.encoded_arguments(job.payload)
+                arguments = gate_arguments(definition, job)
                 job.breaker = definition.breaker.name_for(job.tenant_id, arguments)
                 names[job.id], declared[job.id] = job.breaker, definition.breaker.name
         for watched in check_breakers(connection, names, declared):
@@ -272,7 +275,7 @@ class Admission:
 
     def _limits_of(self, job: ClaimedJob) -> list[Entry]:
         definition = self._limited[job.job_name]
-        arguments = definition.encoded_arguments(job.payload)
+        arguments = gate_arguments(definition, job)
         return [
             Entry(
                 job.id,
@@ -303,6 +306,8 @@ class Admission:
         # A gate may have opened just before these jobs were blocked, and another job may be able
         # to use a permit that they could not.
         self._unblocker.unblock_after(connection, jobs)
+        if any(job.refused_by == SUPERSEDED for job in jobs):
+            self._unblocker.unblock(connection, {SUPERSEDED: 0})
 
 
 def _reserve(

@@ -1,4 +1,4 @@
-"""Debounce: copy the latest job's arguments to earlier jobs with its key that still wait."""
+"""Keep a job with older arguments from running after one with newer ones and the same key."""
 
 from __future__ import annotations
 
@@ -7,14 +7,25 @@ from typing import Any
 
 import psycopg
 
+from ...gate_names import SUPERSEDED
+from ...store.claim import ClaimedJob
 from ...store.enqueue import KeyPolicy, NewJob
 from ...store.execute import JobId
 from ...store.gates.changes import record_changes
-from ...store.keys import Outdated, lock_outdated, replace_jobs
+from ...store.keys import Outdated, find_superseded, lock_outdated, replace_jobs
+
+
+def refuse_superseded(connection: psycopg.Connection[Any], jobs: Sequence[ClaimedJob]) -> None:
+    """Mark the jobs that are superseded. An ordinary job's first claim needs no query."""
+    suspects = {
+        job.id: job for job in jobs if job.claims > 1 or (job.meta and '"key_gate"' in job.meta)
+    }
+    for job_id in find_superseded(connection, suspects) if suspects else ():
+        suspects[job_id].refused_by = SUPERSEDED
 
 
 def update_outdated(connection: psycopg.Connection[Any], ids: Sequence[JobId]) -> None:
-    """Ensure that a job with older arguments cannot be the last to run for these jobs' keys."""
+    """Copy the latest arguments to the jobs that still wait with these debounced jobs' keys."""
     # Outdated jobs are rare, so check once before paying for a transaction.
     if not ids or not lock_outdated(connection, ids):
         return

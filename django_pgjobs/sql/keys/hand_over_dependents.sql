@@ -1,0 +1,76 @@
+-- hand_over_dependents: make the jobs and batches that wait for superseded jobs wait for their successors.
+--
+-- The caller cancels the superseded jobs in the same transaction. A successor joins a batch as an outsider,
+-- because it may be in another batch, or have finished.
+--
+-- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for up to 500 superseded jobs.
+-- Locks   jobs_active and job_batches rows, SKIP LOCKED, and the jobs' rows of job_dependencies, until commit.
+-- Index   jobs_active_lines, job_dependencies_parent
+WITH found AS MATERIALIZED (
+    SELECT job.id,
+        job.batch_id,
+        ARRAY(SELECT held.gate FROM pgjobs_gates_of(job.id, job.tenant_id, coalesce(job.batch_id, job.id), job.group_key) AS held) AS gates,
+        -- A replace by an older release has recorded no successor.
+        coalesce(@successor_of(job), nullif(@unfinished_holder(job.tenant_id, job.job_name, @key_of(job)), job.id)) AS successor_id
+    FROM jobs_active AS job
+    WHERE job.held_by = @superseded_gate()
+    LIMIT 500
+    FOR UPDATE SKIP LOCKED
+),
+memberships AS MATERIALIZED (
+    SELECT member.id,
+        member.batch_id,
+        (SELECT true FROM job_batches WHERE job_batches.id = member.batch_id FOR NO KEY UPDATE SKIP LOCKED) AS is_locked
+    FROM (
+        SELECT found.id, job_batches.id FROM found JOIN job_batches ON job_batches.id = found.batch_id
+        UNION
+        SELECT found.id, job_batches.id
+        FROM found
+        JOIN job_batches ON job_batches.outsiders <> '[]' AND job_batches.outsiders @> to_jsonb(found.id)
+    ) AS member (id, batch_id)
+),
+superseded AS MATERIALIZED (
+    SELECT found.id, found.successor_id, found.gates
+    FROM found
+    WHERE found.id NOT IN (SELECT memberships.id FROM memberships WHERE memberships.is_locked IS NULL)
+),
+joining AS MATERIALIZED (
+    SELECT memberships.batch_id, superseded.id, superseded.successor_id
+    FROM superseded
+    JOIN memberships ON memberships.id = superseded.id
+    WHERE superseded.successor_id IS NOT NULL
+        AND memberships.batch_id IS DISTINCT FROM coalesce(
+            (SELECT job.batch_id FROM jobs_active AS job WHERE job.id = superseded.successor_id),
+            (SELECT job.batch_id FROM jobs_completed AS job WHERE job.id = superseded.successor_id LIMIT 1)
+        )
+),
+joined AS (
+    UPDATE job_batches
+    SET outsiders = to_jsonb(ARRAY(
+        SELECT jsonb_array_elements_text(job_batches.outsiders)::bigint
+        UNION
+        SELECT joining.successor_id FROM joining WHERE joining.batch_id = job_batches.id
+        EXCEPT
+        SELECT joining.id FROM joining
+    ))
+    WHERE job_batches.id IN (SELECT joining.batch_id FROM joining)
+),
+detached AS (
+    DELETE FROM job_dependencies AS edge
+    USING superseded
+    WHERE edge.parent_id = superseded.id
+        AND superseded.successor_id <> edge.job_id
+        AND NOT @is_hook(edge)
+    RETURNING edge.job_id, superseded.successor_id, edge.wants
+),
+attached AS (
+    INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants)
+    SELECT detached.job_id, detached.successor_id, false, detached.wants FROM detached
+    UNION ALL
+    SELECT edge.job_id, joining.successor_id, false, edge.wants
+    FROM joining
+    JOIN job_dependencies AS edge ON edge.parent_id = joining.batch_id
+    ON CONFLICT DO NOTHING
+)
+SELECT superseded.id, superseded.successor_id, superseded.gates
+FROM superseded
