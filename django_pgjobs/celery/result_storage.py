@@ -188,6 +188,8 @@ def results_alias() -> str:
 
 def repaired(connection: BaseDatabaseWrapper) -> BaseDatabaseWrapper:
     """Close a connection if it is broken, so that it reconnects."""
+    # A result matters more than what the task has set in its session: see retry_write().
+    vars(connection).pop("pgjobs_changed_session", None)
     if connection.errors_occurred and not connection.in_atomic_block:
         connection.close_if_unusable_or_obsolete()
     return connection

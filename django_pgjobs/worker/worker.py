@@ -310,7 +310,10 @@ class Worker:
         """Put off the exit while it would lose the outcomes of jobs that have run."""
         deadline = monotonic() + LONGEST_OUTAGE
         in_flight = self._feeds[0].in_flight
-        while _until(deadline) and any(attempt.has_result for attempt in in_flight.all()):
+        if unrecorded := [attempt for attempt in in_flight.all() if attempt.has_result]:
+            message = "waiting for the database, to record outcomes: jobs=%s %s"
+            _log_in_thread(logging.WARNING, message, len(unrecorded), _named(unrecorded))
+        while _until(deadline) and set(unrecorded).intersection(in_flight.all()):
             with suppress(Empty):
                 if self._stops.get(timeout=CHECK_EVERY) is StopReason.ASKED:
                     return

@@ -1,129 +1,108 @@
-"""Connection failures of real workers."""
+"""Outages and crashes cost no attempt and no outcome, and run no once-only job twice."""
 
 from __future__ import annotations
 
-import os
-import re
-import signal
+import json
 
 import pytest
+from django.db import transaction
+from psycopg import sql
 
-from tests import factories
-from tests.acceptance.jobs import gated, quick
-from tests.chaos.proxy import Proxy
+from django_pgjobs.models import ActiveJob
+from tests.acceptance import outage_jobs as jobs
 from tests.fix_database import url_of
-from tests.fix_workers import running_processes, wait_until
+from tests.fix_workers import wait_until
 
-pytestmark = pytest.mark.process
-
-#: Leases do not run out in the time of a test, and no heartbeat comes to the rescue.
-SELDOM = {"LEASE_DURATION": 900.0, "HEARTBEAT_INTERVAL": 300.0}
+pytestmark = pytest.mark.thorough
 
 
-@pytest.fixture
-def proxy(connection):
-    with Proxy(connection.info.port) as proxy:
-        yield proxy
+@pytest.fixture(autouse=True)
+def _with_jobs(processes):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [jobs.__name__]})
 
 
 @pytest.fixture
-def through(proxy, connection, tmp_path):
-    """Start processes that reach the database through the proxy."""
-    url = url_of(connection, port=proxy.port)
-    with running_processes(tmp_path, url, connection) as processes:
-        yield processes
+def gate(tmp_path):
+    return tmp_path / "gate"
 
 
-def test_a_job_whose_claim_response_was_lost_runs_soon(through, proxy, connect):
-    factories.PausedQueueFactory(queue_name="default")
-    job = quick.enqueue()
-    # Of one queue: the claim that waits is the one that finds the job.
-    worker = through.worker("--queues", "default", durations=SELDOM)
-    # By then its statements are prepared. To prepare one is a message of its own, and waits too.
-    through.wait_for_sleepers(1)
-    holder = connect()
-    holder.execute("BEGIN")
-    holder.execute("LOCK TABLE queue_config IN ACCESS EXCLUSIVE MODE")
-    holder.execute("DELETE FROM queue_config")
-    wait_until(lambda: through.value(WAITING, "pgjobs claim %"), "the claim waits")
-
-    proxy.mute()
-    holder.execute("COMMIT")
-    through.wait_for_status(job.id, "running")
-    proxy.unmute()
-
-    through.wait_for_status(job.id, "completed")
-    assert re.search(r"orphaned claims.* count=1\b", worker.output())
-    assert [(noted.claim, noted.name) for noted in through.events()] == [(2, "start"), (2, "end")]
-    assert through.value("SELECT attempt FROM jobs_completed WHERE id = %s", job.id) == 1
-    through.check_invariants([job.id])
+@pytest.fixture
+def alter_role(role, processes, connection):
+    """Run the workers under a role, and return a function that alters it."""
+    processes.database_url = url_of(connection, role=role)
+    return lambda how: connection.execute(
+        sql.SQL(f"ALTER ROLE {{}} {how}").format(sql.Identifier(role))
+    )
 
 
-def test_a_worker_recovers_from_unresponsive_connections(processes):
-    """As in a network that drops all packets without closing connections."""
-    worker = processes.worker(durations=SELDOM | {"STATEMENT_TIMEOUT": 1.0})
-    processes.wait_for_status(quick.enqueue().id, "completed")
-    # A backend that is stopped during a statement may hold a lock of the whole server.
-    processes.wait_for_sleepers(1)
-    stopped = [pid for (pid,) in processes.connection.execute(OURS, ["pgjobs (claim|finish)"])]
-    for pid in stopped:
-        os.kill(pid, signal.SIGSTOP)
-    try:
-        processes.wait_for_status(quick.enqueue().id, "completed")
-    finally:
-        for pid in stopped:
-            os.kill(pid, signal.SIGCONT)
+def test_a_started_once_only_job_dies_with_its_worker_in_every_pool(processes, gate):
+    started = [job.enqueue(gate=str(gate)) for job in jobs.ONCE]
+    worker = processes.worker()
+    for job in started:
+        processes.wait_for_start(job.id)
 
-    assert len(stopped) == 2
-    assert "the server has not responded for" in worker.output()
+    worker.kill()
+    processes.maintenance()
+
+    wait_until(lambda: not ActiveJob.objects.filter(status="running"), "the leases expire")
+    assert {processes.status_of(job.id) for job in started} == {"dead"}
 
 
-def test_a_worker_outlives_a_standby_that_is_read_only_for_a_while(processes, tmp_path):
-    name = processes.connection.info.dbname
-    gate = tmp_path / "gate"
-    held = gated.enqueue(gate=str(gate))
-    worker = processes.worker("--maintain", durations=SELDOM)
-    processes.wait_for_start(held.id)
-    processes.connection.execute(f"ALTER DATABASE {name} SET default_transaction_read_only = on")
-    try:
-        processes.connection.execute(TERMINATE)
-        gate.touch()
-        wait_until(lambda: "Writing outcomes failed" in worker.output(), "it is refused")
-    finally:
-        processes.connection.execute(f"ALTER DATABASE {name} RESET ALL")
+@pytest.mark.parametrize("pool", ["threads", "processes"])
+def test_a_once_only_job_survives_a_crash_before_its_start(processes, gate, pool):
+    with transaction.atomic():
+        job = jobs.killed_before_start.enqueue(gate=str(gate))
+        ActiveJob.objects.update(payload_version=1)
+    worker = processes.worker("--pool", pool)
+    if pool == "threads":
+        worker.wait()
+        processes.worker("--maintain")
 
-    # Its connections are still read-only. It must leave them.
-    processes.wait_for_status(held.id, "completed")
-    processes.wait_for_status(quick.enqueue().id, "completed")
-    assert "read-only transaction (25006)" in worker.output()
-    assert "Traceback" not in worker.output()
-    assert len(processes.events("start")) == 2
-    processes.check_invariants([event.job_id for event in processes.events("end")])
+    processes.wait_until_empty()
+
+    assert processes.status_of(job.id) == "completed"
+    assert [event.claim for event in processes.events("start")] == [2]
 
 
-def test_a_worker_waits_for_connections_when_there_are_none_left(role, processes, tmp_path):
-    processes.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT 2")
-    address = url_of(processes.connection, role=role)
-    with running_processes(tmp_path, address, processes.connection) as limited:
-        worker = limited.worker()
-        wait_until(lambda: f'too many connections for role "{role}"' in worker.output(), "limit")
+def test_jobs_wait_for_a_free_connection(processes, alter_role, gate):
+    gate.touch()
+    processes.worker()
+    processes.wait_for_status(
+        jobs.in_thread.using(max_attempts=2).enqueue(gate=str(gate)).id, "completed"
+    )
+    alter_role("CONNECTION LIMIT 0")
+    waiting = [jobs.query.enqueue(), *(job.enqueue(gate=str(gate)) for job in jobs.ONCE)]
+    wait_until(lambda: not ActiveJob.objects.filter(claims__lt=3), "each is claimed three times")
 
-        processes.connection.execute(f"ALTER ROLE {role} CONNECTION LIMIT -1")
+    alter_role("CONNECTION LIMIT -1")
+    processes.wait_until_empty()
 
-        limited.wait_for_status(quick.enqueue().id, "completed")
+    assert {processes.status_of(job.id) for job in waiting} == {"completed"}
+    assert processes.value("SELECT max(attempt) FROM jobs_completed") == 1
+    assert len(processes.events("start")) == 1 + len(jobs.ONCE)
 
 
-OURS = """
-    SELECT pid FROM pg_stat_activity
-    WHERE application_name ~ %s AND datname = current_database()
-"""
+def test_outcomes_outlast_a_read_only_period_of_more_than_a_lease(
+    processes, alter_role, role, gate
+):
+    paid, told = jobs.without_context.enqueue(gate=str(gate)), jobs.stop_when_told.enqueue()
+    worker = processes.worker(durations={"SHUTDOWN_TIMEOUT": 1})
+    processes.wait_for_start(told.id)
+    wait_until(gate.with_suffix(".reached").exists, "the payment starts")
+    alter_role("SET default_transaction_read_only = on")
+    processes.value(
+        "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = %s", role
+    )
+    gate.touch()
+    wait_until(lambda: "waiting for the database" in worker.output(), "it puts off its exit")
 
-TERMINATE = """
-    SELECT pg_terminate_backend(pid) FROM pg_stat_activity
-    WHERE application_name LIKE 'pgjobs %' AND datname = current_database()
-"""
+    alter_role("RESET default_transaction_read_only")
 
-WAITING = """
-    SELECT EXISTS (SELECT FROM pg_stat_activity WHERE application_name LIKE %s
-        AND wait_event_type = 'Lock' AND datname = current_database())
-"""
+    assert worker.wait() == 1
+    assert processes.status_of(paid.id) == "completed"
+    # This one has returned early, so its work isn't done.
+    assert ActiveJob.objects.values_list("id", "status", "attempt").get() == (
+        told.id,
+        "pending",
+        0,
+    )

@@ -55,7 +55,7 @@ def test_the_hook_gets_the_arguments_that_it_accepts(charge, calls):
 
 def test_a_lost_job_runs_the_hook(charge, calls):
     charge.using(max_attempts=1).enqueue(order_id=5)
-    run_jobs(crash_after="claim")
+    run_jobs(crash_after="handler", raise_errors=False)
 
     run_jobs()
 

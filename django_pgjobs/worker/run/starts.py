@@ -36,6 +36,8 @@ def record_starts(attempts: Sequence[Attempt]) -> None:
     try:
         for pause in _PAUSES:
             sleep(pause)
+            if any(attempt.is_lost for attempt in attempts):
+                break
             # One retry replaces a stale connection. In an outage, the job waits in its queue.
             if len(retry_write(lambda: start_attempts(connection, keys), [0.0])) == len(keys):
                 if not (connection.autocommit or connection.in_atomic_block):
