@@ -225,10 +225,10 @@ JOIN jobs ON jobs.id = job_dependencies.job_id
 JOIN jobs_active AS parent ON job_dependencies.parent_id IN (parent.id, parent.batch_id)
 WHERE jobs.claims > 0
     AND parent.generation = 0
--- name: L03 nobody waits for a limit, a group or another job (quiet)
+-- name: L03 nobody waits for a limit, a group, another job or its cancellation (quiet)
 SELECT jobs_active.id, jobs_active.held_by
 FROM jobs_active
-WHERE jobs_active.held_by ~ '^(limit|group|job|batch) '
+WHERE jobs_active.held_by ~ '^(limit|group|job|batch|key) '
 -- name: L02 what claims look for is in a live epoch, or behind the floor of a kept one (quiet)
 SELECT jobs_active.id, jobs_active.epoch
 FROM jobs_active

@@ -64,7 +64,8 @@ class Enqueue:
     def takes_key(self):
         """Whether a plain enqueue finds its job, unlike most jobs that wait for others."""
         is_unique = self.kind.uniqueness != "debounce" and self.identity is not None
-        return is_unique and (self.has_explicit_key or not self.wants)
+        is_throttled = self.kind.uniqueness == "unique_for" and self.wants != "after_failed"
+        return is_unique and (self.has_explicit_key or is_throttled or not self.wants)
 
     @property
     def debounces(self):
@@ -130,6 +131,7 @@ class Life:
     gone: float = inf
     status: str | None = None
     result: object = None
+    message: str = ""
     runs: list = field(default_factory=list)
     attempts: list = field(default_factory=list)
     cancels: list = field(default_factory=list)
@@ -143,6 +145,15 @@ class Life:
     @property
     def has_failed(self):
         return self.status in {"dead", "cancelled"}
+
+    @property
+    def is_superseded(self):
+        return self.message.startswith("Superseded by")
+
+    @property
+    def is_unneeded(self):
+        """Whether it was cancelled in a way that is no failure."""
+        return self.is_superseded or self.message.endswith(("nothing failed.", "was not needed."))
 
     @property
     def is_due_at_once(self):
@@ -288,6 +299,7 @@ class History:
             life.status, life.ended, life.gone = "cancelled", -inf, life.next.committed
         for line in self.events("finished", **same):
             life.status, life.result, life.gone = line.status, line.result, line.at
+            life.message = line.message or ""
             life.ended = max([line.ended_at, *(run.owned_until for run in life.runs)])
         # A job that was claimed and never ran may have counted as started, unless it was still
         # waiting when the scenario cancelled it.

@@ -161,7 +161,7 @@ class TestDependents:
     @pytest.mark.parametrize(
         ("amount", "expected"), [(3100, ("slip", [3100])), (-2, ("check", []))]
     )
-    def test_they_follow_the_new_job(self, db, pay, note, done, parent, amount, expected):
+    def test_they_follow_the_new_job(self, db, pay, note, done, *, parent, amount, expected):
         awaited = None if parent == "batch" else pay.enqueue(7, -1)
         if parent != "job":
             awaited = enqueue_batch([pay.prepare(7, -1)])
@@ -234,7 +234,7 @@ class TestHolders:
 
     @pytest.mark.parametrize(("replaces", "paid"), [(False, 3100), (True, 3200)])
     def test_a_request_after_that_adds_no_payment(
-        self, connection, pay, running, done, background, replaces, paid
+        self, connection, pay, running, done, background, *, replaces, paid
     ):
         def request():
             try:

@@ -47,10 +47,6 @@ VIOLATIONS = [
     ("jobs_active_cancel", f"UPDATE jobs_active SET cancel_requested = true {PENDING}"),
     ("jobs_active_progress", f"UPDATE jobs_active SET progress = '{{}}' {PENDING}"),
     (
-        "INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants) "
-        "VALUES (2, 2, false, 'success')",
-    ),
-    (
         "job_dependencies_wants",
         "INSERT INTO job_dependencies (job_id, parent_id, is_batch, wants) "
         "VALUES (2, 1, false, 'luck')",

@@ -18,17 +18,21 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 (@KEY_GATE || 'superseded')
 
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
--- A job that only shares the key doesn't count while it is uncertain that it will run.
+-- A job that only shares the key doesn't count while it is uncertain that it will run. Of several, it is the
+-- newest without parents, or else with parents, and last of all one that is superseded.
 (
-    SELECT holder.id
+    SELECT coalesce(
+        max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL AND coalesce(holder.idempotency_key, @key) = @key),
+        max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL),
+        max(holder.id)
+    ) AS id
     FROM pgjobs_jobs_with_key(@tenant, @name, @key, @key_gate(@tenant, @name, @key)) AS twin
     CROSS JOIN LATERAL (
         SELECT one.id, one.idempotency_key, one.held_by, one.meta FROM jobs_active AS one WHERE one.id = twin.id LIMIT 1
     ) AS holder
     WHERE holder.idempotency_key = @key
         OR NOT @is_parent_gate(holder.held_by) AND holder.held_by IS DISTINCT FROM @superseded_gate()
-    ORDER BY (holder.meta ? 'former_key') IS TRUE, (holder.idempotency_key <> @key) IS TRUE, holder.id DESC
-    LIMIT 1
+    HAVING count(*) > 0
 )
 
 -- key_period(tenant, name, key): the row of job_keys for a key, unless its period is over.

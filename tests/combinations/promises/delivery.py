@@ -132,21 +132,22 @@ def expired_job_never_starts(history):
 def started_job_does_not_expire(history):
     """expires applies only until the job has started once."""
     for life in _cancelled_by_the_package(history):
-        if life.runs and _may_expire(history, life):
+        if life.runs and _may_expire(history, life) and not life.is_superseded:
             yield (life,)
 
 
 def job_is_cancelled_only_for_a_reason(history):
-    """A job is cancelled on request, when it expires, or when the jobs that it waits for have not
-    ended as it wants."""
+    """A job is cancelled on request, when it expires or is superseded, or when the jobs that it
+    waits for have not ended as it wants."""
     for life in _cancelled_by_the_package(history):
-        # A claimed job that counted as started gives way to the job that was added beside it.
-        is_superseded = any(
-            one.call_replaces and one.created and one.job != life.job and one.returned > life.began
+        has_successor = any(
+            (one.call_replaces or one.debounces) and one.job != life.job
             for one in history.enqueues_with_key(life.creator)
         )
-        is_unwanted = life.creator.wants in {"after", "after_failed"}
-        if not (_may_expire(history, life) or (not life.runs and (is_superseded or is_unwanted))):
+        is_unwanted = not life.runs and life.creator.wants in {"after", "after_failed"}
+        if not (
+            _may_expire(history, life) or is_unwanted or (life.is_superseded and has_successor)
+        ):
             yield (life,)
 
 
@@ -160,13 +161,14 @@ def cancellation_is_final(history):
 
 
 def one_hook_for_each_unsuccessful_end(history):
-    """There is exactly one on_failure hook for each end without success, by every path."""
+    """There is exactly one on_failure hook for each end that is a failure, by every path."""
     hooks = {
         run.job: run.parents[0][0] for run in history.runs if run.kind == "hook" and run.parents
     }
     counts = Counter(hooks.values())
     for job, lives in history.jobs.items():
-        ends = sum(life.has_failed for life in lives) if lives[0].creator.kind.has_hook else 0
+        failures = sum(life.has_failed and not life.is_unneeded for life in lives)
+        ends = failures if lives[0].creator.kind.has_hook else 0
         if counts[job] != ends:
             yield lives[-1], f"{ends} unsuccessful ends, {counts[job]} hooks"
 

@@ -52,7 +52,9 @@ def job_runs_if_its_condition_holds(history):
         parents = [history.jobs[job] for job in _awaited(history, life)]
         holds = {
             "after": all(lives[-1].status == "completed" for lives in parents),
-            "after_failed": any(all(one.has_failed for one in lives) for lives in parents),
+            "after_failed": any(
+                all(one.has_failed and not one.is_unneeded for one in lives) for lives in parents
+            ),
         }
         if holds.get(creator.wants):
             yield life, *(lives[-1] for lives in parents)
@@ -126,17 +128,23 @@ def _awaited(history, life):
     """Return the ids of the parents of a job, with the members in place of a batch."""
     jobs = [parent for parent in life.creator.parents if parent in history.jobs]
     batches = [parent for parent in life.creator.parents if parent not in history.jobs]
-    return jobs + [job for batch in batches for job in _members_before_redrives(history, batch)]
+    members = [job for batch in batches for job in _members_before_redrives(history, batch)]
+    return [
+        *(job for job in jobs if not history.jobs[job][-1].is_superseded),
+        *(job for job in members if not history.jobs[job][-1].is_unneeded),
+    ]
 
 
 def _has_unknown_parents(history, life):
     """Return whether a job waits for more than ``_awaited``.
 
-    A batch also waits for the jobs that held the keys of its first members.
+    A batch also waits for the jobs that held the keys of its first members, and a successor
+    takes the place of a superseded job.
     """
     awaited = _awaited(history, life)
     joined = [one for one in history.enqueues if one.batch in life.creator.parents]
-    return not all(one.created and one.job in awaited for one in joined)
+    replaced = (history.jobs.keys() & life.creator.parents) - set(awaited)
+    return bool(replaced) or not all(one.created and one.job in awaited for one in joined)
 
 
 def _is_fully_known(history, life):

@@ -77,11 +77,29 @@ def bulk_writes_one_of_equal_jobs(history):
                 yield first, second
 
 
-def dependent_job_is_always_written(history):
-    """A job that waits for others, and a callback of a batch, is always written."""
+def dependent_job_finds_only_one_with_its_parents(history):
+    """With unique_by, a job that waits for others is a duplicate only of one with the same
+    parents."""
     for enqueue in history.enqueues:
-        if enqueue.wants and not enqueue.has_explicit_key and not enqueue.created:
-            yield (enqueue,)
+        if enqueue.wants and not enqueue.takes_key and enqueue.job in history.jobs:
+            creator = history.jobs[enqueue.job][0].creator
+            is_same = (
+                set(creator.parents) == set(enqueue.parents)
+                or creator.is_callback
+                or enqueue.is_callback
+            )
+            if creator.wants != enqueue.wants or not is_same:
+                yield creator, enqueue
+
+
+def superseded_job_never_starts_again(history):
+    """Once a job that replace has written is committed, no earlier job starts another attempt."""
+    for enqueue in history.enqueues:
+        if enqueue.call_replaces and enqueue.created and not enqueue.debounces:
+            for life in history.lives_with_key(enqueue):
+                is_earlier = history.jobs[life.job][0].precedes(enqueue)
+                if is_earlier and any(run.claimed > enqueue.closed for run in life.runs):
+                    yield life, enqueue
 
 
 def replace_adds_no_job_beside_a_waiting_one(history):
