@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import ast
 from collections.abc import Sequence
+from datetime import timedelta
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any
 
 from django.core.checks import CheckMessage
@@ -18,10 +20,12 @@ if TYPE_CHECKING:
     TextField = models.CharField[Any, Any]
     ListField = models.Field[Any, Any]
     InstantBase = models.DateTimeField[Any, Any]
+    IntervalBase = models.DurationField[Any, Any]
 else:
     TextField = models.CharField
     ListField = models.Field
     InstantBase = models.DateTimeField
+    IntervalBase = models.DurationField
 
 
 class JobStatusField(TextField):
@@ -59,6 +63,23 @@ class InstantField(InstantBase):
     def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
         name, _, args, kwargs = super().deconstruct()
         return name, "django.db.models.DateTimeField", args, kwargs
+
+
+class IntervalField(IntervalBase):
+    """An ``interval`` that is read as seconds, because psycopg knows only one IntervalStyle."""
+
+    def select_format(self, compiler: SQLCompiler, sql: str, params: Any) -> Any:
+        if compiler.query.subquery:
+            return sql, params
+        return f"extract(epoch FROM {sql})", params
+
+    def from_db_value(self, value: Any, *args: Any) -> Any:
+        """Convert the seconds. A raw query returns the interval itself."""
+        return timedelta(microseconds=int(value * 10**6)) if isinstance(value, Decimal) else value
+
+    def deconstruct(self) -> tuple[str, str, Sequence[Any], dict[str, Any]]:
+        name, _, args, kwargs = super().deconstruct()
+        return name, "django.db.models.DurationField", args, kwargs
 
 
 class ArrayColumn(ListField):

@@ -57,10 +57,11 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     pause. So it neither stalls the site behind a long transaction nor deadlocks with workers.
 
     Raises:
-        CommandError: the database is not PostgreSQL, a name is taken, or the tables stayed locked.
-            Nothing was changed.
+        CommandError: the database is not PostgreSQL with UTF-8, a name is taken, or the tables
+            stayed locked. Nothing was changed.
     """
     _require_postgresql(connection)
+    _require_utf8(connection)
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(clashes)
     for lock_timeout in LOCK_TIMEOUTS:
@@ -91,6 +92,18 @@ def _require_postgresql(connection: BaseDatabaseWrapper) -> None:
             f"{engine} (pgjobs.E003). Use PostgreSQL for this database. If "
             "the jobs belong in another database, set PGJOBS['DATABASE'] to its alias and put "
             "'django_pgjobs.routers.PgJobsRouter' first in DATABASE_ROUTERS."
+        )
+
+
+def _require_utf8(connection: BaseDatabaseWrapper) -> None:
+    """Refuse a new installation in another encoding. An existing one must be able to upgrade."""
+    is_new = find_own_schema(connection) is None
+    encoding = connection.connection.info.parameter_status("server_encoding")
+    if is_new and encoding != "UTF8":
+        raise CommandError(
+            f"Database {connection.alias!r} has the encoding {encoding}, but django_pgjobs needs "
+            "UTF8 to store every argument, result and error. Create the database with ENCODING "
+            "'UTF8', or set PGJOBS['DATABASE'] to one that has it."
         )
 
 

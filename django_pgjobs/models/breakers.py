@@ -6,7 +6,7 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
-from ..fields import TextListField
+from ..fields import IntervalField, TextListField
 from .manager import AliasManager
 
 
@@ -35,8 +35,8 @@ class Breaker(models.Model):
     )
     failure_ratio = models.FloatField(_("failure ratio"))
     minimum = models.IntegerField(_("minimum"))
-    period = models.DurationField(_("period"))
-    cooldown = models.DurationField(_("cooldown"))
+    period = IntervalField(_("period"))
+    cooldown = IntervalField(_("cooldown"))
     probes = models.IntegerField(_("probes"))
 
     objects = AliasManager()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from django.db import models
 from django.utils.translation import gettext_lazy as _
 
+from ..fields import IntervalField
 from .manager import AliasManager
 
 
@@ -17,7 +18,7 @@ class QueueConfig(models.Model):
     paused_by = models.TextField(_("paused by"), default="", blank=True)
     pause_reason = models.TextField(_("pause reason"), default="", blank=True)
     paused_until = models.DateTimeField(_("paused until"), null=True, blank=True)
-    priority_aging = models.DurationField(
+    priority_aging = IntervalField(
         _("priority aging"),
         null=True,
         blank=True,
@@ -26,7 +27,7 @@ class QueueConfig(models.Model):
             "strict priority order. Applies only to jobs enqueued from now on."
         ),
     )
-    target = models.DurationField(
+    target = IntervalField(
         _("target wait time"),
         null=True,
         blank=True,

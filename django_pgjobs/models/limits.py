@@ -7,6 +7,7 @@ from datetime import timedelta
 from django.db import models
 from django.utils.translation import gettext_lazy as _
 
+from ..fields import IntervalField
 from .manager import AliasManager
 
 
@@ -16,7 +17,7 @@ class Limit(models.Model):
     name = models.TextField(_("name"), primary_key=True)
     at_a_time = models.IntegerField(_("declared concurrency"), null=True)
     per_period = models.IntegerField(_("declared jobs per period"), null=True)
-    period = models.DurationField(_("period"), default=timedelta(minutes=1))
+    period = IntervalField(_("period"), default=timedelta(minutes=1))
     at_a_time_override = models.IntegerField(_("concurrency"), null=True, blank=True)
     per_period_override = models.IntegerField(_("jobs per period"), null=True, blank=True)
 

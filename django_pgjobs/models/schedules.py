@@ -8,6 +8,7 @@ from django.db import models
 from django.db.models.functions import Now
 from django.utils.translation import gettext_lazy as _
 
+from ..fields import IntervalField
 from ..schedule_policies import CatchUp, Overlap
 from .manager import AliasManager
 
@@ -49,12 +50,12 @@ class CronSchedule(models.Model):
         choices=Overlap.choices,
         default=Overlap.ALLOW.value,
     )
-    jitter = models.DurationField(
+    jitter = IntervalField(
         _("jitter"),
         default=timedelta(0),
         help_text=_("Delay each job by up to this long. At most one day."),
     )
-    expires = models.DurationField(
+    expires = IntervalField(
         _("expires"),
         null=True,
         blank=True,

@@ -14,12 +14,18 @@ from typing import Any, Final, Self
 import psycopg
 
 from .hidden_values import HideErrorDetails
+from .intervals import IntervalLoader
 
 PLACEHOLDER: Final = re.compile(r"%\((\w+)\)s|%%")
 
 
 class NumberedCursor(HideErrorDetails, psycopg.RawCursor[Any]):
     """Executes statements with named parameters. It caches every text, so there must be few."""
+
+    def __init__(self, connection: psycopg.Connection[Any], **options: Any) -> None:
+        super().__init__(connection, **options)
+        if connection.pgconn.parameter_status(b"IntervalStyle") != b"postgres":
+            self.adapters.register_loader("interval", IntervalLoader)
 
     def execute(self, query: Any, params: Any = None, **options: Any) -> Self:
         """As in psycopg, with ``query`` a text and ``params`` a mapping."""

@@ -12,19 +12,26 @@ from typing import Any, Final, Self
 
 import psycopg
 from django.db import connections
-from psycopg import errors
 from psycopg.pq import TransactionStatus
 
-from ...conf import PgJobsSettings
+from ...conf import PgJobsSettings, get_shards
+from ..outages import is_unavailable
 from .backends import open_through_backend
 from .bounded import BoundedConnection
 from .inherited import track
+from .intervals import IntervalLoader
 from .stateless import StatelessConnection, StatelessCursor, settings_statement
+
+#: Seconds to wait for a new connection.
+CONNECT_TIMEOUT: Final = 10
+
+#: How long the server keeps the locks of a client that has frozen between two of our statements.
+IDLE_IN_TRANSACTION: Final = "60s"
 
 #: Parameters of libpq: detect a dead peer within about 20 s instead of hours. The project's
 #: OPTIONS take precedence.
 _LIVENESS: Final = {
-    "connect_timeout": 10,
+    "connect_timeout": CONNECT_TIMEOUT,
     "keepalives_idle": 10,
     "keepalives_interval": 5,
     "keepalives_count": 2,
@@ -33,7 +40,9 @@ _LIVENESS: Final = {
 
 #: Server settings of every session.
 _SETTINGS: Final = {
-    "idle_in_transaction_session_timeout": "60s",
+    "idle_in_transaction_session_timeout": IDLE_IN_TRANSACTION,
+    # The listener and an idle finisher send nothing for hours.
+    "idle_session_timeout": "0",
     # A row locked by another session, such as an operator's open transaction, may delay only its
     # own job. Our own statements hold their locks for much less than this.
     "lock_timeout": "250ms",
@@ -50,6 +59,8 @@ _SETTINGS: Final = {
     # of these statements has one good plan, whatever its parameters.
     "plan_cache_mode": "force_generic_plan",
 }
+
+_HAS_TRANSACTION_TIMEOUT: Final = 17_00_00
 
 #: The response timeout, as a multiple of the statement timeout.
 RESPONSE_FACTOR: Final = 1.5
@@ -126,8 +137,7 @@ class Session:
         if connection is None or connection.closed:
             return
         # After a failover, reconnecting may reach the new primary.
-        is_read_only = isinstance(error, errors.ReadOnlySqlTransaction)
-        if is_read_only or connection.info.transaction_status != TransactionStatus.IDLE:
+        if is_unavailable(error) or connection.info.transaction_status != TransactionStatus.IDLE:
             self.close()
 
     def close(self) -> None:
@@ -149,6 +159,10 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
     settings = _SETTINGS | {"statement_timeout": str(milliseconds)}
     libpq = open_through_backend(alias, name=purpose[:63], defaults=_LIVENESS)
     connection = BoundedConnection(libpq) if options.keeps_state else StatelessConnection(libpq)
+    if libpq.server_version >= _HAS_TRANSACTION_TIMEOUT:
+        # The other two timeouts bound our transactions, and a reindex needs longer.
+        settings["transaction_timeout"] = "0"
+    connection.adapters.register_loader("interval", IntervalLoader)
     connection.response_timeout = options.response_timeout.total_seconds()
     connection.autocommit = True
     connection.isolation_level = psycopg.IsolationLevel.READ_COMMITTED
@@ -161,6 +175,12 @@ def connect(alias: str, purpose: str, options: SessionOptions = DIRECT) -> Bound
         connection.prepare_threshold = given.get("prepare_threshold") or 1
         _configure_session(connection, settings, role)
     return connection
+
+
+def connect_beside(alias: str) -> BoundedConnection:
+    """Open a connection for a question that a handler's own connection can't answer."""
+    options = SessionOptions.from_settings(get_shards()[alias].settings)
+    return connect(alias, "pgjobs inquiry", options)
 
 
 def _configure_session(
