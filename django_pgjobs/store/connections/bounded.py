@@ -7,7 +7,7 @@ track of the connection. So the connection is closed when a response takes too l
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from functools import cached_property
 from time import monotonic
 from typing import Any, TypeVar
@@ -44,21 +44,32 @@ class BoundedConnection(psycopg.Connection[Any]):
         Raises:
             psycopg.OperationalError: the server did not respond in time.
         """
-        return super().wait(self._bounded(gen), *args, **options)
+        return super().wait(bounded(self, gen, self.response_timeout), *args, **options)
 
-    def _bounded(self, gen: Generator[Any, Any, Answer]) -> Generator[Any, Any, Answer]:
-        deadline = monotonic() + self.response_timeout
-        try:
-            wanted = next(gen)
-            while True:
-                # Not ready: psycopg polls with a short timeout, so that it can be interrupted.
-                ready = yield wanted
-                if not ready and monotonic() > deadline:
-                    self.close()
+
+def bounded(
+    connection: psycopg.Connection[Any],
+    gen: Generator[Any, Any, Answer],
+    seconds: float,
+    is_lost: Callable[[], bool] = lambda: True,
+) -> Generator[Any, Any, Answer]:
+    """Wrap a wait of psycopg. Call ``is_lost`` at intervals, and close the connection if it is."""
+    started = checked = monotonic()
+    try:
+        wanted = next(gen)
+        while True:
+            # Not ready: psycopg polls with a short timeout, so that it can be interrupted.
+            ready = yield wanted
+            if ready:
+                checked = monotonic()
+            elif monotonic() > checked + seconds:
+                if is_lost():
+                    connection.close()
                     raise psycopg.OperationalError(
-                        f"the server has not responded for {self.response_timeout:.0f} seconds"
+                        f"the server has not responded for {monotonic() - started:.0f} seconds"
                     )
-                wanted = gen.send(ready)
-        except StopIteration as end:
-            answer: Answer = end.value
-            return answer
+                checked = monotonic()
+            wanted = gen.send(ready)
+    except StopIteration as end:
+        answer: Answer = end.value
+        return answer

@@ -31,13 +31,22 @@ import psycopg
 from django.db import Error, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
-from psycopg.errors import ReadOnlySqlTransaction
 from psycopg.pq import TransactionStatus
 
+from ...conf import get_shards
 from ...definitions.attempts.context import JobContext, running_job
 from ...exceptions import LeaseLost
+from ...store.connections.placeholders import NumberedCursor
 from ...store.monitoring.jobs import comment_of
-from .connection_reuse import close_idle_sessions, forbid_reuse, keep_session, outlasts_reset
+from ...store.outages import is_unavailable
+from .connection_reuse import (
+    close_idle_sessions,
+    forbid_reuse,
+    install_driver,
+    keep_session,
+    outlasts_reset,
+)
+from .connection_watch import may_use_replica, watch_connection
 from .reporting import errors_logged, log
 
 _FAILED: Final = "Could not clean up the database connections of a job"
@@ -77,12 +86,22 @@ connection_created.connect(_thread.note_connection, weak=False)
 def share_connections() -> list[BaseDatabaseWrapper]:
     """Note that async jobs share this thread's connections, and return them."""
     _thread.is_shared = True
+    _install_drivers()
     return list(connections.all())
+
+
+def _install_drivers() -> None:
+    # The test helpers run jobs without a monitor, on connections that aren't ours to change.
+    if QueryMonitor.is_started:
+        for alias in get_shards():
+            install_driver(connections[alias])
 
 
 def refresh_connections() -> None:
     """Close the connections that have become obsolete since this thread's last job."""
     kept = _thread.kept
+    if kept is None:
+        _install_drivers()
     if kept is None or (kept and any(map(needs_cleaning, kept))):
         clean_connections()
 
@@ -156,7 +175,8 @@ def _drop(connection: BaseDatabaseWrapper) -> None:
 
 def _note_error(connection: BaseDatabaseWrapper, error: Error) -> None:
     """Make a connection obsolete. ``errors_occurred`` isn't enough: a rollback resets it."""
-    if isinstance(error.__cause__, ReadOnlySqlTransaction):
+    # A server that keeps the session but refuses the statement may have become a standby.
+    if is_unavailable(error) and not getattr(connection.connection, "closed", True):
         _note_failover(connection)
     elif connection.errors_occurred:
         forbid_reuse(connection)
@@ -241,15 +261,22 @@ def leaves_state(query: str) -> bool:
 class QueryMonitor:
     """Watches the queries of jobs. With ``comments``, also prefixes them with the job's id."""
 
+    is_started = False
+
     def __init__(self, *, comments: bool) -> None:
         self._comments = comments
 
     def start(self) -> None:
         """Monitor every connection that this process opens from now on."""
+        QueryMonitor.is_started = True
         connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
         _watched[id(connection)] = connection
+        # An embedded worker shares its process with the threads that serve requests.
+        if running_job() or _thread.kept is not None or _thread.is_shared:
+            is_watched = watch_connection(connection.connection, connection.alias)
+            connection.pgjobs_is_watched = is_watched  # type: ignore[attr-defined]
         # Insert at the front, because Django pops the last item when execute_wrapper() exits.
         if self.execute not in connection.execute_wrappers:
             connection.execute_wrappers.insert(0, self.execute)
@@ -281,11 +308,15 @@ class QueryMonitor:
         else:
             # There is no telling what a composed query sets.
             forbid_reuse(connection)
+        is_ours = isinstance(getattr(context.get("cursor"), "cursor", None), NumberedCursor)
+        token = may_use_replica.set(connection.autocommit and not is_ours)
         try:
             return execute(sql, params, many, context)
         except Error as error:
             _note_error(connection, error)
             raise
+        finally:
+            may_use_replica.reset(token)
 
 
 def _note_session_state(connection: BaseDatabaseWrapper, query: str, job: JobContext) -> None:
@@ -294,6 +325,7 @@ def _note_session_state(connection: BaseDatabaseWrapper, query: str, job: JobCon
         forbid_reuse(connection)
     if leaves_state(query) and not _sets_schema_itself(connection):
         connection.close_at = _SPOILED
+        connection.pgjobs_changed_session = connection.connection  # type: ignore[attr-defined]
         if sets_parameter and _thread.is_shared:
             _warn_of_shared_session(job.name)
 

@@ -24,9 +24,11 @@ from psycopg.adapt import AdaptersMap
 from psycopg.errors import FinishedPGconn
 from psycopg.pq import ExecStatus, TransactionStatus
 
-from ...conf import get_settings
+from ...conf import get_settings, get_shards
 from ...store.connections.inherited import track
+from ...store.connections.sessions import CONNECT_TIMEOUT
 from ...store.monitoring.server import can_reset_session
+from .connection_watch import watch_connection
 from .deadlines import Alarm, DeadlineWatch, monotonic
 
 #: Seconds between checks for idle sessions. A session is closed after one to two of them.
@@ -193,11 +195,12 @@ class _Driver:
         """As in psycopg, but prefer an idle session."""
         self.session = None
         if args or _idle.watch is None or not self._can_reset:
-            return psycopg.connect(*args, **params)
+            return self._open(*args, **params)
         if session := _idle.take(self._alias, params):
             self.session = session
+            watch_connection(session.connection, self._alias)
             return session.connection
-        connection = psycopg.connect(**params)
+        connection = self._open(**params)
         try:
             # A subclass or a tracing library's proxy would be lost in a reset.
             self._can_reset = type(connection) is psycopg.Connection and _can_reset(connection)
@@ -207,6 +210,20 @@ class _Driver:
         if self._can_reset:
             self.session = _Session(connection, params)
         return connection
+
+    def _open(self, *args: Any, **params: Any) -> psycopg.Connection[Any]:
+        if self._alias in get_shards():
+            params.setdefault("connect_timeout", CONNECT_TIMEOUT)
+        connection = psycopg.connect(*args, **params)
+        # Django sets the time zone and the role before it sends connection_created.
+        watch_connection(connection, self._alias)
+        return connection
+
+
+def install_driver(wrapper: BaseDatabaseWrapper) -> None:
+    """Have a handler's Django connection open its sessions through this module."""
+    if getattr(wrapper, "Database", None) is psycopg and wrapper.vendor == "postgresql":
+        wrapper.Database = _Driver(wrapper.alias)  # type: ignore[attr-defined]
 
 
 def _can_reset(connection: psycopg.Connection[Any]) -> bool:
@@ -242,8 +259,7 @@ def keep_session(wrapper: BaseDatabaseWrapper) -> bool:
     driver = getattr(wrapper, "Database", None)
     if not isinstance(driver, _Driver):
         # Only a session that the driver has opened is kept: a connection pool owns the others.
-        if driver is psycopg and wrapper.vendor == "postgresql":
-            wrapper.Database = _Driver(wrapper.alias)  # type: ignore[attr-defined]
+        install_driver(wrapper)
         return False
     session, driver.session = driver.session, None
     if (

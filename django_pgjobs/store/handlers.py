@@ -1,0 +1,109 @@
+"""The transactions and sessions of handlers: fencing at any isolation level, receipts, orphans."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict
+from datetime import timedelta
+from typing import Any, Final, TypeGuard
+
+from django.db import OperationalError, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg import ClientCursor, errors
+
+from .connections.hidden_values import cursors_of
+from .connections.sessions import IDLE_IN_TRANSACTION, connect_beside
+from .execute import Executor, FenceToken, JobId, execute, fetch_values, run
+from .finish import Success, complete_jobs
+
+_SAVEPOINT: Final = "pgjobs_record"
+
+#: A worker that freezes before its commit must not keep our rows locked. At SERIALIZABLE, scanning
+#: a small table would conflict with every other job. Before PostgreSQL 18, a scan that can't be
+#: avoided then looks costly enough to be compiled.
+_SETTINGS: Final = (
+    f"SET LOCAL idle_in_transaction_session_timeout = '{IDLE_IN_TRANSACTION}'; "
+    "SET LOCAL enable_seqscan = off; SET LOCAL jit = off; "
+)
+
+
+def begin_record(connection: BaseDatabaseWrapper) -> str:
+    """Prepare the rest of a handler's transaction for our writes. Return a new savepoint."""
+    # In a test, the settings would last until the end of the test's own transaction.
+    settings = _SETTINGS if getattr(connection, "pgjobs_is_watched", False) else ""
+    with cursors_of(connection, ClientCursor), connection.cursor() as cursor:
+        cursor.execute(f"{settings}SAVEPOINT {_SAVEPOINT}")
+    return _SAVEPOINT
+
+
+@contextmanager
+def unless_changed(connection: BaseDatabaseWrapper) -> Iterator[None]:
+    """Undo and leave the block if its rows have changed since the transaction's snapshot."""
+    try:
+        with transaction.atomic(using=connection.alias):
+            yield
+    except OperationalError as error:
+        if not isinstance(error.__cause__, errors.SerializationFailure):
+            raise
+
+
+def hold_job(connection: Executor, job_id: int, fence_token: int) -> list[bool]:
+    """Return ``[cancel_requested]``, or ``[]`` if it is lost. See sql/handlers/hold_job.sql."""
+    params = {"job_id": job_id, "fence_token": fence_token}
+    return fetch_values(connection, "handlers/hold_job", params)
+
+
+def recheck_job(connection: BaseDatabaseWrapper, job_id: int, fence_token: int) -> list[bool]:
+    """Like ``hold_job``, but keep no lock, and answer even if the snapshot is out of date."""
+    with unless_changed(connection):
+        found = hold_job(connection, job_id, fence_token)
+        transaction.set_rollback(True, using=connection.alias)
+        return found
+    with connection.wrap_database_errors, connect_beside(connection.alias) as other:
+        return hold_job(other, job_id, fence_token)
+
+
+def has_transaction(connection: Executor) -> TypeGuard[BaseDatabaseWrapper]:
+    """Return whether this is a Django connection whose statements share a transaction."""
+    return isinstance(connection, BaseDatabaseWrapper) and not connection.get_autocommit()
+
+
+def save_receipt(connection: Executor, success: Success) -> None:
+    """Record a success without writing the job's row. See sql/handlers/save_receipt.sql."""
+    execute(connection, "handlers/save_receipt", asdict(success))
+
+
+def read_receipt(connection: Executor, job_id: JobId, fence_token: FenceToken) -> Success | None:
+    """Return a committed success, as this attempt's. See sql/handlers/read_receipt.sql."""
+    (receipt,) = fetch_values(connection, "handlers/read_receipt", {"job_id": job_id})
+    return Success(job_id, fence_token, *json.loads(receipt)) if receipt else None
+
+
+def find_committed_jobs(connection: Executor, *, limit: int) -> list[tuple[Any, ...]]:
+    """Return the attempts that have a receipt. See sql/handlers/find_committed_jobs.sql."""
+    return run(connection, "handlers/find_committed_jobs", {"limit": limit})
+
+
+def complete_committed_jobs(connection: Executor, *, limit: int) -> None:
+    """Complete the jobs that have a receipt, in case their workers can't."""
+    for job_id, fence_token, worker_id in find_committed_jobs(connection, limit=limit):
+        if success := read_receipt(connection, job_id, fence_token):
+            complete_jobs(connection, [success], worker_id=worker_id)
+
+
+def is_session_working(
+    connection: Executor, pid: int | None, comment: str | None, *, age: timedelta
+) -> bool:
+    """Return whether an answer may still come. See sql/handlers/is_session_working.sql."""
+    params = {"pid": pid, "comment": comment, "age": age}
+    return any(fetch_values(connection, "handlers/is_session_working", params))
+
+
+def end_orphaned_session(
+    connection: Executor, pid: int | None, comment: str | None, opened: timedelta, lost: timedelta
+) -> None:
+    """Release the locks of a lost connection. See sql/handlers/end_orphaned_session.sql."""
+    params = {"pid": pid, "comment": comment, "opened": opened, "lost": lost}
+    execute(connection, "handlers/end_orphaned_session", params)
