@@ -1,4 +1,4 @@
-"""Everything that an operator can do in the admin, as functions.
+"""The operator actions of the admin and the commands, as functions.
 
 Each function takes the acting ``user`` as an optional keyword. That user needs the same permission
 as in the admin, or ``PermissionRequired`` is raised. If they are limited to some tenants, other
@@ -12,8 +12,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 from datetime import datetime
+from functools import partial
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias
+from uuid import uuid4
 
 from .administration import bulk, operations
 from .administration.actors import Actor
@@ -32,24 +34,24 @@ from .administration.operations import (
     Cancellation,
     Purge,
     Redrive,
+    breakers,
     cloning,
+    enqueueing,
     erasure,
     inspections,
     limits,
     moves,
     mutes,
     priorities,
-    probes,
+    queues,
     rescheduling,
     schedules,
     steps,
-    targets,
     workers,
 )
 from .administration.operations.erasure import Erasure, Person
 from .administration.operations.moves import JobMove
 from .administration.operations.priorities import Prioritization
-from .administration.operations.reasons import check_reason
 from .administration.operations.rescheduling import Rescheduling
 from .administration.operations.tenant_moves import Moved, TenantMove
 from .definitions.attempts.inspections import Inspection
@@ -58,6 +60,7 @@ from .exceptions import OperationError
 from .models import ActiveJob, CompletedJob, CronSchedule
 from .parsing import Duration
 from .producer.enqueued import EnqueuedJob
+from .shards import ask_each
 
 if TYPE_CHECKING:
     from .producer.jobs import Job
@@ -87,6 +90,7 @@ __all__ = [
     "close_breaker",
     "count_matching",
     "drain_worker",
+    "enqueue",
     "erase",
     "force_stop",
     "inspect_job",
@@ -170,9 +174,11 @@ def reschedule(
     return rescheduling.reschedule(user, read_ids(jobs), at=at, delay=delay, reason=reason)
 
 
-def prioritize(jobs: Jobs, priority: int, *, user: Actor = None) -> Prioritization:
+def prioritize(
+    jobs: Jobs, priority: int, *, reason: str = "", user: Actor = None
+) -> Prioritization:
     """Change the priority of unfinished jobs."""
-    return priorities.prioritize(user, read_ids(jobs), priority)
+    return priorities.prioritize(user, read_ids(jobs), priority, reason=reason)
 
 
 def move(
@@ -200,11 +206,28 @@ def move_matching(
     return JobMove.sum(moves.iter_moves(user, wanted, queue=queue, job=job, reason=reason))
 
 
+def enqueue(
+    job: Job[..., Any] | str,
+    arguments: Mapping[str, Any] | None = None,
+    *,
+    reason: str = "",
+    user: Actor = None,
+    **options: Any,
+) -> EnqueuedJob:
+    """Enqueue a job with the ``options`` of ``using()``. It has no tenant unless you pass one."""
+    given = {} if arguments is None else arguments
+    return enqueueing.enqueue_job(user, job, given, reason=reason, **options)
+
+
 def clone(
-    job: OneJob, arguments: Mapping[str, Any] | None = None, *, user: Actor = None
+    job: OneJob,
+    arguments: Mapping[str, Any] | None = None,
+    *,
+    reason: str = "",
+    user: Actor = None,
 ) -> EnqueuedJob:
     """Enqueue a copy of a job that can start now. ``arguments`` replaces all of its arguments."""
-    return cloning.clone(user, read_id(job), arguments)
+    return cloning.clone(user, read_id(job), arguments, reason=reason)
 
 
 def purge(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Purge:
@@ -244,34 +267,50 @@ def redrive_matching(
     )
 
 
-def preview_bulk_action(matching: Filter, *, user: Actor = None) -> Preview:
-    """Summarize the jobs that a bulk action would affect."""
-    return bulk.preview(user, check_filter(matching))
+def preview_bulk_action(
+    matching: Filter,
+    *,
+    action: Literal["cancel", "redrive", "reschedule", "move", "purge"] | None = None,
+    at: datetime | str | None = None,
+    queue: str | None = None,
+    job: Job[..., Any] | str | None = None,
+    user: Actor = None,
+) -> Preview:
+    """Count the jobs that match, and those that ``start_bulk_action`` would skip. Only reads.
+
+    ``action`` defaults to ``"cancel"`` for unfinished jobs, and to ``"redrive"`` for the others.
+    """
+    name = action or bulk.default_action(matching)
+    return bulk.preview(user, matching, name, **read_bulk_options(name, matching, at, queue, job))
 
 
 def start_bulk_action(
-    action: Literal["cancel", "redrive", "reschedule", "purge"],
+    action: Literal["cancel", "redrive", "reschedule", "move", "purge"],
     matching: Filter,
     *,
     at: datetime | str | None = None,
+    queue: str | None = None,
+    job: Job[..., Any] | str | None = None,
     pace: Pace = bulk.ALL_AT_ONCE,
     reason: str = "",
     user: Actor = None,
 ) -> int:
     """Have the maintenance process apply an action to the jobs that match now; return its id.
 
-    ``at`` is the new time for ``"reschedule"``, and defaults to now.
+    ``at`` is the new time for ``"reschedule"``, and defaults to now. ``"move"`` takes a new
+    ``queue``, a new ``job`` name, or both.
     """
-    options = read_bulk_options(action, matching, at)
-    total = preview_bulk_action(matching, user=user).count
-    return int(
-        bulk.ask(user, action, matching, reason=reason, options=options, pace=pace, total=total).pk
+    options = read_bulk_options(action, matching, at, queue, job)
+    ask = partial(bulk.ask, reason=reason, options=options, pace=pace, request_id=uuid4().hex)
+    parts = ask_each(
+        lambda: ask(user, action, matching, total=bulk.count_jobs(user, matching).count).pk
     )
+    return int(next(iter(parts.values())))
 
 
-def stop_bulk_action(action_id: int, *, user: Actor = None) -> bool:
+def stop_bulk_action(action_id: int, *, reason: str = "", user: Actor = None) -> bool:
     """Stop a bulk action after its current batch. Return False if it had already finished."""
-    return bulk.stop(user, read_id(action_id))
+    return bulk.stop(user, read_id(action_id), reason=reason)
 
 
 def pause(
@@ -305,9 +344,11 @@ def resume_job(job: Job[..., Any] | str, *, reason: str = "", user: Actor = None
     return operations.resume_job(user, job, reason=reason)
 
 
-def set_target(queue: str, target: Duration | None, *, user: Actor = None) -> None:
+def set_target(
+    queue: str, target: Duration | None, *, reason: str = "", user: Actor = None
+) -> None:
     """Set how long a queue's jobs may wait before that is a problem. None means five minutes."""
-    targets.set_target(user, queue, target)
+    queues.set_target(user, queue, target, reason=reason)
 
 
 def change_limit(
@@ -323,7 +364,6 @@ def change_limit(
     ``per_period`` counts jobs per declared period, or per minute if the limit declares no rate.
     0 lets no job start, and None restores the declared number. An override survives deploys.
     """
-    check_reason(reason)
     given = {"concurrency": concurrency, "per_period": per_period}
     numbers = {option: number for option, number in given.items() if number is not ...}
     if not numbers:
@@ -342,9 +382,9 @@ def close_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:
     operations.close_breaker(user, name, reason=reason)
 
 
-def probe_breaker(name: str, *, user: Actor = None) -> None:
+def probe_breaker(name: str, *, reason: str = "", user: Actor = None) -> None:
     """Let a few jobs through an open circuit breaker now. It closes if they succeed."""
-    probes.probe_breaker(user, name)
+    breakers.probe_breaker(user, name, reason=reason)
 
 
 def put_schedule(
@@ -352,6 +392,7 @@ def put_schedule(
     *,
     name: str,
     arguments: Mapping[str, Any] | None = None,
+    reason: str = "",
     user: Actor = None,
     **options: Any,
 ) -> CronSchedule:
@@ -359,12 +400,14 @@ def put_schedule(
 
     ``options`` are the fields of ``ScheduleOptions``. Invalid ones raise ``InvalidSchedule``.
     """
-    return schedules.put_schedule(user, job, name=name, arguments=arguments, **options)
+    return schedules.put_schedule(
+        user, job, name=name, arguments=arguments, reason=reason, **options
+    )
 
 
-def run_schedule(schedule_id: int, *, user: Actor = None) -> JobId:
+def run_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> JobId:
     """Enqueue a schedule's job now, and return the job's id."""
-    return schedules.run_schedule(user, read_id(schedule_id))
+    return schedules.run_schedule(user, read_id(schedule_id), reason=reason)
 
 
 def pause_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> bool:
@@ -372,9 +415,9 @@ def pause_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) ->
     return schedules.pause_schedule(user, read_id(schedule_id), reason=reason)
 
 
-def resume_schedule(schedule_id: int, *, user: Actor = None) -> bool:
+def resume_schedule(schedule_id: int, *, reason: str = "", user: Actor = None) -> bool:
     """Resume a schedule without catching up. Return False if it wasn't paused."""
-    return schedules.resume_schedule(user, read_id(schedule_id))
+    return schedules.resume_schedule(user, read_id(schedule_id), reason=reason)
 
 
 def drain_worker(worker_id: str, *, reason: str = "", user: Actor = None) -> bool:
@@ -382,9 +425,9 @@ def drain_worker(worker_id: str, *, reason: str = "", user: Actor = None) -> boo
     return workers.drain_worker(user, worker_id, reason=reason)
 
 
-def resume_worker(worker_id: str, *, user: Actor = None) -> bool:
+def resume_worker(worker_id: str, *, reason: str = "", user: Actor = None) -> bool:
     """Let a drained worker claim jobs again. Return False if it wasn't draining."""
-    return workers.resume_worker(user, worker_id)
+    return workers.resume_worker(user, worker_id, reason=reason)
 
 
 def recover_jobs(worker_id: str, *, reason: str = "", user: Actor = None) -> list[JobId]:
@@ -392,11 +435,11 @@ def recover_jobs(worker_id: str, *, reason: str = "", user: Actor = None) -> lis
     return workers.run_jobs_of(user, worker_id, reason=reason)
 
 
-def mute_error(fingerprint: str, *, user: Actor = None) -> None:
+def mute_error(fingerprint: str, *, reason: str = "", user: Actor = None) -> None:
     """Stop reporting an error group as a problem, until a new release or a tenfold increase."""
-    mutes.mute(user, fingerprint)
+    mutes.mute(user, fingerprint, reason=reason)
 
 
-def unmute_error(fingerprint: str, *, user: Actor = None) -> None:
+def unmute_error(fingerprint: str, *, reason: str = "", user: Actor = None) -> None:
     """Report a muted error group as a problem again."""
-    mutes.unmute(user, fingerprint)
+    mutes.unmute(user, fingerprint, reason=reason)

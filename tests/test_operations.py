@@ -97,6 +97,7 @@ CHANGES = {
     "stop_bulk_action": lambda: ((bulk_action(),), {}),
     "pause": lambda: (("email",), {}),
     "resume": lambda: ((paused_queue(),), {}),
+    "enqueue": lambda: (("pay",), {}),
     "pause_job": lambda: (("pay",), {}),
     "resume_job": lambda: ((operations.pause_job("pay") and "pay",), {}),
     "move": lambda: ((pending(),), {"queue": "other"}),

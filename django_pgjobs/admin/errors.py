@@ -23,6 +23,7 @@ from ..conf import get_settings
 from ..observability.durations import age_of
 from ..observability.errors import summarize_errors
 from ..observability.mutes import is_muted
+from ..shards import on_shard
 from ..store.monitoring.errors import ErrorGroup
 from ..store.monitoring.mutes import list_muted_errors
 from .common.base import LinkedAdmin, is_storable, may_see_payloads
@@ -79,7 +80,8 @@ def show_error_groups(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
     if not all(map(is_storable, [*request.GET.values(), *request.POST.values()])):
         raise BadRequest("Null characters are not allowed.")
     if request.method == "POST":
-        page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
+        with on_shard(None):
+            page.message_user(request, _mute_or_unmute(request), messages.SUCCESS)
         return HttpResponseRedirect(request.get_full_path())
     chosen = request.GET.get("period", "day")
     period, _ignored = PERIODS.get(chosen, PERIODS["day"])

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from ..administration import operations
-from ..administration.operations import probes, schedules, targets, workers
+from ..administration.operations import breakers, limits, queues, schedules, workers
 from ..observability import doctor
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
@@ -31,6 +31,7 @@ __all__ = [
     "audit_pages",
     "batch_pages",
     "breaker_pages",
+    "breakers",
     "bulk",
     "bulk_moves",
     "changelists",
@@ -41,17 +42,18 @@ __all__ = [
     "job_detail",
     "job_list",
     "limit_pages",
+    "limits",
     "markup",
     "monitoring_lists",
     "name_actions",
     "name_pages",
     "operations",
     "overview",
-    "probes",
     "queue_detail",
     "queue_list",
     "queue_pauses",
     "queue_statistics",
+    "queues",
     "schedule_list",
     "schedule_pauses",
     "schedules",
@@ -59,7 +61,6 @@ __all__ = [
     "step_actions",
     "tables",
     "tags",
-    "targets",
     "tenant_pages",
     "timeouts",
     "worker_pages",

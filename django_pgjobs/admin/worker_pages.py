@@ -79,10 +79,9 @@ def _recover(user: User, worker: JobWorker, reason: str) -> str:
 
 
 DRAIN: Final[RowConfirmation[JobWorker]] = RowConfirmation(
-    name="drain", permission=workers.MANAGE_WORKER, prompt=_drain_prompt, run=_drain
+    permission=workers.MANAGE_WORKER, prompt=_drain_prompt, run=_drain
 )
 RECOVER: Final[RowConfirmation[JobWorker]] = RowConfirmation(
-    name="run",
     permission=workers.MANAGE_WORKER,
     prompt=_recover_prompt,
     run=_recover,

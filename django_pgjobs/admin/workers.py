@@ -12,6 +12,7 @@ from django.utils.translation import gettext_lazy
 
 from ..administration.actors import may
 from ..models import JobWorker
+from ..shards import on_shard
 from .common.base import ReadOnlyAdmin
 from .common.lists import ListPage
 from .lazy import views
@@ -53,7 +54,8 @@ class JobWorkerAdmin(ReadOnlyAdmin, ListPage):
     def resume_workers(self, request: HttpRequest, queryset: models.QuerySet[JobWorker]) -> None:
         """Let draining workers claim jobs again."""
         for worker in queryset:
-            views.workers.resume_worker(request.user, worker.pk)
+            with on_shard(None):
+                views.workers.resume_worker(request.user, worker.pk)
             name = views.worker_pages.name_of(worker)
             text = _("Worker %(worker)s is claiming jobs again.") % {"worker": name}
             self.message_user(request, text, messages.SUCCESS)

@@ -17,19 +17,14 @@ from ..parsing import (
     parse_ids,
 )
 from ..producer.enqueued import EnqueuedJob
+from .bulk import KINDS
 from .filters import UnfinishedFilter, UnsuccessfulFilter
+from .job_names import JobOrName
+from .operations.moves import check_destination
 
 Filter: TypeAlias = UnfinishedFilter | UnsuccessfulFilter
 F = TypeVar("F", bound=Filter)
 T = TypeVar("T")
-
-#: The kind of filter that each bulk action takes; None for either.
-_FILTERS: dict[str, type[Filter] | None] = {
-    "cancel": UnfinishedFilter,
-    "redrive": UnsuccessfulFilter,
-    "reschedule": UnfinishedFilter,
-    "purge": None,
-}
 
 
 def read_ids(jobs: object) -> list[int]:
@@ -71,20 +66,30 @@ def check_filter(matching: F, kind: type[Filter] | None = None) -> F:
 
 
 def read_bulk_options(
-    action: str, matching: Filter, at: datetime | str | None
-) -> dict[str, str] | None:
-    """Check that a bulk action fits its filter and time, and return its stored options."""
-    if action not in _FILTERS:
-        raise OperationError(f"The action must be one of {', '.join(_FILTERS)}, not {action!r}.")
+    action: str,
+    matching: Filter,
+    at: datetime | str | None,
+    queue: str | None,
+    job: JobOrName | None,
+) -> dict[str, str]:
+    """Check that a bulk action fits its filter and options, and return those as it stores them."""
+    if not isinstance(action, str) or action not in KINDS:
+        raise OperationError(f"The action must be one of {', '.join(KINDS)}, not {action!r}.")
+    check_filter(matching, KINDS[action].filter)
+    for name, value in {"at": at, "queue": queue, "job": job}.items():
+        if value is not None and name not in KINDS[action].options:
+            owner = next(key for key, kind in KINDS.items() if name in kind.options)
+            raise OperationError(f"{name} is only for {owner}, not for {action}.")
     at = read_time(at)
-    if at is not None and not (
-        action == "reschedule" and isinstance(at, datetime) and at.utcoffset() is not None
-    ):
-        raise OperationError(
-            f"at must be an aware datetime and is only for reschedule, not {at!r}."
-        )
-    check_filter(matching, _FILTERS[action])
-    return {"at": at.isoformat()} if at else None
+    if at is not None and not (isinstance(at, datetime) and at.utcoffset() is not None):
+        raise OperationError(f"at must be an aware datetime, not {at!r}.")
+    target = check_destination(queue, job) if action == "move" else None
+    stored = {
+        "at": at.isoformat() if at else None,
+        "queue": queue,
+        "job": target.name if target else None,
+    }
+    return {name: value for name, value in stored.items() if value}
 
 
 def _read(parse: Callable[[object], T], value: object) -> T:

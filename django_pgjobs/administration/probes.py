@@ -1,5 +1,5 @@
-"""Alias of ``operations.probes``."""
+"""Alias of ``operations.breakers``."""
 
 from __future__ import annotations
 
-from .operations.probes import *  # noqa: F403
+from .operations.breakers import *  # noqa: F403

@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
+from django.db import connections
 from django.db.models import Q
 from django.utils.translation import gettext_noop
 
@@ -23,7 +24,7 @@ from ..models import ActiveJob
 from ..models.internal import JobPlace
 from ..producer.enqueueing import new_job
 from ..producer.options import EnqueueOptions
-from ..store.administer import RenamedJob
+from ..store.administer import RenamedJob, find_taken_keys
 from ..store.execute import JobId
 
 # These are stored in the audit log, so they must not quote arguments.
@@ -35,6 +36,7 @@ SHARED_KEY: Final = gettext_noop(
 UNREADABLE: Final = gettext_noop(
     "The arguments can't be read. Check the encryption keys, the storage and the payload version."
 )
+SUPERSEDED: Final = gettext_noop("A job with newer arguments has superseded it.")
 MISFIT: Final = gettext_noop("The new job doesn't accept the arguments.")
 UNENCRYPTED: Final = gettext_noop("The new job would store an encrypted argument as plain text.")
 OTHER_GROUP: Final = gettext_noop("The new job's group_by would put it in another group.")
@@ -45,19 +47,28 @@ class _Refused(Exception):
 
 
 def plan_renames(
-    jobs: Sequence[ActiveJob], target: JobDefinition, *, is_trial: bool = False
+    jobs: Sequence[ActiveJob],
+    target: JobDefinition,
+    *,
+    taken: set[tuple[int, str]],
+    is_trial: bool,
 ) -> tuple[list[RenamedJob], dict[JobId, str]]:
-    """Return the new rows of the locked jobs that can be renamed, and the others' reasons."""
+    """Return the new rows of the locked jobs that can be renamed, and the others' reasons.
+
+    ``taken`` has the tenants and keys of earlier batches, and gets those of this one.
+    """
     places = JobPlace.objects.filter(job_id__in=[job.pk for job in jobs])
     shared = places.filter(Q(gate__startswith=KEY) | Q(gate__startswith=DEBOUNCE))
     sharing = set(shared.values_list("job_id", flat=True))
     rows, refused = [], {}
     for job in jobs:
         try:
+            if (job.held_by or "").startswith(KEY):
+                raise _Refused(SUPERSEDED)
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
-    taken = _taken_keys(rows, target)
+    taken.update(find_taken_keys(connections[get_settings().database], rows, name=target.name))
     for row in rows:
         if row.idempotency_key is not None:
             if (row.tenant_id, row.idempotency_key) in taken:
@@ -85,14 +96,15 @@ def _renamed(
         options = EnqueueOptions(tenant=job.tenant_id, idempotency_key=key)
         is_converted = source is not None and source.schema is target.schema
         bound = target.bind_again(arguments, arguments if is_converted else {})
+        plain = encode_value(bound, "arguments")
+        if target.group_of(plain) not in {None, job.group_key}:
+            raise _Refused(OTHER_GROUP)
         if is_trial and files_of(job.payload):
             # Building the row would write its large arguments to the storage.
-            return RenamedJob(JobId(job.pk), job.tenant_id, "", None, key)
+            return RenamedJob(job.pk, job.tenant_id, "", None, key or target.unique_key_of(plain))
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None
-    if row.group_key not in {None, job.group_key}:
-        raise _Refused(OTHER_GROUP)
     meta = with_order(job.meta, order_in(row.meta))
     stored = None if meta is None else encode(meta)
     return RenamedJob(JobId(job.pk), job.tenant_id, row.payload, stored, row.idempotency_key)
@@ -117,12 +129,3 @@ def _read(
         raise _Refused(MISFIT) from None
     # An upcast may have moved a secret to an argument with another name.
     return arguments, secret | (arguments.keys() if secret - arguments.keys() else set())
-
-
-def _taken_keys(rows: Sequence[RenamedJob], target: JobDefinition) -> set[tuple[int, str]]:
-    holders = ActiveJob.objects.filter(
-        tenant_id__in={row.tenant_id for row in rows},
-        job_name=target.name,
-        idempotency_key__in=[row.idempotency_key for row in rows if row.idempotency_key],
-    )
-    return set(holders.values_list("tenant_id", "idempotency_key"))

@@ -1,5 +1,5 @@
-"""Alias of ``operations.targets``."""
+"""Alias of ``operations.queues``."""
 
 from __future__ import annotations
 
-from .operations.targets import *  # noqa: F403
+from .operations.queues import *  # noqa: F403

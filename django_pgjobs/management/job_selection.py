@@ -3,48 +3,51 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from dataclasses import fields, replace
 from itertools import chain, product
 from typing import Any, ClassVar, Generic, TypeVar
+from uuid import uuid4
 
 from django.core.management.base import CommandError
 
 from ..administration.audit import record
-from ..administration.bulk import Pace, ask
+from ..administration.bulk import KINDS, Pace, ask
 from ..administration.bulk.requests import describe
-from ..administration.filters import JobFilter
+from ..administration.filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..administration.operations import count_matching
 from ..administration.operations.reasons import check_reason
-from ..administration.operations.selection import BATCH
+from ..administration.operations.selection import BATCH, find_batches
 from ..administration.system_actors import SystemActor
 from ..administration.throttle import throttled
 from ..conf import get_settings
 from ..observability.schema import require_schema
+from ..states import FINAL
+from ..store.execute import JobId
 from ..terminal import note_progress
 from .arguments import add_ids_argument, add_job_filter_options, add_reason_option, check_period
 from .interaction import add_no_input_option, showing_progress, uninterrupted
-from .names import check_queues, find_unknown_ids, refuse_unknown_ids, resolve_jobs
+from .names import check_queues, find_unknown_ids, list_ids, refuse_unknown_ids, resolve_jobs
 from .output import add_json_option, write_result
 from .shard_command import ShardCommand
 from .shell_user import shell_user
 
-Filter = TypeVar("Filter", bound=JobFilter)
 Result = TypeVar("Result")
 
 
-class MatchingCommand(ShardCommand, Generic[Filter, Result]):
+class MatchingCommand(ShardCommand, Generic[Result]):
     """Applies an action to the jobs given by id, or to all jobs that match a filter.
 
     Attributes:
-        verb: the name of the action, such as "cancel".
+        verb: the key of the action in ``KINDS``, such as "cancel".
         filters: the options that make up the filter.
         question: asked before a filter is applied, such as "Cancel {jobs}?". Empty for none.
         actor: who the audit log names.
     """
 
     verb: ClassVar[str]
-    filters: ClassVar[tuple[str, ...]]
+    filters: ClassVar[tuple[str, ...]] = ("job", "queue", "tenant", "status", "since", "until")
     question: ClassVar[str] = ""
     actor: SystemActor
 
@@ -53,7 +56,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
         add_job_filter_options(parser)
         parser.add_argument("--all", action="store_true", help="Select jobs without a filter.")
         parser.add_argument(
-            "--dry-run", action="store_true", help="Count the matching jobs and change nothing."
+            "--dry-run", action="store_true", help="Show what would happen, and change nothing."
         )
         add_reason_option(parser)
         parser.add_argument(
@@ -73,7 +76,10 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
         check_reason(options["reason"])
         check_period(options)
         check_queues(options["queue"], self.warn)
-        return options | {"job": resolve_jobs(options["job"], self.warn)}
+        return options | {
+            "job": resolve_jobs(options["job"], self.warn),
+            "request_id": uuid4().hex,
+        }
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
         return self.divide_jobs(options) if options["id"] else super().divide(options)
@@ -87,7 +93,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
         totals = {one: count_matching(None, one) for one in self._make_filters(options)}
         total = sum(totals.values())
         if options["dry_run"]:
-            self.report_dry_run(totals, options)
+            self._report_dry_run(totals, options)
             return
         if total and self.needs_confirmation(options):
             self._ask_about(total)
@@ -99,7 +105,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
     def _ask_about(self, total: int) -> None:
         self.ask(self.question.format(jobs="1 job" if total == 1 else f"{total:,} jobs"))
 
-    def _make_filters(self, options: dict[str, Any]) -> list[Filter]:
+    def _make_filters(self, options: dict[str, Any]) -> list[JobFilter]:
         """Return a filter for each combination of the listed values. No job matches two."""
         lists = {
             name: value if isinstance(value := options[name], list) else [value]
@@ -107,7 +113,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
             if options.get(name)
         }
         combinations = (dict(zip(lists, one, strict=True)) for one in product(*lists.values()))
-        return [self.make_filter(values, options | values) for values in combinations]
+        return [self.make_filter(values) for values in combinations]
 
     def _apply_to_ids(self, options: dict[str, Any]) -> None:
         unknown = find_unknown_ids(options["id"])
@@ -118,7 +124,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
             self.report([self.apply(options["id"], options)], options)
         refuse_unknown_ids(unknown)
 
-    def _apply_to_matches(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
+    def _apply_to_matches(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
         total, rate = sum(totals.values()), options.get("rate")
         subject = "; ".join(describe(wanted) for wanted in totals)
         if total > min(rate or BATCH, BATCH):
@@ -142,10 +148,10 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
             self.report(results, options)
 
     def _run_batches(
-        self, totals: dict[Filter, int], results: list[Result], options: dict[str, Any]
+        self, totals: dict[JobFilter, int], results: list[Result], options: dict[str, Any]
     ) -> Iterator[int]:
         """Add the result of each batch to ``results``, and yield its number of jobs."""
-        batches = chain.from_iterable(self.apply_in_batches(one, options) for one in totals)
+        batches = (self.apply(ids, options) for ids in self._find_batches(totals, options))
         done, total = 0, sum(totals.values())
         note_progress("Jobs processed", done, total)
         while True:
@@ -158,7 +164,23 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
                 note_progress("Jobs processed", done, total)
             yield size
 
-    def _request_bulk_actions(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
+    def _find_batches(
+        self, filters: Iterable[JobFilter], options: dict[str, Any]
+    ) -> Iterator[list[JobId]]:
+        # With a rate, one second's worth per batch: Ctrl-C can stop the command between batches.
+        size = max(1, round(options.get("rate") or BATCH))
+        return chain.from_iterable(find_batches(self.actor, one, size=size) for one in filters)
+
+    def _report_dry_run(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
+        batches, total = self._find_batches(totals, options), sum(totals.values())
+        skips = list(KINDS[self.verb].foresee(batches, **self.action_options(options)))
+        lines = [
+            f"would {self.verb}: {max(0, total - len(skips))}",
+            *list_reasons("would refuse", skips),
+        ]
+        self.write({"matching": total} | self.summarize_skips(skips), lines, options)
+
+    def _request_bulk_actions(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
         totals = {one: n for one, n in totals.items() if n} or dict([totals.popitem()])
         # The actions run side by side, so they share the rate.
         pace = Pace(rate=options.get("rate") and options["rate"] / len(totals))
@@ -171,6 +193,7 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
                 options=self.action_options(options),
                 pace=pace,
                 total=total,
+                request_id=options["request_id"],
             ).pk
             for one, total in totals.items()
         ]
@@ -182,34 +205,41 @@ class MatchingCommand(ShardCommand, Generic[Filter, Result]):
         """Print ``lines``, or with ``--json`` print ``data``."""
         write_result(self.stdout, data, lines, options)
 
-    def report_dry_run(self, totals: dict[Filter, int], options: dict[str, Any]) -> None:
-        """Print what the action would do, given the number of jobs that match each filter."""
-        total = sum(totals.values())
-        self.write({"matching": total}, [f"would {self.verb}: {total}"], options)
+    def summarize_skips(self, skips: list[tuple[JobId, str]]) -> dict[str, Any]:
+        """Return the JSON keys for the jobs that a dry run would leave unchanged."""
+        return {"unchanged": skips} if skips else {}
 
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
         """Return whether to ask ``question``. By default: for a filter, at a terminal."""
         return bool(self.question) and not options["id"] and self.is_interactive(options)
 
     def action_options(self, options: dict[str, Any]) -> dict[str, Any]:
-        """Return the options of the bulk action that ``--background`` requests."""
+        """Return the action's own options, as a bulk action stores them."""
         return {}
 
-    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> Filter:
-        """Return the filter for the given options."""
-        raise NotImplementedError
+    def make_filter(self, values: dict[str, Any]) -> JobFilter:
+        """Return the filter with these values."""
+        is_final = values.get("status") in FINAL
+        by_status = UnsuccessfulFilter if is_final else UnfinishedFilter
+        return (KINDS[self.verb].filter or by_status)(**values)
 
-    def apply(self, ids: list[int], options: dict[str, Any]) -> Result:
+    def apply(self, ids: list[JobId], options: dict[str, Any]) -> Result:
         """Apply the action to the jobs with these ids."""
-        raise NotImplementedError
-
-    def apply_in_batches(self, wanted: Filter, options: dict[str, Any]) -> Iterator[Result]:
-        """Apply the action to the matching jobs, and yield the result of each batch."""
-        raise NotImplementedError
+        own = self.action_options(options)
+        done: Result = KINDS[self.verb].run(self.actor, ids, reason=options["reason"], **own)
+        return done
 
     def report(self, results: list[Result], options: dict[str, Any]) -> None:
         """Print the combined results."""
         raise NotImplementedError
+
+
+def list_reasons(label: str, jobs: Iterable[tuple[int, str]]) -> list[str]:
+    """Return a line for each reason, with the ids of its jobs."""
+    by_reason = defaultdict(list)
+    for job_id, reason in jobs:
+        by_reason[reason].append(job_id)
+    return [f"{label}: {len(ids)} ({list_ids(ids)}). {why}" for why, ids in by_reason.items()]
 
 
 def _count_jobs(result: Any) -> int:

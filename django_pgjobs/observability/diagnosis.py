@@ -15,7 +15,8 @@ from ..gate_names import BREAKER, PAUSE
 from ..models import ActiveJob, CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
-from ..states import WAITING, JobStatus, Outcome
+from ..states import FINAL, WAITING, JobStatus, Outcome
+from ..store.administer import find_expiring_jobs
 from .durations import local_time
 from .holds import Hold, explain_job_pause, find_hold, span
 from .obstacles import (
@@ -108,16 +109,19 @@ def diagnose_row(
     reasons = [*_explain(snapshot, job, conditions)]
     seen = {job.pk}
     while next_id is not None and next_id not in seen and len(seen) < _JOBS_AT_MOST:
-        seen.add(next_id)
         other = find_job(next_id, without=_LARGE)
         if other is None:
             reasons.append(_explain_missing(next_id))
             break
         if tenants is not None and other.tenant_id not in tenants:
             break
+        seen.add(next_id)
         snapshot = read(other)
         checked, next_id = _check(snapshot, other)
         reasons += _explain(snapshot, other, checked)
+    if next_id in seen and job.status not in FINAL:
+        text = _("These jobs wait for each other (a deadlock). Cancel one, such as job #%(job)d.")
+        reasons.append(text % {"job": next_id})
     # A reason that applies to several jobs in the chain is reported once.
     return Diagnosis(job.pk, str(job.status), list(dict.fromkeys(reasons)), conditions)
 
@@ -158,7 +162,7 @@ def _check(
         hold = explain_wait(job, wait, snapshot.now)
         time += [hold.reason, *_find_lack_of_maintenance(snapshot, hold)]
         next_id = hold.job_id
-    elif job.status in WAITING:
+    elif not time:
         time += _explain_waiting(snapshot, job)
     is_pending = job.status == JobStatus.PENDING
     breakers = list(find_breakers(snapshot, job)) if is_pending else None
@@ -267,6 +271,10 @@ def _explain_running(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
 
 def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
     left = job.scheduled_at - snapshot.now
+    if job.status not in WAITING:
+        if job.held_by and left > timedelta(0):
+            yield _("Job #%(job)d is scheduled for later.") % {"job": job.pk}
+        return
     if left < -_STAGED_WITHIN:
         text = _("Job #%(job)d has been due for %(time)s but has not become pending.")
         yield text % {"job": job.pk, "time": span(-left)}
@@ -274,6 +282,8 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             yield str(_NO_MAINTENANCE)
         return
     then = _("It is due in %(time)s. To run it now: manage.py pgjobs_reschedule %(job)d")
+    if find_expiring_jobs(snapshot.connection, [job.pk], at=job.scheduled_at):
+        then = _("It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d")
     yield f"{_cause_of_delay(snapshot, job)} {then % {'job': job.pk, 'time': span(left)}}"
 
 

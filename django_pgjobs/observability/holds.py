@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ..administration.actors import shown
-from ..gate_names import BATCH, BREAKER, GROUP, JOB, LIMIT, PAUSE, split_gate
+from ..gate_names import BATCH, BREAKER, GROUP, JOB, KEY, LIMIT, PAUSE, split_gate
 from ..models import ActiveJob, Breaker, Limit
 from ..store.breakers import BreakerState
 from ..store.execute import Executor
@@ -154,7 +154,7 @@ def _find_group(connection: Executor, job: ActiveJob, gate: str, now: datetime) 
 
 def _find_job(connection: Executor, job: ActiveJob, parent: str, now: datetime) -> Hold:
     if not ActiveJob.objects.filter(pk=int(parent)).exists():
-        return _over(job, _("job #%(id)s") % {"id": parent})
+        return _parent_is_over(job, _("job #%(id)s") % {"id": parent})
     text = _("Job #%(job)d depends on job #%(parent)s, which has not finished.")
     return Hold(text % {"job": job.pk, "parent": parent}, job_id=int(parent))
 
@@ -163,13 +163,26 @@ def _find_batch(connection: Executor, job: ActiveJob, batch: str, now: datetime)
     members = ActiveJob.objects.filter(batch_id=int(batch)).order_by("id")
     left = list(members.values_list("id", flat=True)[:COUNT_AT_MOST])
     if not left:
-        return _over(job, _("batch #%(id)s") % {"id": batch})
+        return _parent_is_over(job, _("batch #%(id)s") % {"id": batch})
     text = _(
         "Job #%(job)d depends on batch #%(batch)s, which has %(jobs)s left to finish, starting "
         "with job #%(first)d."
     )
     values = {"job": job.pk, "batch": batch, "jobs": count_jobs(len(left)), "first": left[0]}
     return Hold(text % values, job_id=left[0])
+
+
+def _find_successor(connection: Executor, job: ActiveJob, name: str, now: datetime) -> Hold:
+    text = _("Job #%(job)d was superseded by a newer job, and will be cancelled within seconds.")
+    return Hold(text % {"job": job.pk}, is_over=True)
+
+
+def _parent_is_over(job: ActiveJob, what: str) -> Hold:
+    text = _(
+        "Job #%(job)d was waiting for %(what)s and will be unblocked within seconds, if all its "
+        "dependencies are met. Otherwise it waits for the next one, or is cancelled."
+    )
+    return Hold(text % {"job": job.pk, "what": what}, is_over=True)
 
 
 def _over(job: ActiveJob, what: str) -> Hold:
@@ -182,6 +195,7 @@ _FINDERS: Final[dict[str, Callable[[Executor, ActiveJob, str, datetime], Hold]]]
     PAUSE: _find_job_pause,
     LIMIT: _find_limit,
     GROUP: _find_group,
+    KEY: _find_successor,
     JOB: _find_job,
     BATCH: _find_batch,
 }

@@ -5,17 +5,18 @@ from __future__ import annotations
 from typing import Final
 
 from django.db import connections
-from django.db.models.functions import Now
 from django.utils.translation import gettext as _
 
+from ..administration.operations import forecasts
 from ..conf import get_settings
-from ..definitions.arguments.payloads import ERASED
 from ..exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
 from ..models import ActiveJob, CompletedJob
-from ..models.internal import JobDependency, JobKey
+from ..models.internal import JobDependency
 from ..models.jobs import BaseJob
 from ..states import JobStatus
-from ..store.gates.dependencies import find_unmet
+from ..store.administer import check_redrives
+from ..store.gates.dependencies import find_busy_fallbacks, find_unmet
+from .steps import steps_of
 
 #: After these errors, it is unknown how far the handler got.
 _INTERRUPTIONS: Final = frozenset(
@@ -45,7 +46,7 @@ def advise_redrive(job: CompletedJob) -> str:
         job.error_class, was_stopped=job.status == JobStatus.CANCELLED and has_run
     )
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
-    return " ".join(filter(None, (warning, _warn_of_fallback(job), _warn_of_time(job), again)))
+    return " ".join(filter(None, (warning, _warn_of_fallback(job), _advise_step(job) or again)))
 
 
 def _warn_of_fallback(job: CompletedJob) -> str:
@@ -63,12 +64,19 @@ def _warn_of_fallback(job: CompletedJob) -> str:
     return ""
 
 
-def _warn_of_time(job: CompletedJob) -> str:
-    """Warn if a redrive would start a job before its time. One with parents keeps its time."""
-    early = CompletedJob.objects.filter(pk=job.pk, started_at__isnull=True, scheduled_at__gt=Now())
-    if early.exists() and not JobDependency.objects.filter(job_id=job.pk).exists():
-        return _("It was scheduled for later, but a redrive runs it now.")
-    return ""
+def _advise_step(job: CompletedJob) -> str:
+    """Name the last step if it saved the failure of a job that has been redriven since."""
+    step = steps_of(job).defer("result").last()
+    if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
+        return ""
+    awaited = {"batch_id" if step.kind == "batch" else "pk": step.awaited_id, "generation__gt": 0}
+    since = CompletedJob.objects.filter(**awaited, completed_at__gt=step.finished_at)
+    if not (since.exists() or ActiveJob.objects.filter(**awaited).exists()):
+        return ""
+    text = _(
+        "Step '%(step)s' has saved an outdated failure. In the admin, redrive from that step."
+    )
+    return text % {"step": step.name}
 
 
 def _is_interrupted_task(job: CompletedJob) -> bool:
@@ -80,19 +88,33 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 
 
 def explain_refusal(job: BaseJob) -> str:
-    """Say why a redrive would leave a job alone. Otherwise return an empty string."""
-    if CompletedJob.objects.filter(pk=job.pk, payload__has_key=ERASED).exists():
-        return _("Its arguments were erased, so it can't be redriven.")
-    if unmet := find_unmet(connections[get_settings().database], [job.pk]):
-        (failed_id,) = unmet.values()
-        text = _("A redrive would not run it, because its dependencies are still not met.")
-        failed = CompletedJob.objects.filter(pk=failed_id or 0).exclude(payload__has_key=ERASED)
-        if failed.exists():
-            return f"{text} " + _("It comes back with job #%(job)d.") % {"job": failed_id}
-        return f"{text} " + _("To run it anyway, enqueue it again.")
-    if holder := _find_holder(job):
-        text = _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
-        return text % {"job": holder}
+    """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
+    connection = connections[get_settings().database]
+    check = next(iter(check_redrives(connection, [job.pk])), None)
+    if check is None:
+        return ""
+    if check.is_erased:
+        return _(forecasts.ERASED)
+    if unmet := find_unmet(connection, [job.pk], manual=True):
+        failed_id = unmet[job.pk]
+        parents = check_redrives(connection, [failed_id] if failed_id else [])
+        if not parents or any(one.is_erased or one.holder_id for one in (check, *parents)):
+            then = _("To run it anyway, enqueue it again.")
+        elif find_unmet(connection, [job.pk]):
+            then = _("It comes back with job #%(job)d.")
+        else:
+            then = _("Redrive job #%(job)d first.")
+        return f"{_(forecasts.UNMET)} {then % {'job': failed_id}}"
+    if check.holder_id:
+        text = (
+            _("It was superseded by job #%(job)d, so it can't be redriven.")
+            if check.is_superseded
+            else _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
+        )
+        return text % {"job": check.holder_id}
+    if fallback := find_busy_fallbacks(connection, [job.pk]).get(job.pk):
+        text = _("Its fallback, job #%(job)d, is under way, so it can't be redriven now.")
+        return text % {"job": fallback}
     return ""
 
 
@@ -100,24 +122,5 @@ def find_failed_parent(job: BaseJob) -> int | None:
     """Return the id of a job whose failure has cancelled this one, and still would."""
     if job.status != JobStatus.CANCELLED:
         return None
-    failed = find_unmet(connections[get_settings().database], [job.pk])
+    failed = find_unmet(connections[get_settings().database], [job.pk], manual=True)
     return next(iter(failed.values()), None)
-
-
-def _find_holder(job: BaseJob) -> int | None:
-    """Return the id of a duplicate that is unfinished, or has completed within its unique_for."""
-    row = CompletedJob.objects.filter(pk=job.pk)
-    # A job that was replaced after it had started regains its key with a redrive.
-    keys = row.values_list("idempotency_key", "meta__former_key").first() or ()
-    if not (key := next(filter(None, keys), None)):
-        return None
-    same = {"tenant_id": job.tenant_id, "job_name": job.job_name, "idempotency_key": str(key)}
-    periods = JobKey.objects.filter(**same, expires_at__gt=Now())
-    completed = CompletedJob.objects.filter(
-        pk__in=list(periods.values_list("job_id", flat=True)), status=JobStatus.COMPLETED
-    )
-    unfinished = ActiveJob.objects.filter(**same)
-    return (
-        unfinished.values_list("pk", flat=True).first()
-        or completed.values_list("pk", flat=True).first()
-    )

@@ -51,6 +51,17 @@ class RedrivenJob:
 
 
 @dataclass(frozen=True, slots=True)
+class RedriveCheck:
+    """A dead or cancelled job, the key that it needs, and the job that is in its way, if any."""
+
+    id: JobId
+    is_erased: bool
+    key: str | None
+    holder_id: JobId | None
+    is_superseded: bool
+
+
+@dataclass(frozen=True, slots=True)
 class RescheduledJob:
     """A job that was rescheduled, or was not because it would have expired by then.
 
@@ -124,15 +135,14 @@ class FoundJobs:
     Attributes:
         ids: the matching jobs, in ascending order.
         tenants: the tenants of those jobs.
-        exceptions: how many of them an operation treats specially: running jobs, and finished
-            jobs whose idempotency key is held by an unfinished job.
+        running: how many of them are running.
         last_id: the last id that was examined; None if there was none.
         examined: the number of rows examined.
     """
 
     ids: list[JobId]
     tenants: list[int]
-    exceptions: int
+    running: int
     last_id: JobId | None
     examined: int
 
@@ -189,6 +199,27 @@ def keep_cancelled(
 def redrive_jobs(connection: Executor, ids: Sequence[JobId]) -> list[RedrivenJob]:
     """Make dead and cancelled jobs pending again. See sql/administer/redrive_jobs.sql."""
     return fetch_rows(connection, "administer/redrive_jobs", {"ids": list(ids)}, RedrivenJob)
+
+
+def check_redrives(connection: Executor, ids: Sequence[JobId]) -> list[RedriveCheck]:
+    """Read what would keep jobs from a redrive. See sql/administer/check_redrives.sql."""
+    return fetch_rows(connection, "administer/check_redrives", {"ids": list(ids)}, RedriveCheck)
+
+
+def find_expiring_jobs(
+    connection: Executor, ids: Sequence[JobId], *, at: datetime | str | None
+) -> list[JobId]:
+    """Return the jobs that expire by a time. See sql/administer/find_expiring_jobs.sql."""
+    return fetch_values(connection, "administer/find_expiring_jobs", {"ids": list(ids), "at": at})
+
+
+def find_taken_keys(
+    connection: Executor, jobs: Sequence[RenamedJob], *, name: str
+) -> set[tuple[int, str]]:
+    """Return the tenants and keys that are held. See sql/administer/find_taken_keys.sql."""
+    tenants, keys = [job.tenant_id for job in jobs], [job.idempotency_key for job in jobs]
+    params = {"tenants": tenants, "keys": keys, "job_name": name}
+    return set(run(connection, "administer/find_taken_keys", params))
 
 
 def reschedule_jobs(

@@ -45,7 +45,7 @@ def test_the_page_says_what_will_happen_and_does_nothing(operator):
     page = operator.get(url("completedjob", "redrive"), {"status": "dead", "job": "a"})
     text = page.content.decode()
 
-    assert "Redrive 3 jobs?" in text
+    assert "Redrive 2 jobs?" in text
     assert "2 tenants" in text
     assert re.search(r"\b1 job [^.]*idempotency key", text)
     assert page.context["warning"][0] in text

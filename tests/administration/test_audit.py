@@ -140,22 +140,26 @@ ACTS = {
         who, factories.CronScheduleFactory(enabled=False).pk
     ),
     "run_schedule": lambda who: schedules.run_schedule(who, factories.CronScheduleFactory().pk),
+    "configure_queue": lambda who: targets.configure_queue(
+        who, "email", "change queue", "", priority_aging=60
+    ),
     "set_target": lambda who: targets.set_target(who, "email", None),
     "put_schedule": lambda who: schedules.put_schedule(who, noop, name="ours", cron="@daily"),
 }
 
 #: Functions that take an actor and change nothing.
 READS = {
+    "count_jobs",
     "count_matching",
     "find_batches",
     "find_running",
-    "foresee_refusals",
     "inspect_job",
     "is_in_tenant_scope",
     "is_own",
     "is_visible",
     "may",
     "preview",
+    "preview_shard",
     "require",
     "start_inspection",
     "tenants_of",

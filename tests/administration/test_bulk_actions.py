@@ -213,9 +213,9 @@ def test_maintenance_processes_a_bulk_action(tables, connection):
 def test_a_request_needs_the_permission_of_its_action():
     user = get_user_model().objects.create_user("ada")
 
-    for kind in bulk.KINDS.values():
+    for name, kind in bulk.KINDS.items():
         with pytest.raises(PermissionRequired) as refused:
-            bulk.ask(user, kind.name, UnfinishedFilter(), total=1)
+            bulk.ask(user, name, UnfinishedFilter(), total=1)
         assert refused.value.permission == kind.permission
     assert operations.PURGE_JOB in {kind.permission for kind in bulk.KINDS.values()}
 

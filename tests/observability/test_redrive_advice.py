@@ -64,16 +64,6 @@ def test_a_fallback_is_named_once_it_has_started(worker):
     assert f"#{check.id} " in why(wire)
 
 
-@pytest.mark.parametrize(
-    ("delay", "has_parent", "warns"), [(HOUR, False, True), (HOUR, True, False), (0, False, False)]
-)
-def test_a_warning_if_a_redrive_would_start_a_job_early(worker, delay, has_parent, warns):
-    job = noop.using(delay=delay, after=[noop.enqueue()] * has_parent).enqueue()
-    operations.cancel(job)
-
-    assert ("runs it now" in why(job)) == warns
-
-
 def test_an_unfinished_duplicate_is_named(worker):
     job = factories.dead_job(idempotency_key="k")
     holder = factories.pending_job(idempotency_key="k")

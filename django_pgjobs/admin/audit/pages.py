@@ -23,6 +23,7 @@ from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
+from ...shards import on_shard
 from ...store.administer import Ends, count_redrive_outcomes
 from ..common.base import BIGINT, ReadOnlyAdmin
 from ..common.csv_export import export_log
@@ -180,7 +181,8 @@ def show_entry(page: ReadOnlyAdmin, request: HttpRequest, object_id: str | None)
 
 def _stop(page: ReadOnlyAdmin, request: HttpRequest, entry: AuditEntry) -> HttpResponse:
     try:
-        is_stopped = bulk.stop(request.user, entry.pk)
+        with on_shard(None):
+            is_stopped = bulk.stop(request.user, entry.pk)
     except OperationError as error:
         raise PermissionDenied(str(error)) from None
     if not is_stopped:
@@ -199,7 +201,7 @@ def _details_of(entry: AuditEntry) -> dict[str, Any]:
     for name, value in entry.details.items():
         if name == "pace":
             flat |= {str(_PACE.get(part, part)): number for part, number in value.items()}
-        elif name != "ids":
+        elif name not in {"ids", "request"}:
             flat |= value if isinstance(value, dict) else {name: value}
     return flat
 

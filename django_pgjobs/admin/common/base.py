@@ -19,6 +19,7 @@ from django.template.response import TemplateResponse
 from django.urls import URLPattern, path
 from django.utils.text import capfirst
 from django.utils.translation import gettext as _
+from django.utils.translation import gettext_lazy
 
 from ...administration.actors import is_in_tenant_scope
 from ...administration.audit import audit_origin, record
@@ -49,6 +50,17 @@ _OFFSET_BELOW: Final = timedelta(hours=16)
 def may_see_payloads(request: HttpRequest) -> bool:
     """Return whether the user may see payloads, results, error messages and tracebacks."""
     return request.user.has_perm(VIEW_PAYLOAD)
+
+
+def reason_field(*, required: bool) -> forms.CharField:
+    """Return the field that asks why the user takes an action."""
+    return forms.CharField(
+        label=gettext_lazy("Reason"),
+        help_text=gettext_lazy("Saved in the audit log."),
+        required=required,
+        max_length=1_000,
+        widget=forms.TextInput(attrs={"size": 60}),
+    )
 
 
 class GuardedAdmin(Admin):
@@ -289,10 +301,19 @@ class ConfigAdmin(GuardedAdmin):
         if tenant and (home := shard_of_tenant(tenant)) != alias:
             text = _("Tenant %(tenant)s is on shard %(shard)s, so this has no effect.")
             self.message_user(request, text % {"tenant": tenant, "shard": home}, messages.WARNING)
+        elif get_settings().shards:
+            self.message_user(
+                request, _("This applies only to shard %(shard)s.") % {"shard": alias}
+            )
 
     def written_fields(self, form: forms.ModelForm[Any]) -> list[str]:
         """Return the fields to write when a row is changed."""
         return list(form.changed_data)
+
+    def values_for_all_shards(self, form: forms.ModelForm[Any]) -> dict[str, Any]:
+        """Return the changed values, or else all: saving again updates a shard that was down."""
+        values = {name: value for name, value in form.cleaned_data.items() if name != "reason"}
+        return {name: values[name] for name in values if name in form.changed_data} or values
 
     def delete_model(self, request: HttpRequest, obj: Any) -> None:
         with transaction.atomic(using=get_settings().database):

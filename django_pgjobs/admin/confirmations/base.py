@@ -15,28 +15,17 @@ from django import forms
 from django.contrib import messages
 from django.core.exceptions import PermissionDenied
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
-from django.utils.translation import gettext_lazy
 
 from ...administration.actors import User, may
 from ...exceptions import OperationError, PermissionRequired
-from ..common.base import LinkedAdmin
+from ...shards import on_shard
+from ..common.base import LinkedAdmin, reason_field
 from ..common.links import admin_url
 
 if TYPE_CHECKING:
     from django.utils.functional import _StrOrPromise
 
 T = TypeVar("T")
-
-
-def reason_field(*, required: bool) -> forms.CharField:
-    """Return the field that asks why the user takes an action."""
-    return forms.CharField(
-        label=gettext_lazy("Reason"),
-        help_text=gettext_lazy("Saved in the audit log."),
-        required=required,
-        max_length=1_000,
-        widget=forms.TextInput(attrs={"size": 60}),
-    )
 
 
 class ReasonForm(forms.Form):
@@ -50,12 +39,10 @@ class Confirmation(ABC, Generic[T]):
     """The confirmation page of one action on a subject of type ``T``.
 
     Attributes:
-        name: the last part of the page's URL, as in ``LinkedAdmin.pages``.
         label: the text of links to the page.
         is_dangerous: whether the submit button is red.
     """
 
-    name: str
     permission: str
     label: _StrOrPromise | None = None
     form: type[forms.Form] = ReasonForm
@@ -117,7 +104,7 @@ class Prompt(NamedTuple):
 
 @dataclass(frozen=True, kw_only=True)
 class RowConfirmation(Confirmation[T]):
-    """Confirms an action on the row that ``?id=`` names, then returns to the list.
+    """Confirms an action on the row that ``?id=`` names, and performs it on all shards.
 
     Attributes:
         prompt: returns the texts for a row.
@@ -140,7 +127,8 @@ class RowConfirmation(Confirmation[T]):
         self, page: LinkedAdmin, request: HttpRequest, row: T, form: forms.Form
     ) -> HttpResponse:
         try:
-            message = self.run(request.user, row, form.cleaned_data["reason"])
+            with on_shard(None):
+                message = self.run(request.user, row, form.cleaned_data["reason"])
         except PermissionRequired:
             raise
         except OperationError as error:

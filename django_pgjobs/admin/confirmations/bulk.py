@@ -11,10 +11,11 @@ process does the work: see ``administration.bulk``.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, Final, cast
+from uuid import uuid4
 
 from django import forms
 from django.contrib import messages
@@ -25,10 +26,10 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import bulk
-from ...administration.actors import User
 from ...administration.bulk import Preview
+from ...administration.bulk.previews import preview_shard
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ...administration.operations import iter_cancellations, iter_redrives
+from ...administration.operations.selection import find_batches
 from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import AuditEntry
@@ -91,21 +92,25 @@ class BulkConfirmation(Confirmation[Selection]):
     Attributes:
         explain: describes the effects on the matching jobs.
         warn: returns a warning and its detail, given some of the matching jobs.
-        direct: does the work in batches when a filter is posted without a confirmation. It yields
-            the number of jobs that each batch changed.
+        is_direct: whether a script may post a filter without a confirmation.
     """
 
+    name: str
+    permission: str = field(init=False)
     filter: type[UnfinishedFilter | UnsuccessfulFilter]
     explain: Callable[[Preview], str]
     warn: Callable[[Sequence[Any]], tuple[str, str] | None] | None = None
-    direct: Callable[[User, Any], Iterator[int]] | None = None
+    is_direct: bool = False
     form: type[BulkForm] = BulkForm
     template: str = "pgjobs/confirm_bulk.html"
 
+    def __post_init__(self) -> None:
+        object.__setattr__(self, "permission", bulk.KINDS[self.name].permission)
+
     def respond(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         is_confirmation = bool(request.GET) and "reason" in request.POST
-        if self.direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
-            return self._run_directly(page, request, self.direct)
+        if self.is_direct and not is_confirmation and request.POST.keys() & FilterForm.base_fields:
+            return self._run_directly(page, request)
         has_filter = any(request.POST.get(name) for name in ("id", *FilterForm.base_fields))
         # Ignoring that filter would apply the action to every job.
         if has_filter and "reason" in request.POST and not request.GET:
@@ -117,7 +122,9 @@ class BulkConfirmation(Confirmation[Selection]):
             # A GET needs no cutoff yet, and without one the count can be an index-only scan.
             wanted = parse_filter(query if request.method == "POST" else request.GET, self.filter)
             previews, unreachable = ask_available_shards(
-                lambda: bulk.preview(request.user, _restrict(page, request, wanted))
+                lambda: preview_shard(
+                    request.user, _restrict(page, request, wanted), self.name, {}
+                )
             )
         except OperationError as error:
             return page.render(request, self.template, title=self.label, problem=str(error))
@@ -129,7 +136,7 @@ class BulkConfirmation(Confirmation[Selection]):
         self, page: LinkedAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
         seen = Preview.sum(selection.previews.values())
-        button = texts.button_text(self.name, seen.count)
+        button = texts.button_text(self.name, seen.affected)
         visible = ungrouped(page.get_queryset(request))
         samples = list(visible.filter(pk__in=seen.samples).order_by("-pk"))
         for job in samples if may_see_payloads(request) else ():
@@ -158,11 +165,11 @@ class BulkConfirmation(Confirmation[Selection]):
         counts = selection.counts
         if not counts or selection.has_grown(request.POST):
             return None
+        arguments = cast("BulkForm", form).arguments() | {"request_id": uuid4().hex}
 
         def start() -> int:
             wanted = _restrict(page, request, selection.wanted)
             total = counts[get_settings().database]
-            arguments = cast("BulkForm", form).arguments()
             action = bulk.ask(request.user, self.name, wanted, total=total, **arguments)
             # Process the first batch in this request: it is often the only one.
             bulk.work_on(action.pk)
@@ -173,7 +180,7 @@ class BulkConfirmation(Confirmation[Selection]):
         log = page.admin_site._registry.get(AuditEntry)
         if log is not None and log.has_view_permission(request):
             return _redirect_to_progress(request, started, counts)
-        button = texts.button_text(self.name, sum(counts.values()))
+        button = texts.button_text(self.name, Preview.sum(selection.previews.values()).affected)
         text = _("Started: %(action)s.") % {"action": button}
         page.message_user(request, text, messages.SUCCESS)
         return HttpResponseRedirect(admin_url(request, page.opts.model_name))
@@ -181,9 +188,7 @@ class BulkConfirmation(Confirmation[Selection]):
     def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
         """Add messages about the first batch on the current shard. By default, there are none."""
 
-    def _run_directly(
-        self, page: LinkedAdmin, request: HttpRequest, run: Callable[[User, Any], Iterator[int]]
-    ) -> HttpResponse:
+    def _run_directly(self, page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         """Apply a filter that a script posted in the body, then show the remaining jobs."""
         query = request.POST.copy()
         query.pop("csrfmiddlewaretoken", None)
@@ -194,8 +199,10 @@ class BulkConfirmation(Confirmation[Selection]):
             wanted = _restrict(page, request, parse_filter(query, self.filter))
         except OperationError as error:
             return page.render(request, self.template, title=self.label, problem=str(error))
+        kind = bulk.KINDS[self.name]
         with on_shard(None):
-            count = sum(islice(run(request.user, wanted), _DIRECT_BATCHES))
+            batches = islice(find_batches(request.user, wanted), _DIRECT_BATCHES)
+            count = sum(len(kind.changed(kind.run(request.user, ids))) for ids in batches)
         if count:
             text = _("Done: %(action)s.") % {"action": texts.button_text(self.name, count)}
             page.message_user(request, text, messages.SUCCESS)
@@ -245,28 +252,23 @@ def _redirect_to_progress(
 
 CANCEL: Final = BulkConfirmation(
     name="cancel",
-    permission=bulk.KINDS["cancel"].permission,
     label=gettext_lazy("Cancel jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_cancel,
-    direct=lambda user, wanted: (
-        len(part.cancelled) + len(part.requested) for part in iter_cancellations(user, wanted)
-    ),
+    is_direct=True,
     is_dangerous=True,
 )
 REDRIVE: Final = BulkConfirmation(
     name="redrive",
-    permission=bulk.KINDS["redrive"].permission,
     label=gettext_lazy("Redrive jobs"),
     filter=UnsuccessfulFilter,
     explain=texts.explain_redrive,
     warn=texts.warn_of_redrive,
-    direct=lambda user, wanted: (len(part.redriven) for part in iter_redrives(user, wanted)),
+    is_direct=True,
     form=RedriveForm,
 )
 RESCHEDULE: Final = BulkConfirmation(
     name="reschedule",
-    permission=bulk.KINDS["reschedule"].permission,
     label=gettext_lazy("Reschedule jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_reschedule,
@@ -274,7 +276,6 @@ RESCHEDULE: Final = BulkConfirmation(
 )
 PURGE_UNFINISHED: Final = BulkConfirmation(
     name="purge",
-    permission=bulk.KINDS["purge"].permission,
     label=gettext_lazy("Delete jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_purge,

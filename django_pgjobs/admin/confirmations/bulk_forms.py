@@ -18,12 +18,11 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...observability.durations import local_time
 from ...parsing import ParseError, parse_datetime
-from ..common.base import BIGINT, is_storable
+from ..common.base import BIGINT, is_storable, reason_field
 from ..common.integer_field import IntegerField
 from ..common.links import id_in
 from ..common.shards import PARAMETER
 from ..jobs.filters import StatusField
-from .base import reason_field
 
 #: The number of jobs that a trial redrives before the rest.
 _TRIAL: Final = 5

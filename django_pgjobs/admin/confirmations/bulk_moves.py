@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.filters import UnfinishedFilter
-from ...administration.operations.moves import MOVE_JOB, check_destination
+from ...administration.operations.moves import check_destination
 from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...models import AuditEntry, QueueConfig
@@ -83,7 +83,6 @@ class _Move(BulkConfirmation):
 
 MOVE: Final = _Move(
     name="move",
-    permission=MOVE_JOB,
     label=gettext_lazy("Move jobs"),
     filter=UnfinishedFilter,
     explain=texts.explain_move,

@@ -44,7 +44,7 @@ def button_text(action: str, jobs: int) -> str:
 
 def explain_cancel(seen: Preview) -> str:
     """Describe the effects of cancelling the matching jobs."""
-    waiting, running = seen.count - seen.exceptions, seen.exceptions
+    waiting, running = max(0, seen.affected - seen.exceptions), seen.exceptions
     immediate = ngettext(
         "%(count)s job is not running and will be cancelled immediately.",
         "%(count)s jobs are not running and will be cancelled immediately.",
@@ -55,35 +55,32 @@ def explain_cancel(seen: Preview) -> str:
         "%(count)s jobs are running. They will be asked to stop, but may still finish.",
         running,
     )
-    return _join((waiting, immediate), (running, requested), _tenants(seen))
+    return _explain(seen, (waiting, immediate), (running, requested))
 
 
 def explain_redrive(seen: Preview) -> str:
     """Describe the effects of redriving the matching jobs."""
-    skipped = ngettext(
-        "%(count)s job will be skipped because an unfinished job has its idempotency key.",
-        "%(count)s jobs will be skipped because unfinished jobs have their idempotency keys.",
-        seen.exceptions,
-    )
     effect = _("Each job will run again with a full set of attempts.")
-    return _join((seen.count, effect), _tenants(seen), (seen.exceptions, skipped))
+    return _explain(seen, (seen.affected, effect))
 
 
 def explain_reschedule(seen: Preview) -> str:
     """Describe the effects of rescheduling the matching jobs."""
     effect = _("The jobs will be due at the time below, which replaces any retry backoff.")
-    return _join((seen.count, effect), _tenants(seen), _running(seen))
+    effect += " " + _("A job that would expire before then is skipped.")
+    return _explain(seen, (seen.affected, effect))
 
 
 def explain_move(seen: Preview) -> str:
     """Describe the effects of moving the matching jobs."""
     effect = _("The jobs keep their ids, arguments, start times and dependencies.")
-    return _join((seen.count, effect), _tenants(seen), _running(seen))
+    effect += " " + _("A job whose arguments, key or shard don't fit the destination is skipped.")
+    return _explain(seen, (seen.affected, effect))
 
 
 def explain_purge(seen: Preview) -> str:
     """Describe the effects of deleting the matching jobs."""
-    return _join((seen.count, _("The jobs and their attempts will be deleted.")), _tenants(seen))
+    return _explain(seen, (seen.affected, _("The jobs and their attempts will be deleted.")))
 
 
 def warn_of_purge(samples: Sequence[object]) -> tuple[str, str]:
@@ -127,20 +124,15 @@ def _failing_release_in_use(dead: list[CompletedJob]) -> str | None:
     return release
 
 
-def _running(seen: Preview) -> tuple[int, str]:
-    return seen.exceptions, ngettext(
-        "%(count)s job is running and will be skipped.",
-        "%(count)s jobs are running and will be skipped.",
-        seen.exceptions,
-    )
-
-
-def _tenants(seen: Preview) -> tuple[int, str]:
-    return seen.tenants, ngettext(
+def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
+    """Join the effects whose count is not zero, and say which jobs will be skipped."""
+    tenants = ngettext(
         "This affects %(count)s tenant.", "This affects %(count)s tenants.", seen.tenants
     )
-
-
-def _join(*sentences: tuple[int, str]) -> str:
-    """Join the sentences whose count is not zero."""
+    sentences = [*effects, (seen.tenants, tenants)]
+    for why, jobs in seen.skipped.items():
+        text = ngettext("%(count)s job will be skipped:", "%(count)s jobs will be skipped:", jobs)
+        sentences.append((jobs, f"{text} {_(why)}"))
+    if not seen.is_checked:
+        sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
     return " ".join(text % {"count": format_count(count)} for count, text in sentences if count)

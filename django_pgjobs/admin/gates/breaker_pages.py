@@ -56,14 +56,13 @@ def _close(user: User, breaker: Breaker, reason: str) -> str:
 
 
 OPEN: Final[RowConfirmation[Breaker]] = RowConfirmation(
-    name="open",
     permission=operations.MANAGE_BREAKER,
     prompt=_open_prompt,
     run=_open,
     is_dangerous=True,
 )
 CLOSE: Final[RowConfirmation[Breaker]] = RowConfirmation(
-    name="close", permission=operations.MANAGE_BREAKER, prompt=_close_prompt, run=_close
+    permission=operations.MANAGE_BREAKER, prompt=_close_prompt, run=_close
 )
 
 

@@ -13,6 +13,7 @@ from django.utils.translation import gettext_lazy
 from ...administration.actors import may
 from ...exceptions import OperationError, PermissionRequired
 from ...models import Breaker
+from ...shards import on_shard
 from ..common.base import ReadOnlyAdmin
 from ..common.lists import ListPage
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin, for_each
@@ -65,7 +66,8 @@ class BreakerAdmin(DirectActionAdmin, ReadOnlyAdmin, ListPage):
         """Let a few jobs through each open breaker now."""
         for breaker in queryset:
             try:
-                views.probes.probe_breaker(request.user, breaker.pk)
+                with on_shard(None):
+                    views.breakers.probe_breaker(request.user, breaker.pk)
             except PermissionRequired:
                 raise
             except OperationError as error:

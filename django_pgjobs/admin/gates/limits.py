@@ -10,7 +10,8 @@ from django.http import HttpRequest, HttpResponse
 from django.utils.translation import gettext_lazy
 
 from ...models import Limit
-from ..common.base import ConfigAdmin
+from ...shards import on_shard
+from ..common.base import ConfigAdmin, reason_field
 from ..common.integer_field import IntegerField
 from ..common.lists import ListPage
 from ..lazy import views
@@ -34,6 +35,7 @@ class LimitForm(forms.ModelForm):  # type: ignore[type-arg]
 
     at_a_time_override = _override(gettext_lazy("Concurrency override"))
     per_period_override = _override(gettext_lazy("Per-period override"))
+    reason = reason_field(required=False)
 
     class Meta:
         model = Limit
@@ -66,6 +68,19 @@ class LimitAdmin(ConfigAdmin, ListPage):
         """Show the limit's usage above its form."""
         context |= views.limit_pages.read_usage(context["original"].name)
         return super().render_change_form(request, context, *args, **kwargs)
+
+    def get_fields(self, request: HttpRequest, obj: Any = None) -> Any:
+        return (*self.fields, "reason") if self.has_change_permission(request) else self.fields
+
+    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
+        """Override the limit on all shards."""
+        values = self.values_for_all_shards(form)
+        numbers = {
+            option: values[name] for option, name in views.limits.COLUMNS.items() if name in values
+        }
+        reason = form.cleaned_data.get("reason", "")
+        with on_shard(None):
+            views.limits.override_limit(request.user, obj.pk, reason, **numbers)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

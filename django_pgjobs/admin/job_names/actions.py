@@ -21,10 +21,10 @@ from ...definitions.registry import registry
 from ...exceptions import OperationError
 from ...parsing import ParseError, parse_datetime
 from ...shards import on_shard
-from ..common.base import BIGINT, LinkedAdmin
+from ..common.base import BIGINT, LinkedAdmin, reason_field
 from ..common.integer_field import IntegerField
 from ..common.links import admin_url
-from ..confirmations.base import Confirmation, ReasonForm, reason_field
+from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.clone_form import ArgumentsForm
 
 
@@ -179,8 +179,6 @@ def _context(request: HttpRequest, name: str, *, button: str, **context: Any) ->
     return context | {"button": button, "crumb": button, "back": back, "parents": [(name, back)]}
 
 
-PAUSE_JOB: Final = _Pause(name="pause-job", permission=operations.PAUSE_QUEUE, form=PauseJobForm)
-RESUME_JOB: Final = _Resume(name="resume-job", permission=operations.PAUSE_QUEUE, form=ReasonForm)
-ENQUEUE: Final = _Enqueue(
-    name="enqueue", permission=ENQUEUE_JOB, form=EnqueueForm, template="pgjobs/enqueue.html"
-)
+PAUSE_JOB: Final = _Pause(permission=operations.PAUSE_QUEUE, form=PauseJobForm)
+RESUME_JOB: Final = _Resume(permission=operations.PAUSE_QUEUE, form=ReasonForm)
+ENQUEUE: Final = _Enqueue(permission=ENQUEUE_JOB, form=EnqueueForm, template="pgjobs/enqueue.html")

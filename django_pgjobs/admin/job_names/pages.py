@@ -108,7 +108,7 @@ def show_names(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         parents=(),
         rows=rows[:_NAMES_AT_MOST],
         page_of_name=admin_url(request, "activejob", "name"),
-        enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", ENQUEUE.name),
+        enqueue=ENQUEUE.is_allowed(request) and admin_url(request, "activejob", "enqueue"),
         **found.context(),
     )
 
@@ -133,7 +133,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         pause=pause,
         paused_at=pause and now - pause.paused_for,
         paused_until=pause and pause.resumes_in is not None and now + pause.resumes_in,
-        resume=RESUME_JOB.is_allowed(request) and _url(request, RESUME_JOB.name, name),
+        resume=RESUME_JOB.is_allowed(request) and _url(request, "resume-job", name),
         buttons=list(_buttons(request, name, is_paused=pause is not None)),
         states=[
             (status.label, counts[status], _url(request, "changelist", name, status=status.value))
@@ -171,9 +171,9 @@ def _read(page: LinkedAdmin, request: HttpRequest, name: str | None) -> Sources:
 def _buttons(request: HttpRequest, name: str, *, is_paused: bool) -> Iterator[tuple[str, str]]:
     definition = registry.find(name)
     if definition and not definition.is_foreign and ENQUEUE.is_allowed(request):
-        yield _("Enqueue…"), _url(request, ENQUEUE.name, name)
+        yield _("Enqueue…"), _url(request, "enqueue", name)
     if not is_paused and PAUSE_JOB.is_allowed(request):
-        yield _("Pause…"), _url(request, PAUSE_JOB.name, name)
+        yield _("Pause…"), _url(request, "pause-job", name)
     if MOVE.is_allowed(request):
         yield _("Move waiting jobs…"), _url(request, MOVE.name, name)
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
-from typing import Any, Final, NamedTuple
+from typing import Any, ClassVar, Final, NamedTuple
 
 from django import forms
 from django.contrib import messages
@@ -25,12 +25,13 @@ from ...models.jobs import BaseJob
 from ...observability.redrives import explain_refusal
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
-from ..common.base import LinkedAdmin, may_see_payloads
+from ..common.base import LinkedAdmin, may_see_payloads, reason_field
 from ..common.integer_field import IntegerField
 from ..common.links import admin_url
-from ..confirmations.base import Confirmation, ReasonForm
+from ..confirmations.base import Confirmation
 from .clone_form import CloneForm
 from .handler_state import INSPECT_FOR
+from .model_admins import JOB_ACTIONS
 from .tables import find_visible_job, visible_jobs
 
 _UNFINISHED: Final = frozenset(JobStatus) - FINAL
@@ -44,6 +45,7 @@ class TimeForm(forms.Form):
         label=gettext_lazy("Earliest start"),
         widget=forms.DateTimeInput(attrs={"type": "datetime-local"}),
     )
+    reason = reason_field(required=False)
 
 
 class PriorityForm(forms.Form):
@@ -55,6 +57,7 @@ class PriorityForm(forms.Form):
         max_value=PRIORITIES.stop - 1,
         help_text=gettext_lazy("Within a tenant, jobs with a higher priority run first."),
     )
+    reason = reason_field(required=False)
 
 
 class Result(NamedTuple):
@@ -79,11 +82,20 @@ class JobAction(Confirmation[BaseJob]):
 
     statuses: frozenset[JobStatus]
     run: Callable[[User, BaseJob, dict[str, Any]], Result]
-    form: type[forms.Form] = forms.Form
     paragraphs: tuple[object, ...] = ()
     is_asking: bool = True
     is_private: bool = False
     is_minor: bool = False
+    is_for_steps: ClassVar[bool] = False
+
+    @property
+    def name(self) -> str:
+        """The last part of its URL."""
+        return next(name for name, find in JOB_ACTIONS.items() if find() is self)
+
+    def refusal(self, job: BaseJob) -> str:
+        """Say why the action would leave the job alone, although its status fits."""
+        return explain_refusal(job) if self.permission == operations.REDRIVE_JOB else ""
 
     def may_view(self, page: LinkedAdmin, request: HttpRequest) -> bool:
         """Return whether the user may view either job table: jobs move between them."""
@@ -107,7 +119,7 @@ class JobAction(Confirmation[BaseJob]):
         back = admin_url(request, job._meta.model_name, "change", job.pk)
         return {
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
-            "paragraphs": self.paragraphs,
+            "paragraphs": [refusal] if (refusal := self.refusal(job)) else self.paragraphs,
             "button": self.label,
             "back": back,
             "parents": [(str(job.pk), back)],
@@ -137,18 +149,22 @@ def actions_for_job(
     job: BaseJob, request: HttpRequest, *, is_suspended: bool = False
 ) -> Iterator[tuple[JobAction, str]]:
     """Yield the actions that the user may take on a job now, with their URLs."""
-    for action in ACTIONS:
-        if action.form is CloneForm and task_id_of(job.meta):
+    for action in (find() for find in JOB_ACTIONS.values()):
+        if action.is_for_steps or (action is CLONE and task_id_of(job.meta)):
             continue
         # A wait keeps its deadline, so the job would only be suspended again.
         if is_suspended and action.run in {_run_now, _reschedule}:
             continue
-        if job.status in action.statuses and action.is_allowed(request):
+        if (
+            job.status in action.statuses
+            and action.is_allowed(request)
+            and not action.refusal(job)
+        ):
             yield action, admin_url(request, job._meta.model_name, f"act-{action.name}", job.pk)
 
 
 def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    return redrive_result(job, operations.redrive(user, [job.pk]))
+    return redrive_result(job, operations.redrive(user, [job.pk], **data))
 
 
 def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
@@ -163,12 +179,14 @@ def redrive_result(job: BaseJob, done: operations.Redrive) -> Result:
 
 
 def _run_now(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = reschedule(user, [job.pk])
+    done = reschedule(user, [job.pk], **data)
+    if done.expiring:
+        raise OperationError(_("The job expires before that time."))
     return Result(_("The job is now due to run.") if done.rescheduled else "", job.pk)
 
 
 def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = reschedule(user, [job.pk], at=data["at"])
+    done = reschedule(user, [job.pk], **data)
     if done.expiring:
         raise OperationError(_("The job expires before that time."))
     return Result(_("The job was rescheduled.") if done.rescheduled else "", job.pk)
@@ -196,7 +214,7 @@ def _force_stop(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _prioritize(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = prioritize(user, [job.pk], data["priority"])
+    done = prioritize(user, [job.pk], **data)
     return Result(_("The job's priority was changed.") if done.changed else "", job.pk)
 
 
@@ -207,94 +225,80 @@ def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return Result(_("No clone was created because it would duplicate this job."), made.id)
 
 
-#: Ordered by likely use: the first one that applies to a job is its primary button.
-ACTIONS: Final = (
-    JobAction(
-        name="redrive",
-        label=gettext_lazy("Redrive"),
-        permission=operations.REDRIVE_JOB,
-        statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
-        run=_redrive,
-        is_asking=False,
+REDRIVE: Final = JobAction(
+    label=gettext_lazy("Redrive"),
+    permission=operations.REDRIVE_JOB,
+    statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
+    run=_redrive,
+    is_asking=False,
+)
+RUN: Final = JobAction(
+    label=gettext_lazy("Run now"),
+    permission=RESCHEDULE_JOB,
+    statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
+    run=_run_now,
+    is_asking=False,
+)
+INSPECT: Final = JobAction(
+    label=gettext_lazy("Show stack and log"),
+    permission=VIEW_PAYLOAD,
+    statuses=frozenset({JobStatus.RUNNING}),
+    run=_inspect,
+    form=forms.Form,
+    is_asking=False,
+)
+CANCEL: Final = JobAction(
+    label=gettext_lazy("Cancel job"),
+    permission=operations.CANCEL_JOB,
+    statuses=_UNFINISHED,
+    run=_cancel,
+    paragraphs=(
+        gettext_lazy("A waiting job is cancelled at once, and a running one is asked to stop."),
+        gettext_lazy("If you give a reason, it is also saved with the job."),
     ),
-    JobAction(
-        name="run",
-        label=gettext_lazy("Run now"),
-        permission=RESCHEDULE_JOB,
-        statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
-        run=_run_now,
-        is_asking=False,
-    ),
-    JobAction(
-        name="inspect",
-        label=gettext_lazy("Show stack and log"),
-        permission=VIEW_PAYLOAD,
-        statuses=frozenset({JobStatus.RUNNING}),
-        run=_inspect,
-        is_asking=False,
-    ),
-    JobAction(
-        name="cancel",
-        label=gettext_lazy("Cancel job"),
-        permission=operations.CANCEL_JOB,
-        statuses=_UNFINISHED,
-        run=_cancel,
-        form=ReasonForm,
-        paragraphs=(
-            gettext_lazy(
-                "A waiting job is cancelled at once, and a running one is asked to stop."
-            ),
-            gettext_lazy("If you give a reason, it is also saved with the job."),
+    is_dangerous=True,
+)
+FORCE_STOP: Final = JobAction(
+    label=gettext_lazy("Force stop"),
+    permission=operations.CANCEL_JOB,
+    statuses=frozenset({JobStatus.RUNNING}),
+    run=_force_stop,
+    paragraphs=(
+        gettext_lazy(
+            "The job is cancelled at once, without waiting for its handler. This frees its "
+            "limits and its group, and rolls back its open transaction. You can redrive it "
+            "later."
         ),
-        is_dangerous=True,
-    ),
-    JobAction(
-        name="force-stop",
-        label=gettext_lazy("Force stop"),
-        permission=operations.CANCEL_JOB,
-        statuses=frozenset({JobStatus.RUNNING}),
-        run=_force_stop,
-        form=ReasonForm,
-        paragraphs=(
-            gettext_lazy(
-                "The job is cancelled at once, without waiting for its handler. This frees its "
-                "limits and its group, and rolls back its open transaction. You can redrive it "
-                "later."
-            ),
-            gettext_lazy(
-                "Its worker kills the handler's process, cancels its coroutine, or abandons its "
-                "thread. A thread can't be killed, so an abandoned one may keep running until "
-                "its worker is restarted, even while the next job of its group or limit runs."
-            ),
+        gettext_lazy(
+            "Its worker kills the handler's process, cancels its coroutine, or abandons its "
+            "thread. A thread can't be killed, so an abandoned one may keep running until "
+            "its worker is restarted, even while the next job of its group or limit runs."
         ),
-        is_dangerous=True,
     ),
-    JobAction(
-        name="reschedule",
-        label=gettext_lazy("Reschedule"),
-        permission=RESCHEDULE_JOB,
-        statuses=_WAITING,
-        run=_reschedule,
-        form=TimeForm,
-        is_minor=True,
-    ),
-    JobAction(
-        name="priority",
-        label=gettext_lazy("Change priority"),
-        permission=RESCHEDULE_JOB,
-        statuses=_WAITING,
-        run=_prioritize,
-        form=PriorityForm,
-        is_minor=True,
-    ),
-    JobAction(
-        name="clone",
-        label=gettext_lazy("Clone with different arguments"),
-        permission=CLONE_JOB,
-        statuses=frozenset(JobStatus),
-        run=_clone,
-        form=CloneForm,
-        is_private=True,
-        is_minor=True,
-    ),
+    is_dangerous=True,
+)
+RESCHEDULE: Final = JobAction(
+    label=gettext_lazy("Reschedule"),
+    permission=RESCHEDULE_JOB,
+    statuses=_WAITING,
+    run=_reschedule,
+    form=TimeForm,
+    is_minor=True,
+)
+PRIORITY: Final = JobAction(
+    label=gettext_lazy("Change priority"),
+    permission=RESCHEDULE_JOB,
+    statuses=_WAITING,
+    run=_prioritize,
+    form=PriorityForm,
+    is_minor=True,
+)
+CLONE: Final = JobAction(
+    label=gettext_lazy("Clone with different arguments"),
+    permission=CLONE_JOB,
+    statuses=frozenset(JobStatus),
+    run=_clone,
+    form=CloneForm,
+    is_private=True,
+    is_minor=True,
 )

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 from typing import Any, ClassVar, Final
 
@@ -20,11 +21,19 @@ from ..common.shards import View
 from ..confirmations.direct_actions import DirectAction, DirectActionAdmin
 from ..lazy import views
 
-#: The names in ``ACTIONS`` and ``STEP_ACTIONS``. The URLconf needs them before any request.
-ACTION_NAMES: Final = (
-    *("redrive", "run", "inspect", "cancel", "force-stop", "reschedule", "priority", "clone"),
-    *("send", "redrive-from"),
-)
+#: The actions on a single job, by URL. The first one that applies is a job's primary button.
+JOB_ACTIONS: Final[dict[str, Callable[[], Any]]] = {
+    "redrive": lambda: views.job_actions.REDRIVE,
+    "run": lambda: views.job_actions.RUN,
+    "inspect": lambda: views.job_actions.INSPECT,
+    "cancel": lambda: views.job_actions.CANCEL,
+    "force-stop": lambda: views.job_actions.FORCE_STOP,
+    "reschedule": lambda: views.job_actions.RESCHEDULE,
+    "priority": lambda: views.job_actions.PRIORITY,
+    "clone": lambda: views.job_actions.CLONE,
+    "send": lambda: views.step_actions.SEND,
+    "redrive-from": lambda: views.step_actions.REDRIVE_FROM,
+}
 
 
 class JobAdmin(ReadOnlyAdmin):
@@ -61,7 +70,7 @@ class JobAdmin(ReadOnlyAdmin):
                 self._guarded(partial(_find_action, name)),
                 name=f"{self._url_prefix}_act-{name}",
             )
-            for name in ACTION_NAMES
+            for name in JOB_ACTIONS
         ]
         return [*actions, *super().get_urls()]
 
@@ -85,8 +94,8 @@ class JobAdmin(ReadOnlyAdmin):
 
 
 def _find_action(name: str) -> View:
-    actions = (*views.job_actions.ACTIONS, *views.step_actions.STEP_ACTIONS)
-    return next(action.view for action in actions if action.name == name)
+    view: View = JOB_ACTIONS[name]().view
+    return view
 
 
 def _count_problems(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:

@@ -15,6 +15,7 @@ from django.utils.translation import gettext_lazy
 
 from ...models import QueueConfig
 from ...observability.durations import duration
+from ...shards import on_shard
 from ..common.base import ConfigAdmin
 from ..common.duration_field import ShortDurationField
 from ..common.lists import ListPage
@@ -49,7 +50,7 @@ class QueueForm(forms.ModelForm):  # type: ignore[type-arg]
 
     def _checked(self, name: str) -> timedelta | None:
         time: timedelta | None = self.cleaned_data[name]
-        if time is not None and not views.targets.SHORTEST <= time <= views.targets.LONGEST:
+        if time is not None and not views.queues.SHORTEST <= time <= views.queues.LONGEST:
             raise forms.ValidationError(
                 _("Enter a duration from 1 millisecond to 1,000 years, or leave this empty.")
             )
@@ -77,6 +78,12 @@ class QueueConfigAdmin(DirectActionAdmin, ConfigAdmin, ListPage):
 
     def read(self, request: HttpRequest) -> dict[str, Any]:
         return views.queue_list.read_list(self, request)
+
+    def save_model(self, request: HttpRequest, obj: Any, form: Any, change: bool) -> None:
+        """Configure the queue on all shards."""
+        values = self.values_for_all_shards(form)
+        with on_shard(None):
+            views.queues.configure_queue(request.user, obj.pk, "change queue", "", **values)
 
     def has_add_permission(self, request: HttpRequest) -> bool:
         return False

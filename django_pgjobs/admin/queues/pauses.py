@@ -25,10 +25,10 @@ from ...observability.problems import COUNT_AT_MOST, counted
 from ...shards import on_shard
 from ...store.monitoring.minutes import read_history
 from ...store.monitoring.queues import QueueState, read_queues
-from ..common.base import LinkedAdmin
+from ..common.base import LinkedAdmin, reason_field
 from ..common.links import url_of_overview
 from ..common.shards import ask_available_shards, shard_down_message
-from ..confirmations.base import Confirmation, ReasonForm, reason_field
+from ..confirmations.base import Confirmation, ReasonForm
 from ..jobs.filters import known_queues
 
 #: The hour at which the working day starts.
@@ -130,14 +130,12 @@ class _Resume(QueueConfirmation):
 
 
 PAUSE: Final = _Pause(
-    name="pause",
     permission=operations.PAUSE_QUEUE,
     label=gettext_lazy("Pause a queue"),
     form=PauseForm,
     template="pgjobs/pause.html",
 )
 RESUME: Final = _Resume(
-    name="resume",
     permission=operations.PAUSE_QUEUE,
     form=ResumeForm,
     template="pgjobs/resume.html",

@@ -29,5 +29,5 @@ def _pause(user: User, schedule: CronSchedule, reason: str) -> str:
 
 
 PAUSE: Final = RowConfirmation(
-    name="pause", permission=schedules.PAUSE_SCHEDULE, prompt=_pause_prompt, run=_pause
+    permission=schedules.PAUSE_SCHEDULE, prompt=_pause_prompt, run=_pause
 )

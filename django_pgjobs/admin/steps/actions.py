@@ -18,8 +18,7 @@ from ...exceptions import OperationError
 from ...models.jobs import BaseJob
 from ...parsing import ParseError
 from ...states import FINAL, JobStatus
-from ..common.base import LinkedAdmin
-from ..confirmations.base import reason_field
+from ..common.base import LinkedAdmin, reason_field
 from ..jobs.actions import JobAction, Result, redrive_result
 
 
@@ -58,6 +57,7 @@ class StepAction(JobAction):
     """An action whose form starts with the step that ``?step=`` names."""
 
     step: str = ""
+    is_for_steps = True
 
     def confirm(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> HttpResponse:
         action = replace(self, step=request.GET.get("step", ""))
@@ -85,7 +85,6 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 SEND: Final = StepAction(
-    name="send",
     label=gettext_lazy("Send message"),
     permission=MESSAGE_JOB,
     statuses=frozenset(JobStatus) - FINAL,
@@ -99,7 +98,6 @@ SEND: Final = StepAction(
 )
 
 REDRIVE_FROM: Final = StepAction(
-    name="redrive-from",
     label=gettext_lazy("Redrive from this step"),
     permission=REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
@@ -114,5 +112,3 @@ REDRIVE_FROM: Final = StepAction(
     ),
     is_dangerous=True,
 )
-
-STEP_ACTIONS: Final = (SEND, REDRIVE_FROM)

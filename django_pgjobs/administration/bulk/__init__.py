@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from .kinds import KINDS, Kind
 from .pace import ALL_AT_ONCE, Pace
-from .previews import Preview, preview
+from .previews import Preview, count_jobs, default_action, preview
 from .requests import ask, stop
 from .work import work_on
 
@@ -20,6 +20,8 @@ __all__ = [
     "Pace",
     "Preview",
     "ask",
+    "count_jobs",
+    "default_action",
     "preview",
     "stop",
     "work_on",

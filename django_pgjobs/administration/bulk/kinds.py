@@ -1,4 +1,4 @@
-"""The kinds of bulk actions: the permission each needs, and what it does to a batch of jobs."""
+"""The actions on many jobs, as the admin, the commands and bulk actions run and preview them."""
 
 from __future__ import annotations
 
@@ -6,69 +6,67 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from django.utils.dateparse import parse_datetime
-
 from ...store.execute import JobId
-from .. import operations
-from ..actors import Actor
-from ..operations.moves import MOVE_JOB, move
-from ..operations.rescheduling import RESCHEDULE_JOB, reschedule
-
-#: Takes an actor, job ids, a reason and options, and returns the ids of the jobs that it changed.
-Apply = Callable[[Actor, list[JobId], str, Mapping[str, Any]], list[JobId]]
+from ..filters import UnfinishedFilter, UnsuccessfulFilter
+from ..operations import cancellations, forecasts, moves, purges, redrives, rescheduling
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Kind:
-    """An operation that can be run as a bulk action.
+    """An action that can be applied to many jobs.
 
     Attributes:
-        apply: performs the operation on one batch.
+        run: takes an actor, job ids, ``reason`` and the options, and returns a result.
+        changed: returns the ids of the selected jobs that a result lists as changed.
+        foresee: takes batches of ids and the options, and yields the jobs that ``run`` would skip.
+        filter: the class of filter that selects its jobs; None for either.
+        options: the names of its options.
         is_watched: whether the jobs run again, so that their outcomes decide if it continues.
     """
 
-    name: str
     permission: str
-    apply: Apply
+    run: Callable[..., Any]
+    changed: Callable[[Any], list[JobId]]
+    foresee: Callable[..., forecasts.Skips]
+    filter: type[UnfinishedFilter | UnsuccessfulFilter] | None = UnfinishedFilter
+    options: tuple[str, ...] = ()
     is_watched: bool = False
 
 
-def _cancel(
-    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
-) -> list[JobId]:
-    done = operations.cancel(actor, ids, reason=reason)
-    return done.cancelled + done.requested
-
-
-def _redrive(
-    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
-) -> list[JobId]:
-    return operations.redrive(actor, ids, reason=reason).redriven
-
-
-def _reschedule(
-    actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]
-) -> list[JobId]:
-    at = parse_datetime(options["at"]) if options.get("at") else None
-    return reschedule(actor, ids, at=at, reason=reason).rescheduled
-
-
-def _move(actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
-    queue, job = options.get("queue"), options.get("job")
-    return move(actor, ids, queue=queue, job=job, reason=reason).moved
-
-
-def _purge(actor: Actor, ids: list[JobId], reason: str, options: Mapping[str, Any]) -> list[JobId]:
-    return operations.purge(actor, ids, reason=reason).purged
-
-
 KINDS: Final[Mapping[str, Kind]] = {
-    kind.name: kind
-    for kind in (
-        Kind(name="cancel", permission=operations.CANCEL_JOB, apply=_cancel),
-        Kind(name="redrive", permission=operations.REDRIVE_JOB, apply=_redrive, is_watched=True),
-        Kind(name="reschedule", permission=RESCHEDULE_JOB, apply=_reschedule),
-        Kind(name="move", permission=MOVE_JOB, apply=_move),
-        Kind(name="purge", permission=operations.PURGE_JOB, apply=_purge),
-    )
+    "cancel": Kind(
+        permission=cancellations.CANCEL_JOB,
+        run=cancellations.cancel,
+        changed=lambda done: done.cancelled + done.requested,
+        foresee=forecasts.foresee_cancel,
+    ),
+    "redrive": Kind(
+        permission=redrives.REDRIVE_JOB,
+        run=redrives.redrive,
+        changed=lambda done: done.redriven,
+        foresee=forecasts.foresee_redrive,
+        filter=UnsuccessfulFilter,
+        is_watched=True,
+    ),
+    "reschedule": Kind(
+        permission=rescheduling.RESCHEDULE_JOB,
+        run=rescheduling.reschedule,
+        changed=lambda done: done.rescheduled,
+        foresee=forecasts.foresee_reschedule,
+        options=("at",),
+    ),
+    "move": Kind(
+        permission=moves.MOVE_JOB,
+        run=moves.move,
+        changed=lambda done: done.moved,
+        foresee=forecasts.foresee_move,
+        options=("queue", "job"),
+    ),
+    "purge": Kind(
+        permission=purges.PURGE_JOB,
+        run=purges.purge,
+        changed=lambda done: done.purged,
+        foresee=forecasts.foresee_purge,
+        filter=None,
+    ),
 }

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
-from dataclasses import dataclass
+from collections import Counter
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field, replace
 from functools import partial
 from time import monotonic
-from typing import Final, Self
+from typing import Any, Final, Self
 
+from ...shards import ask_each
 from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.transactions import read_in_time
 from ..actors import Actor
-from ..filters import JobFilter, UnfinishedFilter, parameters_of, search
-from ..operations.selection import connection
+from ..filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter, parameters_of, search
+from ..operations.selection import BATCH, batched, connection
 from ..tenants import tenants_of
+from .kinds import KINDS
 
 #: Counting stops at this many jobs, or after this many seconds.
 COUNT_AT_MOST: Final = 100_000
@@ -35,8 +38,10 @@ class Preview:
         is_complete: False if counting stopped early, so there may be more.
         tenants: the number of distinct tenants that they belong to.
         exceptions: special cases, not errors. Among unfinished jobs, how many are running; among
-            finished ones, how many can't be redriven because an unfinished job holds their key.
+            finished ones, how many the action would skip.
         samples: the ids of the newest jobs found.
+        skipped: how many of the jobs the action would skip, by a sentence that says why.
+        is_checked: False if there was no time to check every job, so it may skip more.
     """
 
     count: int
@@ -44,6 +49,13 @@ class Preview:
     tenants: int
     exceptions: int
     samples: list[JobId]
+    skipped: Counter[str] = field(default_factory=Counter)
+    is_checked: bool = True
+
+    @property
+    def affected(self) -> int:
+        """The number of jobs found that the action would not skip."""
+        return max(0, self.count - self.skipped.total())
 
     @classmethod
     def sum(cls, parts: Collection[Self]) -> Self:
@@ -54,11 +66,48 @@ class Preview:
             tenants=sum(part.tenants for part in parts),
             exceptions=sum(part.exceptions for part in parts),
             samples=[job_id for part in parts for job_id in part.samples],
+            skipped=sum((part.skipped for part in parts), Counter()),
+            is_checked=all(part.is_checked for part in parts),
         )
 
 
-def preview(actor: Actor, wanted: JobFilter) -> Preview:
-    """Count the jobs in the actor's tenant scope that match a filter."""
+def default_action(wanted: JobFilter) -> str:
+    """Return the action that a preview is about if it names none."""
+    return "redrive" if isinstance(wanted, UnsuccessfulFilter) else "cancel"
+
+
+def preview(actor: Actor, wanted: JobFilter, action: str = "", **options: Any) -> Preview:
+    """Count the matching jobs in the actor's tenant scope, and those that an action would skip."""
+    action = action or default_action(wanted)
+    return Preview.sum(ask_each(lambda: preview_shard(actor, wanted, action, options)).values())
+
+
+def preview_shard(
+    actor: Actor, wanted: JobFilter, action: str, options: dict[str, Any]
+) -> Preview:
+    """Like ``preview``, for the current shard."""
+    seen = count_jobs(actor, wanted)
+    if not seen.count or (action == "cancel" and isinstance(wanted, UnfinishedFilter)):
+        return seen
+    deadline, checked = monotonic() + _SECONDS, 0
+
+    def batches() -> Iterator[list[JobId]]:
+        nonlocal checked
+        for found in search(connection(), wanted, tenants=tenants_of(actor)):
+            for ids in list(batched(found.ids, BATCH)) or [[]]:
+                yield ids
+                checked += len(ids)
+                if checked >= seen.count or monotonic() > deadline:
+                    return
+        checked = seen.count
+
+    skipped = Counter(why for _, why in KINDS[action].foresee(filter(None, batches()), **options))
+    exceptions = skipped.total() if action == "redrive" else seen.exceptions
+    return replace(seen, exceptions=exceptions, skipped=skipped, is_checked=checked >= seen.count)
+
+
+def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:
+    """Count the matching jobs on the current shard, without checking which would be skipped."""
     if not isinstance(wanted, UnfinishedFilter):
         return _walk(actor, wanted)
     values = parameters_of(wanted, tenants_of(actor))
@@ -90,7 +139,7 @@ def _walk(actor: Actor, wanted: JobFilter) -> Preview:
             is_complete = False
             break
         count += len(found.ids)
-        exceptions += found.exceptions
+        exceptions += found.running
         tenants.update(found.tenants)
         samples = [*samples, *found.ids[-_SAMPLES:]][-_SAMPLES:]
     return Preview(

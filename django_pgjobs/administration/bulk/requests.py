@@ -8,14 +8,15 @@ from datetime import datetime
 from typing import Any, Final
 
 from django.db import transaction
+from django.db.models import Q
 from django.db.models.functions import Now
 
 from ...exceptions import OperationError
 from ...models import AuditEntry, BulkAct
-from ...shards import shards_in_reach
-from ...store.administer import read_last_id
+from ...shards import on_shard, shards_in_reach
+from ...store.administer import list_bulk_actions, read_last_id
 from ..actors import Actor, name_of, require
-from ..all_shards import on_shards_that_know
+from ..all_shards import on_all_shards, shard_of_row
 from ..audit import record
 from ..filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..operations.reasons import check_reason
@@ -44,6 +45,7 @@ def ask(
     options: Mapping[str, Any] | None = None,
     pace: Pace = ALL_AT_ONCE,
     total: int,
+    request_id: str = "",
 ) -> BulkAct:
     """Request that the maintenance process apply an action to all jobs that currently match.
 
@@ -54,6 +56,7 @@ def ask(
         options: for "reschedule", ``at``: the new time in ISO 8601 format. For "move", the
             new ``queue`` and ``job``.
         total: the number of matching jobs, as counted by ``preview``.
+        request_id: shared by the parts of one request, such as one per shard. They stop together.
 
     Raises:
         PermissionRequired: the actor may not perform this action.
@@ -76,7 +79,7 @@ def ask(
             count=total,
             tenants=tenants,
             reason=reason,
-            details={"options": dict(options or {}), "pace": asdict(pace)},
+            details={"options": dict(options or {}), "pace": asdict(pace), "request": request_id},
         )
         row: BulkAct = BulkAct.objects.using(connection().alias).create(
             id=entry.pk,
@@ -93,26 +96,36 @@ def ask(
     return row
 
 
-@on_shards_that_know
-def stop(actor: Actor, act_id: int) -> bool:
-    """Stop a bulk action after its current batch. Return False if it has already finished.
+def stop(actor: Actor, act_id: int, *, reason: str = "") -> bool:
+    """Stop all parts of a bulk action after their current batch. Return False if it had ended.
 
     Raises:
         PermissionRequired: the actor may not perform this kind of action.
         OperationError: the bulk action doesn't exist, or belongs to other tenants.
     """
-    acts = BulkAct.objects.using(connection().alias)
-    with transaction.atomic(using=connection().alias):
-        act = acts.select_for_update().filter(pk=act_id).first()
+    with on_shard(shard_of_row(BulkAct, act_id)):
+        act = BulkAct.objects.filter(pk=act_id).first()
         if act is None or not is_visible(actor, act):
             raise OperationError(f"Bulk action {act_id!r} doesn't exist.")
-        require(actor, KINDS[act.act].permission)
-        if act.ended_at is not None:
-            return False
-        acts.filter(pk=act_id).update(ended_at=Now(), stopped={"by": name_of(actor)})
-        subject = AuditEntry.objects.get(pk=act_id).subject
-        record(actor, f"stop to {act.act} jobs", subject, tenants=act.tenants)
-    return True
+        request_id = AuditEntry.objects.get(pk=act_id).details.get("request")
+    require(actor, KINDS[act.act].permission)
+    check_reason(reason)
+    return _stop_parts(
+        actor, Q(details__request=request_id) if request_id else Q(pk=act_id), reason
+    )
+
+
+@on_all_shards
+def _stop_parts(actor: Actor, is_part: Q, reason: str) -> bool:
+    unfinished, is_stopped = BulkAct.objects.filter(ended_at=None), False
+    for entry in AuditEntry.objects.filter(is_part, pk__in=list_bulk_actions(connection())):
+        with transaction.atomic(using=connection().alias):
+            if unfinished.filter(pk=entry.pk).update(
+                ended_at=Now(), stopped={"by": name_of(actor)}
+            ):
+                action, is_stopped = f"stop to {entry.act}", True
+                record(actor, action, entry.subject, tenants=entry.tenants, reason=reason)
+    return is_stopped
 
 
 def _tenants(actor: Actor, wanted: JobFilter) -> frozenset[int] | None:

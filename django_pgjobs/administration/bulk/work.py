@@ -54,7 +54,8 @@ def _process(act: BulkAct, batch: Batch, *, now: datetime) -> int:
         entry_id=act.pk,
     )
     kind = KINDS[act.act]
-    done = kind.apply(actor, ids, act.reason, act.options) if ids else []
+    options = {name: act.options.get(name) or None for name in kind.options}
+    done = kind.changed(kind.run(actor, ids, reason=act.reason, **options)) if ids else []
     is_cut = len(ids) < len(found.ids)
     has_more = is_cut or found.examined >= EXAMINED_AT_MOST
     BulkAct.objects.using(connection().alias).filter(pk=act.pk).update(

@@ -1,7 +1,8 @@
-"""Open and close circuit breakers manually."""
+"""Open, close and probe circuit breakers manually."""
 
 from __future__ import annotations
 
+from datetime import timedelta
 from typing import Final
 
 from django.db import transaction
@@ -40,6 +41,31 @@ def close_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
     """
     require(actor, MANAGE_BREAKER)
     _change_breaker(actor, name, "closed", reason)
+
+
+@on_shards_that_know
+def probe_breaker(actor: Actor, name: str, *, reason: str = "") -> None:
+    """Let some jobs of an open breaker through now, to see whether they succeed.
+
+    If they do, the breaker closes automatically, even if it was opened manually.
+
+    Raises:
+        PermissionRequired: the actor may not manage breakers.
+        OperationError: the breaker isn't open.
+    """
+    require(actor, MANAGE_BREAKER)
+    change = BreakerChange(
+        name=name,
+        from_states=["open"],
+        state="half_open",
+        reason=attribution("Probed", actor, reason),
+        changed_by=name_of(actor),
+        pause=timedelta(0),
+    )
+    with transaction.atomic(using=connection().alias):
+        if not change_breaker(connection(), change):
+            raise OperationError(f"Circuit breaker {name!r} is not open, so it can't be probed.")
+        record(actor, "probe breaker", name, reason=reason)
 
 
 def _change_breaker(actor: Actor, name: str, state: str, reason: str) -> None:

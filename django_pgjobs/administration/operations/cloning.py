@@ -27,11 +27,14 @@ from ..actors import Actor, require
 from ..audit import record
 from ..job_names import refuse_celery_task
 from ..tenants import is_own
+from .reasons import check_reason
 
 CLONE_JOB: Final = "django_pgjobs.clone_job"
 
 
-def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None) -> EnqueuedJob:
+def clone(
+    actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None, *, reason: str = ""
+) -> EnqueuedJob:
     """Enqueue a copy of a job, finished or not. The original is unchanged.
 
     The copy has the original's queue, priority, tenant, tags, group, meta and language, and can
@@ -48,6 +51,7 @@ def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None)
             Celery task, or the arguments were erased or don't match the handler's signature.
     """
     require(actor, CLONE_JOB)
+    check_reason(reason)
     job = ask_for(job_id, lambda: find_job(job_id))
     if job is None or not is_own(actor, job.tenant_id):
         raise OperationError(f"Job {job_id} doesn't exist. Its history may have been deleted.")
@@ -69,6 +73,7 @@ def clone(actor: Actor, job_id: int, arguments: Mapping[str, Any] | None = None)
                     job.job_name,
                     ids=[made.id],
                     tenants=[job.tenant_id],
+                    reason=reason,
                     details={"of": job.id},
                 )
     except (EncryptionKeyMissing, EnqueueError, StorageUnavailable, UndecodablePayload) as error:

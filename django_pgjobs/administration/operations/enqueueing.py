@@ -15,7 +15,7 @@ from ...producer.options import EnqueueOptions
 from ...shards import on_shard, shard_for
 from ..actors import Actor, require
 from ..audit import record
-from ..job_names import load_job
+from ..job_names import JobOrName, load_job
 from ..tenants import is_own
 from .reasons import check_reason
 
@@ -24,7 +24,7 @@ ENQUEUE_JOB: Final = "django_pgjobs.enqueue_job"
 
 def enqueue_job(
     actor: Actor,
-    name: str,
+    name: JobOrName,
     arguments: Mapping[str, Any],
     *,
     tenant: int = 0,

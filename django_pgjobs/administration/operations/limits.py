@@ -17,21 +17,23 @@ from ...suggestions import suggest
 from ..actors import Actor, require
 from ..all_shards import on_shards_that_know
 from ..audit import record
+from .reasons import check_reason
 
 CHANGE_LIMIT: Final = "django_pgjobs.change_limit"
 
-_COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_period_override"}
+COLUMNS: Final = {"concurrency": "at_a_time_override", "per_period": "per_period_override"}
 
 
 @on_shards_that_know
 def override_limit(actor: Actor, name: str, reason: str, **numbers: int | None) -> None:
     """Set ``concurrency``, ``per_period`` or both. None restores the declared number."""
     require(actor, CHANGE_LIMIT)
+    check_reason(reason)
     numbers = {option: plain(number) for option, number in numbers.items()}
     for option, number in numbers.items():
         if number is not None and not (type(number) is int and 0 <= number < 2**31):
             raise OperationError(f"{option} must be a whole number from 0 up, not {number!r}.")
-    values = {_COLUMNS[option]: number for option, number in numbers.items()}
+    values = {COLUMNS[option]: number for option, number in numbers.items()}
     limits = Limit.objects.using(get_settings().database)
     with transaction.atomic(using=limits.db):
         # Workers write the declared limits when they start, which may not have happened yet.

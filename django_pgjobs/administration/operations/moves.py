@@ -6,9 +6,10 @@ from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cache
-from typing import Final, Self
+from typing import Final
 
 from django.db import transaction
+from django.db.models import QuerySet
 from django.utils.translation import gettext_noop
 
 from ...conf import get_settings
@@ -32,6 +33,7 @@ from ..reencryption import encrypt_steps
 from ..renaming import DUPLICATE, plan_renames
 from .reasons import check_reason
 from .redrives import KeyLocked, keys_unlocked
+from .results import Result
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
 MOVE_JOB: Final = "django_pgjobs.move_job"
@@ -40,7 +42,7 @@ OTHER_SHARD: Final = gettext_noop("The new queue is on another shard.")
 
 
 @dataclass(frozen=True, slots=True)
-class JobMove:
+class JobMove(Result):
     """The result of moving jobs to another queue or job name.
 
     Attributes:
@@ -53,16 +55,6 @@ class JobMove:
     moved: list[JobId]
     refused: list[tuple[JobId, str]]
     skipped: list[JobId]
-
-    @classmethod
-    def sum(cls, parts: Iterable[Self]) -> Self:
-        """Combine the results of several batches."""
-        total = cls([], [], [])
-        for part in parts:
-            total.moved.extend(part.moved)
-            total.refused.extend(part.refused)
-            total.skipped.extend(part.skipped)
-        return total
 
 
 @on_shards_of_jobs
@@ -115,23 +107,6 @@ def iter_moves(
     return (move(actor, ids, queue=queue, job=job, reason=reason) for ids in batches)
 
 
-def foresee_refusals(
-    actor: Actor, wanted: UnfinishedFilter, *, queue: str | None = None, job: str | None = None
-) -> Iterator[tuple[JobId, str]]:
-    """Yield the matching jobs that ``move`` would refuse, with the reason. Changes nothing."""
-    target = check_destination(queue, job)
-    for ids in find_batches(actor, wanted):
-        waiting = ActiveJob.objects.using(connection().alias).filter(pk__in=ids, locked_at=None)
-        found = list(waiting.order_by("pk"))
-        refused = dict.fromkeys(_on_other_shard(found, queue), OTHER_SHARD)
-        if target:
-            renamed = [
-                one for one in found if one.job_name != target.name and one.pk not in refused
-            ]
-            refused |= plan_renames(renamed, target, is_trial=True)[1]
-        yield from refused.items()
-
-
 def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition | None:
     """Validate where jobs are to be moved, and return the definition of ``job``.
 
@@ -145,23 +120,43 @@ def check_destination(queue: str | None, job: JobOrName | None) -> JobDefinition
     return None if job is None else load_job(job)
 
 
+def movable(ids: list[JobId], target: JobDefinition | None) -> QuerySet[ActiveJob]:
+    """Return the jobs that are waiting, with their arguments only if they are to be renamed."""
+    waiting = ActiveJob.objects.filter(pk__in=ids, locked_at=None).order_by("pk")
+    return waiting if target else waiting.defer("payload", "meta")
+
+
+def plan_moves(
+    jobs: Sequence[ActiveJob],
+    queue: str | None,
+    target: JobDefinition | None,
+    *,
+    taken: set[tuple[int, str]],
+    is_trial: bool = False,
+) -> tuple[set[JobId], list[RenamedJob], dict[JobId, str]]:
+    """Return the ids of the jobs to move, the new rows of renamed ones, and the refusals."""
+    refused = dict.fromkeys(_on_other_shard(jobs, queue), OTHER_SHARD)
+    rows: list[RenamedJob] = []
+    if target:
+        renamed = [job for job in jobs if job.job_name != target.name and job.pk not in refused]
+        rows, misfits = plan_renames(renamed, target, taken=taken, is_trial=is_trial)
+        refused |= misfits
+    requeued = {job.pk for job in jobs if queue and job.queue_name != queue}
+    return (requeued - refused.keys()) | {row.id for row in rows}, rows, refused
+
+
 def _move(
     actor: Actor, ids: list[JobId], queue: str | None, target: JobDefinition | None, reason: str
 ) -> list[FoundForMove]:
     """Move the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    waiting = ActiveJob.objects.using(connection().alias).filter(pk__in=ids, locked_at=None)
-    if target is None:
-        waiting = waiting.defer("payload", "meta")
     with transaction.atomic(using=connection().alias):
-        found = list(waiting.order_by("pk").select_for_update(skip_locked=True, no_key=True))
-        refused = dict.fromkeys(_on_other_shard(found, queue), OTHER_SHARD)
-        renamed = [job for job in found if target and job.job_name != target.name]
-        if target and renamed:
-            refused |= _rename([job for job in renamed if job.pk not in refused], target)
-        requeued = [job for job in found if queue and job.queue_name != queue]
+        found = list(movable(ids, target).select_for_update(skip_locked=True, no_key=True))
+        planned, rows, refused = plan_moves(found, queue, target, taken=set())
+        if target and rows:
+            refused |= _rename(rows, target)
+        moved = {job.pk: job for job in found if job.pk in planned and job.pk not in refused}
         if queue:
-            move_jobs(connection(), [job.pk for job in requeued if job.pk not in refused], queue)
-        moved = {job.pk: job for job in (*renamed, *requeued) if job.pk not in refused}
+            move_jobs(connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue)
         if moved or refused:
             details = {"queue": queue, "job": target and target.name}
             record(
@@ -192,12 +187,12 @@ def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]
     ]
 
 
-def _rename(jobs: Sequence[ActiveJob], target: JobDefinition) -> dict[JobId, str]:
+def _rename(rows: Sequence[RenamedJob], target: JobDefinition) -> dict[JobId, str]:
     """Rename locked jobs, and return the reason for each that was refused."""
-    rows, refused = plan_renames(jobs, target)
+    refused = {}
     if not _try_to_rename(rows, target):
         # Another transaction is enqueueing one of the keys. Find out which.
-        refused |= {row.id: DUPLICATE for row in rows if not _try_to_rename([row], target)}
+        refused = {row.id: DUPLICATE for row in rows if not _try_to_rename([row], target)}
     encrypt_steps([row.id for row in rows if row.id not in refused])
     return refused
 

@@ -12,12 +12,13 @@ from ...store.monitoring.mutes import mute_error, unmute_error
 from ..actors import Actor, name_of, require
 from ..all_shards import on_all_shards
 from ..audit import record
+from .reasons import check_reason
 
 MUTE_ERROR: Final = "django_pgjobs.mute_error"
 
 
 @on_all_shards
-def mute(actor: Actor, fingerprint: str) -> None:
+def mute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     """Stop reporting the errors with this fingerprint as a problem.
 
     They are reported again after a new release, or when ten times as many jobs die of them a day.
@@ -26,6 +27,7 @@ def mute(actor: Actor, fingerprint: str) -> None:
         PermissionRequired: the actor may not mute errors.
     """
     require(actor, MUTE_ERROR)
+    check_reason(reason)
     settings = get_settings()
     with transaction.atomic(using=settings.database):
         mute_error(
@@ -34,20 +36,21 @@ def mute(actor: Actor, fingerprint: str) -> None:
             muted_by=name_of(actor),
             release=settings.current_release,
         )
-        record(actor, "mute error", fingerprint)
+        record(actor, "mute error", fingerprint, reason=reason)
 
 
 @on_all_shards
-def unmute(actor: Actor, fingerprint: str) -> None:
+def unmute(actor: Actor, fingerprint: str, *, reason: str = "") -> None:
     """Report the errors with this fingerprint as a problem again.
 
     Raises:
         PermissionRequired: the actor may not mute errors.
     """
     require(actor, MUTE_ERROR)
+    check_reason(reason)
     alias = get_settings().database
     with transaction.atomic(using=alias):
         # A mute of the whole family would keep it muted.
         for muted in dict.fromkeys([fingerprint, family_of(fingerprint)]):
             if unmute_error(connections[alias], muted):
-                record(actor, "unmute error", muted)
+                record(actor, "unmute error", muted, reason=reason)

@@ -5,9 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from django.db import connections, transaction
+from django.db import transaction
 
-from ...conf import get_settings
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
 from ...parsing import plain
@@ -16,8 +15,9 @@ from ...store.execute import JobId
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
+from .reasons import check_reason
 from .rescheduling import RESCHEDULE_JOB
-from .selection import retry_locked, wanted_ids, within_reach
+from .selection import connection, retry_locked, wanted_ids, within_reach
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,9 @@ class Prioritization:
 
 
 @on_shards_of_jobs
-def prioritize(actor: Actor, ids: Iterable[int], priority: int) -> Prioritization:
+def prioritize(
+    actor: Actor, ids: Iterable[int], priority: int, *, reason: str = ""
+) -> Prioritization:
     """Change the priority of unfinished jobs. For a running job, it applies to the next attempt.
 
     Among the jobs of one tenant, those with a higher priority are claimed first.
@@ -44,29 +46,32 @@ def prioritize(actor: Actor, ids: Iterable[int], priority: int) -> Prioritizatio
         OperationError: an id isn't a positive integer, or the priority is out of range.
     """
     require(actor, RESCHEDULE_JOB)
+    check_reason(reason)
     priority = plain(priority)
     for problem in priority_problems(priority):
         raise OperationError(problem)
     wanted = wanted_ids(ids)
     answers = retry_locked(
-        within_reach(actor, wanted), lambda missing: _prioritize(actor, missing, priority)
+        within_reach(actor, wanted), lambda missing: _prioritize(actor, missing, priority, reason)
     )
     return Prioritization(
         changed=list(answers), skipped=[job_id for job_id in wanted if job_id not in answers]
     )
 
 
-def _prioritize(actor: Actor, ids: list[JobId], priority: int) -> list[PrioritizedJob]:
+def _prioritize(
+    actor: Actor, ids: list[JobId], priority: int, reason: str
+) -> list[PrioritizedJob]:
     """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
-    alias = get_settings().database
-    with transaction.atomic(using=alias):
-        found = prioritize_jobs(connections[alias], ids, priority=priority)
+    with transaction.atomic(using=connection().alias):
+        found = prioritize_jobs(connection(), ids, priority=priority)
         if found:
             record(
                 actor,
                 "change priority",
                 ids=[job.id for job in found],
                 tenants={job.tenant_id for job in found},
+                reason=reason,
                 details={"priority": priority},
             )
     return found

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
-from typing import Final, Self
+from typing import Final
 
 from django.db import transaction
 
@@ -15,13 +15,14 @@ from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import JobFilter
 from .reasons import check_reason
+from .results import Result
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
 PURGE_JOB: Final = "django_pgjobs.purge_job"
 
 
 @dataclass(frozen=True, slots=True)
-class Purge:
+class Purge(Result):
     """The result of purging jobs, as lists of job ids.
 
     Attributes:
@@ -31,15 +32,6 @@ class Purge:
 
     purged: list[JobId]
     skipped: list[JobId]
-
-    @classmethod
-    def sum(cls, parts: Iterable[Self]) -> Self:
-        """Combine the results of several batches."""
-        total = cls([], [])
-        for part in parts:
-            total.purged.extend(part.purged)
-            total.skipped.extend(part.skipped)
-        return total
 
 
 @on_shards_of_jobs

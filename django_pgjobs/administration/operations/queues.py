@@ -1,8 +1,8 @@
-"""Pause and resume queues."""
+"""Pause, resume and configure queues."""
 
 from __future__ import annotations
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Final
 
 from django.db import transaction
@@ -12,6 +12,7 @@ from django.utils import timezone
 from ...definitions.definition import queue_problems
 from ...exceptions import OperationError
 from ...models import QueueConfig
+from ...parsing import Duration, ParseError, parse_duration
 from ...producer.waking import wake_queues
 from ..actors import Actor, name_of, require
 from ..all_shards import on_all_shards
@@ -20,6 +21,11 @@ from .reasons import check_reason
 from .selection import connection
 
 PAUSE_QUEUE: Final = "django_pgjobs.pause_queue"
+CHANGE_QUEUE: Final = "django_pgjobs.change_queueconfig"
+
+#: The range of a queue's durations, which satisfies the table's check constraints.
+SHORTEST: Final = timedelta(milliseconds=1)
+LONGEST: Final = timedelta(days=365_000)
 
 
 @on_all_shards
@@ -80,6 +86,43 @@ def resume(actor: Actor, queue_name: str, *, reason: str = "") -> bool:
         wake_queues(connection(), {queue_name: 1})
         record(actor, "resume queue", queue_name, reason=reason)
     return True
+
+
+def set_target(
+    actor: Actor, queue_name: str, target: Duration | None, *, reason: str = ""
+) -> None:
+    """Set how long a job may stay pending before that is a problem. None means five minutes."""
+    configure_queue(actor, queue_name, "set target", reason, target=target)
+
+
+@on_all_shards
+def configure_queue(
+    actor: Actor, queue_name: str, action: str, reason: str, **durations: Duration | None
+) -> None:
+    """Set a queue's ``target``, its ``priority_aging`` or both, and log that as ``action``.
+
+    Raises:
+        PermissionRequired: the actor may not change queues.
+        OperationError: the name, a duration or the reason is invalid.
+    """
+    require(actor, CHANGE_QUEUE)
+    _check(queue_name, reason)
+    values = {name: _read_duration(name, value) for name, value in durations.items()}
+    queues = QueueConfig.objects.using(connection().alias)
+    with transaction.atomic(using=connection().alias):
+        queues.update_or_create(queue_name=queue_name, defaults=values)
+        written = {name: value and str(value) for name, value in values.items()}
+        record(actor, action, queue_name, reason=reason, details=written)
+
+
+def _read_duration(name: str, value: Duration | None) -> timedelta | None:
+    try:
+        time = None if value is None else parse_duration(value)
+    except ParseError as error:
+        raise OperationError(f"{name}: {error}") from None
+    if time is not None and not SHORTEST <= time <= LONGEST:
+        raise OperationError(f"The {name} must be from 1 millisecond to 1,000 years, not {time}.")
+    return time
 
 
 def check_until(until: datetime | None) -> None:

@@ -6,19 +6,19 @@ from typing import Final
 
 from ...definitions.definition import is_text
 from ...exceptions import OperationError
-from ...parsing import plain_label
+from ...parsing import plain_label, short_repr
 from ..actors import Actor, name_of
 
 _REASON_BYTES: Final = 10_000
 
 
 def as_reason(value: object) -> str:
-    """Convert any value, such as a lazy translation or an exception, to text that fits."""
+    """Convert any value, such as a lazy translation or an exception, to a valid reason."""
     text = str(value or "")
-    encoded = text.encode(errors="replace")
-    return (
-        text if len(encoded) <= _REASON_BYTES else encoded[:_REASON_BYTES].decode(errors="ignore")
-    )
+    if len(encoded := text.encode(errors="replace")) > _REASON_BYTES:
+        text = encoded[:_REASON_BYTES].decode(errors="ignore")
+    check_reason(text)
+    return text
 
 
 def check_reason(reason: str) -> None:
@@ -30,7 +30,7 @@ def check_reason(reason: str) -> None:
     if reason and not is_text(plain_label(reason), _REASON_BYTES):
         raise OperationError(
             f"The reason must be text of at most {_REASON_BYTES:,} bytes without NUL characters, "
-            f"not {reason[:40]!r}."
+            f"not {short_repr(reason)}."
         )
 
 

@@ -22,13 +22,14 @@ from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from .reasons import check_reason
+from .results import Result
 from .selection import retry_locked, wanted_ids, within_reach
 
 RESCHEDULE_JOB: Final = "django_pgjobs.reschedule_job"
 
 
 @dataclass(frozen=True, slots=True)
-class Rescheduling:
+class Rescheduling(Result):
     """The result of rescheduling jobs, as lists of job ids.
 
     Attributes:

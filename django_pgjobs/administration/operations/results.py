@@ -1,9 +1,21 @@
-"""Base class of results that can also be used as an iterator of partial results."""
+"""Base classes of the results of actions on jobs."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, fields
 from typing import Self
+
+
+@dataclass(frozen=True, slots=True)
+class Result:
+    """A result whose fields are lists of jobs."""
+
+    @classmethod
+    def sum(cls, parts: Iterable[Self]) -> Self:
+        """Combine the results of several batches."""
+        parts, names = list(parts), [field.name for field in fields(cls)]
+        return cls(*([job for part in parts for job in getattr(part, name)] for name in names))
 
 
 class IterableResult:

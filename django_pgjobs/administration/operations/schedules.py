@@ -34,6 +34,7 @@ from ..schedule_columns import (
     shard_of_schedule,
 )
 from ..tenants import is_own, tenants_of, within
+from .reasons import as_reason
 from .redrives import KeyLocked, keys_unlocked
 
 CHANGE_SCHEDULE: Final = "django_pgjobs.change_cronschedule"
@@ -59,6 +60,7 @@ def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
         ScheduleNotFound: the schedule doesn't exist.
     """
     require(actor, PAUSE_SCHEDULE)
+    reason = as_reason(reason)
     with _locked(actor, schedule_id) as schedule:
         if not schedule.enabled:
             return False
@@ -67,7 +69,7 @@ def pause_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     return True
 
 
-def resume_schedule(actor: Actor, schedule_id: int) -> bool:
+def resume_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> bool:
     """Resume a schedule from its next scheduled time. Return False if it wasn't paused.
 
     Raises:
@@ -75,15 +77,18 @@ def resume_schedule(actor: Actor, schedule_id: int) -> bool:
         ScheduleNotFound: the schedule doesn't exist.
     """
     require(actor, PAUSE_SCHEDULE)
+    reason = as_reason(reason)
     with _locked(actor, schedule_id) as schedule:
         if schedule.enabled:
             return False
         _rows().filter(pk=schedule_id).update(enabled=True, **restart())
-        record(actor, "resume schedule", schedule.name, tenants=[schedule.tenant_id])
+        record(
+            actor, "resume schedule", schedule.name, tenants=[schedule.tenant_id], reason=reason
+        )
     return True
 
 
-def run_schedule(actor: Actor, schedule_id: int) -> JobId:
+def run_schedule(actor: Actor, schedule_id: int, *, reason: str = "") -> JobId:
     """Enqueue a schedule's job now, in addition to its scheduled times, and return the job id.
 
     This also works while the schedule is paused.
@@ -95,6 +100,7 @@ def run_schedule(actor: Actor, schedule_id: int) -> JobId:
             and a duplicate is unfinished.
     """
     require(actor, RUN_SCHEDULE)
+    reason = as_reason(reason)
     conf = get_settings()
     defaults = Defaults(queue=conf.default_queue, max_attempts=conf.default_max_attempts)
     with _locked(actor, schedule_id) as schedule:
@@ -141,6 +147,7 @@ def run_schedule(actor: Actor, schedule_id: int) -> JobId:
             schedule.name,
             ids=[fired.job_id],
             tenants=[schedule.tenant_id],
+            reason=reason,
         )
     return fired.job_id
 
@@ -151,6 +158,7 @@ def put_schedule(
     *,
     name: str,
     arguments: Mapping[str, Any] | None = None,
+    reason: str = "",
     **options: Any,
 ) -> CronSchedule:
     """Create or update a schedule that isn't declared in code.
@@ -174,6 +182,7 @@ def put_schedule(
     require(actor, CHANGE_SCHEDULE)
     # A user who can write a schedule can run any job.
     require(actor, RUN_SCHEDULE)
+    reason = as_reason(reason)
     schedule = declared(
         registry.get(job if isinstance(job, str) else job.name),
         ScheduleOptions(**options),
@@ -213,6 +222,7 @@ def put_schedule(
                 "write schedule",
                 name,
                 tenants=[row.tenant_id],
+                reason=reason,
                 details={"changed": sorted(changed)},
             )
     return row

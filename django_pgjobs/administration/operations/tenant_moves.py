@@ -17,7 +17,7 @@ from collections import defaultdict
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic, sleep
-from typing import Final
+from typing import Any, Final
 
 from django.db import DatabaseError, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -38,6 +38,7 @@ from ..audit import record
 from ..schedule_columns import shard_of_schedule
 from ..tenants import is_own
 from ..visibility import require_all_rows
+from .reasons import check_reason
 from .selection import BATCH, batched
 
 MOVE_TENANT: Final = "django_pgjobs.change_tenantconfig"
@@ -83,6 +84,7 @@ class TenantMove:
         source: the alias of the shard that has the tenant's jobs.
         target: the alias of the shard to move them to.
         patience: how long to wait for running jobs and locked rows.
+        reason: stored in the audit log.
 
     Raises:
         PermissionRequired: the actor may not change tenants.
@@ -94,9 +96,11 @@ class TenantMove:
     source: str = field(kw_only=True)
     target: str = field(kw_only=True)
     patience: timedelta = field(default=PATIENCE, kw_only=True)
+    reason: str = field(default="", kw_only=True)
 
     def __post_init__(self) -> None:
         require(self.actor, MOVE_TENANT)
+        check_reason(self.reason)
         for problem in convert_durations(self, "patience"):
             raise OperationError(problem)
         is_tenant = type(self.tenant) is int and abs(self.tenant) < 2**63
@@ -158,7 +162,10 @@ class TenantMove:
         for alias in self._both:
             with on_shard(alias), transaction.atomic(using=alias):
                 if moves.release_tenant(connections[alias], self.tenant):
-                    record(self.actor, "release tenant", str(self.tenant), tenants=[self.tenant])
+                    self._record("release tenant", str(self.tenant))
+
+    def _record(self, action: str, subject: str, **more: Any) -> None:
+        record(self.actor, action, subject, tenants=[self.tenant], reason=self.reason, **more)
 
     @property
     def _both(self) -> tuple[str, str]:
@@ -201,7 +208,7 @@ class TenantMove:
             with on_shard(alias), transaction.atomic(using=alias):
                 limit_lock_wait(connections[alias], timeout=f"{min(seconds, 86_400)}s")
                 moves.hold_tenant(connections[alias], self.tenant)
-                record(self.actor, "hold tenant", str(self.tenant), tenants=[self.tenant])
+                self._record("hold tenant", str(self.tenant))
         except DatabaseError as error:
             if not _is_contention(error.__cause__):
                 raise
@@ -242,14 +249,7 @@ class TenantMove:
                     limit_lock_wait(target, timeout=before)
                     moves.prepare(source, name)
                 jobs = moved.unfinished + moved.finished
-                record(
-                    self.actor,
-                    "move tenant",
-                    name,
-                    count=jobs,
-                    tenants=[self.tenant],
-                    details={"from": self.source},
-                )
+                self._record("move tenant", name, count=jobs, details={"from": self.source})
         except _Busy:
             return None
         except DatabaseError as error:

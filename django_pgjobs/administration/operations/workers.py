@@ -14,6 +14,7 @@ from ...store.execute import JobId
 from ..actors import Actor, require
 from ..all_shards import on_shards_that_know
 from ..audit import record
+from .reasons import as_reason
 
 MANAGE_WORKER: Final = "django_pgjobs.manage_worker"
 
@@ -36,14 +37,14 @@ def drain_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
 
 
 @on_shards_that_know
-def resume_worker(actor: Actor, worker_id: str) -> bool:
+def resume_worker(actor: Actor, worker_id: str, *, reason: str = "") -> bool:
     """Let a draining worker claim jobs again. Return False if it wasn't draining.
 
     Raises:
         PermissionRequired: the actor may not manage workers.
         OperationError: the worker doesn't exist.
     """
-    return _set_draining(actor, worker_id, False, "resume worker")
+    return _set_draining(actor, worker_id, False, "resume worker", reason)
 
 
 @on_shards_that_know
@@ -61,6 +62,7 @@ def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId
         PermissionRequired: the actor may not manage workers.
     """
     require(actor, MANAGE_WORKER)
+    reason = as_reason(reason)
     settings = get_settings()
     with transaction.atomic(using=settings.database):
         ids = expire_leases(
@@ -76,9 +78,10 @@ def run_jobs_of(actor: Actor, worker_id: str, *, reason: str = "") -> list[JobId
 
 
 def _set_draining(
-    actor: Actor, worker_id: str, is_draining: bool, action: str, reason: str = ""
+    actor: Actor, worker_id: str, is_draining: bool, action: str, reason: str
 ) -> bool:
     require(actor, MANAGE_WORKER)
+    reason = as_reason(reason)
     alias = get_settings().database
     with transaction.atomic(using=alias):
         worker = JobWorker.objects.using(alias).filter(pk=worker_id)

@@ -3,26 +3,24 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from collections.abc import Iterator
 from typing import Any
 
 from django.core.management.base import CommandError
 
-from ...administration.filters import UnfinishedFilter
-from ...administration.operations import Cancellation, cancel, force_stop, iter_cancellations
+from ...administration.operations import Cancellation, force_stop
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...states import FINAL, JobStatus
+from ...store.execute import JobId
 from ..arguments import add_period_options
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
 from ..names import list_ids
 
 
-class Command(MatchingCommand[UnfinishedFilter, Cancellation]):
+class Command(MatchingCommand[Cancellation]):
     help = "Cancel unfinished jobs. Running jobs are asked to stop."
     verb = "cancel"
-    filters = ("job", "queue", "tenant", "status", "since", "until")
     question = "Cancel {jobs}?"
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -50,25 +48,14 @@ class Command(MatchingCommand[UnfinishedFilter, Cancellation]):
         if self._errors:
             raise CommandError(" ".join(self._errors))
 
-    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> UnfinishedFilter:
-        return UnfinishedFilter(**filters)
-
-    def apply(self, ids: list[int], options: dict[str, Any]) -> Cancellation:
-        return self._force(cancel(self.actor, ids, reason=options["reason"]), options)
-
-    def apply_in_batches(
-        self, wanted: UnfinishedFilter, options: dict[str, Any]
-    ) -> Iterator[Cancellation]:
-        parts = iter_cancellations(self.actor, wanted, reason=options["reason"])
-        return (self._force(part, options) for part in parts)
-
-    def _force(self, done: Cancellation, options: dict[str, Any]) -> Cancellation:
+    def apply(self, ids: list[JobId], options: dict[str, Any]) -> Cancellation:
+        done = super().apply(ids, options)
         # A job is also skipped if its own handler has locked its row.
-        for ids in (done.requested, done.skipped) if options["force"] else ():
-            for job_id in ids.copy():
+        for left in (done.requested, done.skipped) if options["force"] else ():
+            for job_id in left.copy():
                 try:
                     if force_stop(self.actor, job_id, reason=options["reason"]):
-                        ids.remove(job_id)
+                        left.remove(job_id)
                         done.cancelled.append(job_id)
                         self._forced.append(job_id)
                 except OperationError as error:

@@ -87,11 +87,9 @@ class Command(ShardCommand):
 
 def _apply(worker_id: str, options: dict[str, Any]) -> bool:
     """Drain or resume a worker. Return False if it has exited since it was found."""
+    action = resume_worker if options["undo"] else drain_worker
     try:
-        if options["undo"]:
-            resume_worker(shell_user(), worker_id)
-        else:
-            drain_worker(shell_user(), worker_id, reason=options["reason"])
+        action(shell_user(), worker_id, reason=options["reason"])
     except OperationError:
         return False
     return True

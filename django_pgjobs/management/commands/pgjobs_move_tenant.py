@@ -13,7 +13,7 @@ from django.db import Error
 from ...administration.operations.tenant_moves import PATIENCE, Moved, TenantMove
 from ...exceptions import OperationError
 from ...observability.schema import first_line, require_usable_schema
-from ..arguments import in_seconds, tenant
+from ..arguments import add_reason_option, in_seconds, tenant
 from ..interaction import showing_progress
 from ..output import add_json_option, write_result
 from ..shard_command import PrintingCommand
@@ -43,6 +43,7 @@ class Command(PrintingCommand):
             metavar="DURATION",
             help="How long to wait for running jobs and locks. Defaults to %(default)d seconds.",
         )
+        add_reason_option(parser)
         add_json_option(parser)
 
     def handle(self, *args: Any, **options: Any) -> None:
@@ -62,6 +63,7 @@ class Command(PrintingCommand):
             source=options["from"],
             target=options["to"],
             patience=timedelta(seconds=options["timeout"]),
+            reason=options["reason"],
         )
         for alias in (move.source, move.target):
             require_usable_schema(alias)

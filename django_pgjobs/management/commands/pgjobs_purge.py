@@ -3,21 +3,18 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from collections.abc import Iterator
 from typing import Any
 
-from ...administration.filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter
-from ...administration.operations import Purge, iter_purges, purge
+from ...administration.operations import Purge
 from ...states import JobStatus
 from ..arguments import add_period_options
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
 
 
-class Command(MatchingCommand[JobFilter, Purge]):
+class Command(MatchingCommand[Purge]):
     help = "Permanently delete jobs and their attempts. Running jobs are skipped."
     verb = "purge"
-    filters = ("job", "queue", "tenant", "status", "since", "until")
     question = "Permanently delete {jobs}? This can't be undone."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -27,21 +24,11 @@ class Command(MatchingCommand[JobFilter, Purge]):
         add_status_option(parser, statuses, "Defaults to all unfinished jobs.")
         add_period_options(parser, "enqueued (if dead or cancelled: finished)")
 
-    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> JobFilter:
-        is_final = filters.get("status") in {JobStatus.DEAD, JobStatus.CANCELLED}
-        return (UnsuccessfulFilter if is_final else UnfinishedFilter)(**filters)
-
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
         if options["id"]:
             return self.is_interactive(options)
         # Even without a terminal, because a filter can delete any number of jobs.
         return not options["no_input"] and options.get("interactive", True)
-
-    def apply(self, ids: list[int], options: dict[str, Any]) -> Purge:
-        return purge(self.actor, ids, reason=options["reason"])
-
-    def apply_in_batches(self, wanted: JobFilter, options: dict[str, Any]) -> Iterator[Purge]:
-        return iter_purges(self.actor, wanted, reason=options["reason"])
 
     def report(self, results: list[Purge], options: dict[str, Any]) -> None:
         done = Purge.sum(results)

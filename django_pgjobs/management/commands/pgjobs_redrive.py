@@ -3,18 +3,16 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from collections.abc import Iterator
 from typing import Any
 
-from ...administration.filters import UnsuccessfulFilter
-from ...administration.operations import Redrive, iter_redrives, redrive
+from ...administration.operations import Redrive
 from ..arguments import above_zero, add_period_options
 from ..job_selection import MatchingCommand
 from ..names import list_ids
 from ..options import Many
 
 
-class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
+class Command(MatchingCommand[Redrive]):
     help = "Retry dead or cancelled jobs: make them pending again, with a full set of attempts."
     verb = "redrive"
     filters = ("job", "queue", "tenant", "fingerprint", "since", "until")
@@ -32,19 +30,6 @@ class Command(MatchingCommand[UnsuccessfulFilter, Redrive]):
         )
         add_period_options(parser, "finished")
         parser.add_argument("--rate", type=above_zero, help="Maximum number of jobs per second.")
-
-    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> UnsuccessfulFilter:
-        return UnsuccessfulFilter(**filters)
-
-    def apply(self, ids: list[int], options: dict[str, Any]) -> Redrive:
-        return redrive(self.actor, ids, reason=options["reason"])
-
-    def apply_in_batches(
-        self, wanted: UnsuccessfulFilter, options: dict[str, Any]
-    ) -> Iterator[Redrive]:
-        # One second's worth per batch. The caller waits between them, where Ctrl-C can stop it.
-        size = options["rate"] and max(1, round(options["rate"]))
-        return iter_redrives(self.actor, wanted, reason=options["reason"], batch_size=size)
 
     def report(self, results: list[Redrive], options: dict[str, Any]) -> None:
         done = Redrive.sum(results)

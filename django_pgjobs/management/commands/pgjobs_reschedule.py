@@ -3,12 +3,9 @@
 from __future__ import annotations
 
 from argparse import ArgumentParser
-from collections.abc import Iterator
 from typing import Any
 
-from ...administration.filters import UnfinishedFilter
-from ...administration.operations.rescheduling import Rescheduling, reschedule
-from ...administration.operations.selection import find_batches
+from ...administration.operations.rescheduling import Rescheduling
 from ...states import FINAL, JobStatus
 from ..arguments import add_period_options, future
 from ..job_facts import add_status_option
@@ -16,10 +13,9 @@ from ..job_selection import MatchingCommand
 from ..names import list_ids
 
 
-class Command(MatchingCommand[UnfinishedFilter, Rescheduling]):
+class Command(MatchingCommand[Rescheduling]):
     help = "Change when waiting jobs may start. Without --at, they may start immediately."
     verb = "reschedule"
-    filters = ("job", "queue", "tenant", "status", "since", "until")
     question = "Reschedule {jobs}? The current times will be lost."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
@@ -34,24 +30,10 @@ class Command(MatchingCommand[UnfinishedFilter, Rescheduling]):
     def action_options(self, options: dict[str, Any]) -> dict[str, Any]:
         return {"at": options["at"].isoformat()} if options["at"] else {}
 
-    def make_filter(self, filters: dict[str, Any], options: dict[str, Any]) -> UnfinishedFilter:
-        return UnfinishedFilter(**filters)
-
-    def apply(self, ids: list[int], options: dict[str, Any]) -> Rescheduling:
-        return reschedule(self.actor, ids, at=options["at"], reason=options["reason"])
-
-    def apply_in_batches(
-        self, wanted: UnfinishedFilter, options: dict[str, Any]
-    ) -> Iterator[Rescheduling]:
-        return (self.apply([*ids], options) for ids in find_batches(self.actor, wanted))
-
     def report(self, results: list[Rescheduling], options: dict[str, Any]) -> None:
+        done = Rescheduling.sum(results)
         # Rescheduling changes a job's status, so it can match two of the listed statuses in turn.
-        done = Rescheduling(
-            rescheduled=list(dict.fromkeys(one for part in results for one in part.rescheduled)),
-            expiring=[one for part in results for one in part.expiring],
-            skipped=[one for part in results for one in part.skipped],
-        )
+        done.rescheduled[:] = dict.fromkeys(done.rescheduled)
         lines = [f"rescheduled: {len(done.rescheduled)}"]
         for label, ids in (
             ("would have expired by then", done.expiring),

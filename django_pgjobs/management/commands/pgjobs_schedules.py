@@ -11,7 +11,6 @@ from typing import Any
 from django.core.management.base import CommandError
 from django.db.models import QuerySet
 
-from ...administration.actors import Actor
 from ...administration.declared_schedules import compare, synchronize
 from ...administration.operations.schedules import pause_schedule, resume_schedule, run_schedule
 from ...administration.schedule_warnings import warnings_of
@@ -25,7 +24,7 @@ from ...observability.schema import require_schema
 from ...parsing import parse_list
 from ...shards import ask_each
 from ...suggestions import nearest
-from ..arguments import positive, tenant
+from ..arguments import add_reason_option, positive, tenant
 from ..options import Many
 from ..output import add_json_option, write_result
 from ..shard_command import ShardCommand, chosen_shards
@@ -56,6 +55,7 @@ class Command(ShardCommand):
             "--sync", action="store_true", help="Write the declared schedules to the database."
         )
         only.add_argument("--diff", action="store_true", help="Show what --sync would change.")
+        add_reason_option(parser)
         add_json_option(parser)
 
     def divide(self, options: dict[str, Any]) -> dict[str, dict[str, Any]]:
@@ -84,7 +84,7 @@ class Command(ShardCommand):
             changes = synchronize(registry) if options["sync"] else compare(registry)
             write_result(self.stdout, changes, [str(changes)], options)
             return
-        actions: dict[str, Callable[[Actor, int], object]] = {
+        actions: dict[str, Callable[..., object]] = {
             "pause": pause_schedule,
             "resume": resume_schedule,
             "run": run_schedule,
@@ -97,7 +97,7 @@ class Command(ShardCommand):
         for schedule in schedules:
             enqueued = {}
             for action in chosen:
-                result = action(shell_user(), schedule.pk)
+                result = action(shell_user(), schedule.pk, reason=options["reason"])
                 enqueued = {"enqueued": result} if options["run"] else {}
                 schedule.refresh_from_db()
             facts.append(_facts_of(schedule, options["next"]) | enqueued)

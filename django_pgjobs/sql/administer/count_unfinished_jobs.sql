@@ -21,13 +21,7 @@ WITH found AS (
         -- Avoids reading the column if the status is given, so pending jobs need only an index-only scan.
         coalesce(%(status)s::job_status, job.status) = 'running' AS is_running
     FROM jobs_active AS job
-    WHERE (%(job_name)s::text IS NULL OR job.job_name = %(job_name)s::text)
-        AND (%(queue)s::text IS NULL OR job.queue_name = %(queue)s::text)
-        AND (%(tenants)s::bigint[] IS NULL OR job.tenant_id = ANY (%(tenants)s::bigint[]))
-        AND (%(batch_id)s::bigint IS NULL OR job.batch_id = %(batch_id)s::bigint)
-        AND (%(status)s::job_status IS NULL OR job.status = %(status)s::job_status)
-        AND (%(since)s::timestamptz IS NULL OR job.created_at >= %(since)s::timestamptz)
-        AND (%(until)s::timestamptz IS NULL OR job.created_at < %(until)s::timestamptz)
+    WHERE @matches_unfinished_filter(job)
     LIMIT %(limit)s::integer
 ),
 -- Hash aggregation: count(DISTINCT) and an ordered aggregate would each sort all rows.

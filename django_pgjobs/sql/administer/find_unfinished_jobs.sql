@@ -7,14 +7,14 @@
 -- queue       text         null: any
 -- tenants     bigint[]     null: any
 -- batch_id    bigint       null: any
--- status      text         null: any
+-- status      job_status   null: any
 -- since       timestamptz  enqueued at or after; null: at any time
 -- until       timestamptz  enqueued before; null: at any time
 --
 -- This table has no indexes for these filters, because each would slow down every enqueue. So the search
 -- pages through the primary key (keyset pagination).
 --
--- Returns one row: the matching `ids` (ascending), their `tenants`, `exceptions` (how many are running),
+-- Returns one row: the matching `ids` (ascending), their `tenants`, how many are `running`,
 -- `last_id` (the last one examined, or null) and `examined` (the row count; below `limit` on the last page).
 -- Index   jobs_active_pkey
 WITH examined AS MATERIALIZED (
@@ -36,17 +36,11 @@ matching AS MATERIALIZED (
         examined.tenant_id,
         examined.status
     FROM examined
-    WHERE examined.job_name = coalesce(%(job_name)s::text, examined.job_name)
-        AND examined.queue_name = coalesce(%(queue)s::text, examined.queue_name)
-        AND (%(tenants)s::bigint[] IS NULL OR examined.tenant_id = ANY (%(tenants)s::bigint[]))
-        AND (%(batch_id)s::bigint IS NULL OR examined.batch_id = %(batch_id)s::bigint)
-        AND examined.status::text = coalesce(%(status)s::text, examined.status::text)
-        AND examined.created_at >= coalesce(%(since)s::timestamptz, '-infinity')
-        AND examined.created_at < coalesce(%(until)s::timestamptz, 'infinity')
+    WHERE @matches_unfinished_filter(examined)
 )
 SELECT ARRAY(SELECT matching.id FROM matching ORDER BY matching.id) AS ids,
     ARRAY(SELECT DISTINCT matching.tenant_id FROM matching) AS tenants,
-    (SELECT count(*) FROM matching WHERE matching.status = 'running')::integer AS exceptions,
+    (SELECT count(*) FROM matching WHERE matching.status = 'running')::integer AS running,
     max(examined.id) AS last_id,
     count(*)::integer AS examined
 FROM examined

@@ -12,11 +12,9 @@
 -- since        timestamptz  finished at or after; null: at any time
 -- until        timestamptz  finished before; null: at any time
 --
--- Returns one row: the matching `ids` (ascending), their `tenants`, `exceptions` (how many have an
--- idempotency key that an unfinished job holds), `last_id` (the last one examined, or null) and `examined`
--- (the row count; below `limit` on the last page).
--- Index   jobs_completed_unsuccessful, in every partition (for one error jobs_completed_fingerprint);
---         jobs_active_idempotency
+-- Returns one row: the matching `ids` (ascending), their `tenants`, `running` (0), `last_id` (the last one
+-- examined, or null) and `examined` (the row count; below `limit` on the last page).
+-- Index   jobs_completed_unsuccessful, in every partition (for one error jobs_completed_fingerprint)
 
 -- One branch per status, of which only one runs. A generic plan for both would prefer the primary key to
 -- the index, and read every completed job.
@@ -27,7 +25,6 @@ WITH examined AS MATERIALIZED (
             jobs_completed.queue_name,
             jobs_completed.tenant_id,
             jobs_completed.batch_id,
-            jobs_completed.idempotency_key,
             jobs_completed.fingerprint
         FROM jobs_completed
         WHERE %(status)s::text = 'dead'
@@ -47,7 +44,6 @@ WITH examined AS MATERIALIZED (
             jobs_completed.queue_name,
             jobs_completed.tenant_id,
             jobs_completed.batch_id,
-            jobs_completed.idempotency_key,
             jobs_completed.fingerprint
         FROM jobs_completed
         WHERE %(status)s::text = 'cancelled'
@@ -62,25 +58,14 @@ WITH examined AS MATERIALIZED (
 ),
 matching AS MATERIALIZED (
     SELECT examined.id,
-        examined.tenant_id,
-        examined.job_name,
-        examined.idempotency_key
+        examined.tenant_id
     FROM examined
-    WHERE examined.job_name = coalesce(%(job_name)s::text, examined.job_name)
-        AND examined.queue_name = coalesce(%(queue)s::text, examined.queue_name)
-        AND (%(tenants)s::bigint[] IS NULL OR examined.tenant_id = ANY (%(tenants)s::bigint[]))
-        AND (%(batch_id)s::bigint IS NULL OR examined.batch_id = %(batch_id)s::bigint)
+    WHERE @matches_filter(examined)
         AND (%(fingerprint)s::text IS NULL OR examined.fingerprint = %(fingerprint)s::text)
 )
 SELECT ARRAY(SELECT matching.id FROM matching ORDER BY matching.id) AS ids,
     ARRAY(SELECT DISTINCT matching.tenant_id FROM matching) AS tenants,
-    (
-        SELECT count(*)
-        FROM matching
-        JOIN jobs_active ON jobs_active.tenant_id = matching.tenant_id
-            AND jobs_active.job_name = matching.job_name
-            AND jobs_active.idempotency_key = matching.idempotency_key
-    )::integer AS exceptions,
+    0 AS running,
     max(examined.id) AS last_id,
     count(*)::integer AS examined
 FROM examined

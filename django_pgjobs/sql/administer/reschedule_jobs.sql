@@ -19,7 +19,7 @@ WITH found AS MATERIALIZED (
         job.tenant_id,
         job.status,
         job.held_by,
-        job.expires_at <= due.scheduled_at AND job.started_at IS NULL AS is_expired,
+        @expires_by(job, due.scheduled_at) AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
     FROM (

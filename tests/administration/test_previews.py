@@ -1,0 +1,214 @@
+"""Previews, dry runs and pgjobs_why agree with what the action then does."""
+
+from __future__ import annotations
+
+import json
+from datetime import timedelta
+from io import StringIO
+
+import pytest
+from django.core.management import call_command
+from django.db import connection as django_connection
+from django.db import transaction
+
+from django_pgjobs import job, operations
+from django_pgjobs.administration.bulk import KINDS, previews
+from django_pgjobs.administration.operations import forecasts
+from django_pgjobs.administration.operations.selection import find_batches
+from django_pgjobs.administration.renaming import DUPLICATE
+from django_pgjobs.models.steps import JobStep
+from django_pgjobs.observability.diagnosis import diagnose
+from django_pgjobs.operations import UnfinishedFilter, UnsuccessfulFilter
+from django_pgjobs.testing import run_jobs
+from tests import factories
+from tests.admin.conftest import url
+from tests.app.jobs import noop
+
+pytestmark = pytest.mark.usefixtures("db")
+
+HOUR = timedelta(hours=1)
+
+
+@job(unique_by=["number"], unique_for=HOUR)
+def pay(number: int) -> None:
+    pass
+
+
+@job(unique_by=["number"])
+def notify(number: int = 0) -> None:
+    pass
+
+
+def cancelled(made):
+    operations.cancel(made)
+    return made
+
+
+def unfinished_jobs():
+    factories.pending_job()
+    factories.pending_job(queue_name="other")
+    factories.running_job()
+    factories.pending_job(expires_at=factories.server_now() + HOUR)
+
+
+def completed_duplicate():
+    cancelled(pay.enqueue(1))
+    pay.enqueue(1)
+    run_jobs()
+
+
+def two_duplicates():
+    cancelled(notify.enqueue(1))
+    cancelled(notify.enqueue(1))
+
+
+def erased():
+    noop.using(tags=["anna"]).enqueue()
+    operations.erase(operations.Person(tag="anna"))
+
+
+def chain():
+    parent = notify.enqueue(1)
+    child = noop.using(after=parent, idempotency_key="child").enqueue()
+    noop.using(after=child).enqueue()
+    cancelled(parent)
+    run_jobs()
+
+
+def chain_with_a_held_parent():
+    chain()
+    notify.enqueue(1)
+
+
+def chain_with_a_held_child():
+    chain()
+    noop.using(idempotency_key="child").enqueue()
+
+
+@pytest.mark.parametrize(
+    ("prepare", "action", "options", "expected"),
+    [
+        (unfinished_jobs, "cancel", {}, 4),
+        (unfinished_jobs, "purge", {}, 3),
+        (unfinished_jobs, "reschedule", {}, 3),
+        (unfinished_jobs, "reschedule", {"at": "2099-01-01T00:00+00:00"}, 2),
+        (unfinished_jobs, "move", {"queue": "other"}, 2),
+        (completed_duplicate, "redrive", {}, 0),
+        (two_duplicates, "redrive", {}, 1),
+        (erased, "redrive", {}, 0),
+        (chain, "redrive", {}, 3),
+        (chain_with_a_held_parent, "redrive", {}, 0),
+        (chain_with_a_held_child, "redrive", {}, 1),
+    ],
+)
+def test_every_preview_matches_the_action(admin_client, prepare, action, options, expected):
+    prepare()
+    is_final = action == "redrive"
+    query = {"status": "cancelled"} if is_final else {}
+    wanted = UnsuccessfulFilter(**query) if is_final else UnfinishedFilter()
+    flags = {name.replace("queue", "to_queue"): value for name, value in options.items()}
+    (ids,) = find_batches(None, wanted)
+
+    with transaction.atomic(), django_connection.cursor() as cursor:
+        cursor.execute("SET TRANSACTION READ ONLY")
+        seen = operations.preview_bulk_action(wanted, action=action, **options)
+        call_command(
+            f"pgjobs_{action}",
+            "--all",
+            "--dry-run",
+            "--json",
+            stdout=(out := StringIO()),
+            **query,
+            **flags,
+        )
+        transaction.set_rollback(True)
+    page = admin_client.get(url("completedjob" if is_final else "activejob", action), query)
+    changed = KINDS[action].changed(getattr(operations, action)(ids, **options))
+
+    assert seen.affected == len(changed) == expected
+    assert dict(json.loads(out.getvalue()).get("unchanged", ())).keys() == {*ids} - {*changed}
+    # The page is shown before its form has the options.
+    assert options or f" {expected} job" in page.context["button"]
+
+
+def test_duplicates_in_different_batches_are_foreseen():
+    ended = [[cancelled(notify.enqueue(1)).id] for _ in range(2)]
+    waiting = [[noop.enqueue().id] for _ in range(2)]
+
+    assert dict(forecasts.foresee_redrive(ended)) == {ended[1][0]: forecasts.KEY_HELD}
+    assert dict(forecasts.foresee_move(waiting, job=notify.name)) == {waiting[1][0]: DUPLICATE}
+
+
+def test_a_preview_says_when_it_ran_out_of_time(monkeypatch):
+    monkeypatch.setattr(previews, "BATCH", 1)
+    monkeypatch.setattr(previews, "_SECONDS", -1)
+    two_duplicates()
+
+    seen = operations.preview_bulk_action(UnsuccessfulFilter(status="cancelled"))
+
+    assert (seen.count, seen.is_checked) == (2, False)
+
+
+def why(made):
+    return " ".join(diagnose(made.id).reasons)
+
+
+def test_a_manually_cancelled_dependent_needs_its_parent_first(admin_client):
+    parent = noop.enqueue()
+    child = cancelled(noop.using(after=parent).enqueue())
+    cancelled(parent)
+
+    page = admin_client.get(url("completedjob", "change", child.id))
+
+    assert f"pgjobs_redrive {child.id}" not in why(child)
+    assert f"pgjobs_redrive {parent.id}" in why(child)
+    assert url("completedjob", "act-redrive", child.id) not in page.text
+    operations.redrive(parent)
+    assert f"pgjobs_redrive {child.id}" in why(child)
+
+
+def test_rescheduling_is_not_advised_for_an_expired_job():
+    expired = factories.scheduled_job(expires_at=factories.server_now() - HOUR)
+
+    assert "pgjobs_reschedule" not in why(expired)
+    assert operations.reschedule(expired).expiring == [expired.id]
+
+
+def test_a_blocked_job_with_a_later_time_is_not_called_due():
+    child = noop.using(after=noop.enqueue(), delay=HOUR).enqueue()
+
+    assert diagnose(child.id).conditions[0].is_met is False
+
+
+def wait_for(waiting, awaited, **fields):
+    JobStep.objects.create(
+        job_id=waiting.id,
+        tenant_id=0,
+        name="child",
+        kind="job",
+        position=1,
+        claim=waiting.claims,
+        started_at=factories.server_now() - HOUR,
+        awaited_id=awaited.id,
+        **fields,
+    )
+
+
+def test_jobs_that_wait_for_each_other_are_called_a_deadlock():
+    parent = factories.waiting_job("retryable", due_in=HOUR)
+    child = noop.using(after=parent.id).enqueue()
+    assert "deadlock" not in why(child)
+
+    wait_for(parent, child, is_watched=True)
+
+    assert "deadlock" in why(child)
+
+
+def test_a_redrive_that_would_replay_an_outdated_failure_is_not_advised():
+    parent, child = factories.dead_job(), factories.dead_job()
+    wait_for(parent, child, finished_at=factories.server_now())
+
+    operations.redrive(child)
+
+    assert "pgjobs_redrive" not in why(parent)
+    assert "'child'" in why(parent)
