@@ -33,13 +33,17 @@ class DatabaseStateAdmin(ReadOnlyAdmin):
         """Show the findings and the list of checks."""
         if not self.has_view_permission(request):
             raise PermissionDenied
-        state = views.database_state.read_database_state(connections[get_settings().database])
+        connection = connections[get_settings().database]
+        writes = views.disruptions.check_writes(connection)
+        # While writes are refused, the stored checks are outdated, and a standby can't read them.
+        state = None if writes.findings else views.database_state.read_database_state(connection)
         checks = views.doctor.check_database(state) if state else []
+        checks = [writes] if writes.findings else checks
         findings = [finding for check in checks for finding in check.findings]
         return self.render(
             request,
             "pgjobs/health.html",
-            title=_title_of(len(findings)) if state else _("Health"),
+            title=_title_of(len(findings)) if checks else _("Health"),
             crumb=_("Health"),
             parents=(),
             checks=checks,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from ..administration import operations
 from ..administration.operations import breakers, limits, queues, schedules, workers
-from ..observability import doctor
+from ..observability import disruptions, doctor
 from ..store.maintenance import database_state
 from ..store.monitoring import lists as monitoring_lists
 from ..store.monitoring import queues as queue_statistics
@@ -36,6 +36,7 @@ __all__ = [
     "bulk_moves",
     "changelists",
     "database_state",
+    "disruptions",
     "doctor",
     "errors",
     "job_actions",

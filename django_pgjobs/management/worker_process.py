@@ -107,6 +107,10 @@ def run_worker(
     for settings in reached:
         warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
     warn_of_small_pools(options, registry)
+    if maintains and options.until_empty:
+        # The worker may be gone before the reaper's grace period is over.
+        for settings in reached:
+            Maintainer.from_settings(settings, registry).run_once(lambda: stopper.is_stopped)
     # Everything loaded so far lives until exit, so the garbage collector needn't scan it.
     gc.freeze()
     with maintenance_threads(options.served if maintains else []), alert_threads(options.served):

@@ -8,15 +8,18 @@ from datetime import datetime, timedelta
 from functools import partial
 from typing import Final
 
+from django.db import connections
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
+from ..conf import get_settings
 from ..gate_names import BREAKER, PAUSE
 from ..models import ActiveJob, CompletedJob, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.administer import find_expiring_jobs
+from .disruptions import find_write_problem
 from .durations import local_time
 from .holds import Hold, explain_job_pause, find_hold, span
 from .obstacles import (
@@ -103,6 +106,10 @@ def diagnose_row(
     job: ActiveJob | CompletedJob, *, shows_errors: bool, tenants: frozenset[int] | None = None
 ) -> Diagnosis:
     """Diagnose a job that is already loaded. With ``tenants``, hide other tenants' data."""
+    connection = connections[get_settings().database]
+    if isinstance(job, ActiveJob) and (refusal := find_write_problem(connection)):
+        unmet = _condition(_("Database accepts writes"), [str(refusal)])
+        return Diagnosis(job.pk, str(job.status), unmet.reasons, [unmet])
     read = partial(take_snapshot, shows_errors=shows_errors, is_limited=tenants is not None)
     snapshot = read(job)
     conditions, next_id = _check(snapshot, job)

@@ -31,7 +31,7 @@ from ...store.connections.hidden_values import bound_on_server
 from .integer_field import IntegerField
 from .links import admin_url
 from .repeats import without_repeats
-from .shards import View, on_its_shard
+from .shards import View, on_its_shard, unless_standby
 
 if TYPE_CHECKING:
     Admin = admin.ModelAdmin[Any]
@@ -95,7 +95,9 @@ class GuardedAdmin(Admin):
         return [
             URLPattern(
                 one.pattern,
-                without_repeats(self, on_its_shard(self, _with_origin(one.callback))),
+                without_repeats(
+                    self, on_its_shard(self, unless_standby(_with_origin(one.callback)))
+                ),
                 one.default_args,
                 one.name,
             )

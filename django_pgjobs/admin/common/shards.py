@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 
 from django.contrib import admin, messages
 from django.core.exceptions import BadRequest
+from django.db import NotSupportedError
 from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect, QueryDict
 from django.utils.http import urlencode
 from django.utils.translation import gettext as _
@@ -20,6 +21,7 @@ from django.utils.translation import gettext as _
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
 from ...shards import ask_each, shard_of
+from ...store.outages import is_unavailable
 from .links import id_in, url_of_overview
 
 PARAMETER: Final = "shard"
@@ -102,6 +104,21 @@ def on_its_shard(page: admin.ModelAdmin[Any], view: View) -> View:
             return HttpResponseRedirect(url_of_overview(request))
 
     return sharded
+
+
+def unless_standby(view: View) -> View:
+    """Wrap a view so that, if a standby can't serve it, the overview explains why."""
+
+    @wraps(view)
+    def guarded(request: HttpRequest, *args: Any, **kwargs: Any) -> HttpResponse:
+        try:
+            return view(request, *args, **kwargs)
+        except NotSupportedError as error:
+            if not is_unavailable(error):
+                raise
+            return HttpResponseRedirect(url_of_overview(request))
+
+    return guarded
 
 
 def ask_available_shards(ask: Callable[[], T]) -> tuple[dict[str, T], list[str]]:

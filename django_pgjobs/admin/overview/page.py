@@ -18,8 +18,9 @@ from ...administration.operations import PAUSE_QUEUE
 from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...observability.causes import rank
+from ...observability.disruptions import find_write_problem
 from ...observability.health import DEAD_WITHIN, Symptoms, read_problems_of_tenants, read_symptoms
-from ...observability.problems import Problem
+from ...observability.problems import Kind, Problem
 from ...observability.site_problems import problems_of_locks
 from ...store.maintenance.database_state import ServerState, inspect_server
 from ..common.base import may_see_payloads
@@ -84,7 +85,12 @@ def _of_shard(alias: str, problem: Problem, fix: Fix | None) -> Shown:
 
 def _only_problems(request: HttpRequest) -> dict[str, Any]:
     tenants = tenants_of(request.user)
-    if tenants is None:
+    refusal = find_write_problem(connections[get_settings().database])
+    is_standby = refusal is not None and refusal.kind is Kind.STANDBY
+    found: list[Problem] | None
+    if refusal and (is_standby or tenants is not None):
+        health, found = None, [refusal]
+    elif tenants is None:
         health = cached(request, _read_health, "health")
         found = health.problems if health else None
     else:
@@ -99,6 +105,7 @@ def _only_problems(request: HttpRequest) -> dict[str, Any]:
     is_healthy = health is not None and not health.problems
     return {
         "health": health,
+        "is_standby": is_standby,
         "problems": shown,
         "timed_out": found is None,
         "is_healthy": is_healthy,
@@ -126,7 +133,12 @@ def _overview(request: HttpRequest) -> dict[str, Any]:
         "schedules": may(user, "django_pgjobs.view_cronschedule"),
     }
     found = _only_problems(request)
+    if found["is_standby"]:
+        return found | {"request": request}
     health = found["health"]
+    if health and health.mode != "writable":
+        # Workers can't record their heartbeats, so they would seem to be missing.
+        sees["workers"] = False
     figures = (with_timeout(read_figures) if sees["queues"] else None) or QueueFigures()
     return found | {
         "request": request,

@@ -13,6 +13,7 @@ from django.core.management.base import CommandError
 
 from ...conf import PgJobsSettings, get_settings
 from ...maintenance.inspector import count_days_ahead
+from ...observability.disruptions import check_writes
 from ...observability.doctor import INCOMPLETE, as_dict, examine, examine_server
 from ...observability.findings import Check, Finding
 from ...observability.schema import first_line, require_usable_schema
@@ -77,7 +78,7 @@ def _examine(settings: PgJobsSettings) -> list[Check]:
         with connect(
             settings.database, "pgjobs doctor", SessionOptions.from_settings(settings)
         ) as connection:
-            return _run_checks(connection, settings)
+            return [check_writes(connection), *_run_checks(connection, settings)]
     except CommandError as error:
         raise CommandError(str(error), returncode=NOT_EXAMINED) from None
     except psycopg.Error as error:

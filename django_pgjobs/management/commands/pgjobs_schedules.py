@@ -5,6 +5,7 @@ from __future__ import annotations
 from argparse import ArgumentParser
 from collections.abc import Callable, Iterator
 from dataclasses import asdict
+from datetime import UTC, datetime
 from itertools import chain
 from typing import Any
 
@@ -171,7 +172,10 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
     problem, times = schedule.problem, []
     try:
         if fires:
-            times = _next_times(schedule.cron_expression, schedule.timezone, count)
+            # After the clock was set back, times that have been handled don't fire again.
+            now = datetime.now(UTC)
+            after = max(now, (schedule.last_slot_at or now).astimezone(UTC))
+            times = _next_times(schedule.cron_expression, schedule.timezone, count, after)
     except InvalidSchedule as error:
         # The maintenance process has not seen this row yet.
         problem = str(error)
@@ -189,8 +193,10 @@ def _facts_of(schedule: CronSchedule, count: int) -> dict[str, Any]:
     }
 
 
-def _next_times(expression: str, timezone: str | None, count: int) -> list[dict[str, Any]]:
-    return [asdict(tick) for tick in preview(expression, timezone, count=count)]
+def _next_times(
+    expression: str, timezone: str | None, count: int, after: datetime | None = None
+) -> list[dict[str, Any]]:
+    return [asdict(tick) for tick in preview(expression, timezone, count=count, after=after)]
 
 
 def _lines_of(facts: dict[str, Any]) -> Iterator[str]:
