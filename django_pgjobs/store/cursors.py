@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import datetime
 
 from .execute import Executor, fetch_values
+from .handlers import has_transaction, recheck_job
 
 
 def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str | None]:
@@ -16,7 +17,10 @@ def take_cursor(connection: Executor, job_id: int, fence_token: int) -> list[str
 def save_cursor(connection: Executor, job_id: int, fence_token: int, cursor: str) -> bool:
     """Save the cursor; return False if the write is rejected. See sql/finish/save_cursor.sql."""
     params = {"job_id": job_id, "fence_token": fence_token, "cursor": cursor}
-    return bool(fetch_values(connection, "finish/save_cursor", params))
+    found = fetch_values(connection, "finish/save_cursor", params)
+    if any(found) and has_transaction(connection):
+        found = recheck_job(connection, job_id, fence_token)
+    return bool(found)
 
 
 def prune_cursors(connection: Executor, *, limit: int) -> int:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 
 from .execute import Executor, execute, fetch_rows, fetch_values, run
+from .handlers import has_transaction, recheck_job
 
 
 @dataclass(slots=True)
@@ -79,7 +80,13 @@ def save_step(
         "result": step.result,
     }
     rows = run(connection, "steps/save_step", params)
-    return SavedStep(*rows[0]) if rows else None
+    if not rows:
+        return None
+    ((cancel_requested, has_failures, keeps_snapshot),) = rows
+    if keeps_snapshot and has_transaction(connection):
+        found = recheck_job(connection, job_id, fence_token)
+        return SavedStep(found[0], has_failures) if found else None
+    return SavedStep(cancel_requested, has_failures)
 
 
 def begin_wait(

@@ -9,26 +9,33 @@ from __future__ import annotations
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import replace
 from datetime import timedelta
+from functools import partial
 from inspect import isawaitable, iscoroutine, iscoroutinefunction
-from typing import TYPE_CHECKING, Any, Final, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
 
 from asgiref.sync import sync_to_async
-from django.db import connections, transaction
+from django.db import Error, connections, transaction
 from django.db.backends.base.base import BaseDatabaseWrapper
 
 from ...exceptions import InvalidPayload, LeaseLost, StepError
 from ...outcomes import Cancel, Suspended, suspension_in
 from ...parsing import short_repr
 from ...store.cursors import take_cursor
+from ...store.handlers import unless_changed
+from ...store.outages import is_unavailable
 from ...store.steps import Step, read_steps, reset_attempts, save_step
+from ..attempts.persistence import outlast_outage
+from ..attempts.transactions import HandlerTransaction
 from .values import Owner, encode_limited, is_encrypted, name_problem
 
 if TYPE_CHECKING:
     from ..attempts.context import JobContext
+
+T = TypeVar("T")
 
 #: Every attempt reads all steps, so their number is limited.
 MAX_STEPS: Final = 1_000
@@ -72,11 +79,11 @@ class Journal:
         step = self.enter(name, "step")
         if step.result is None:
             started = time.perf_counter()
-            with self.finishing(step), self._transaction(if_true=atomic):
-                with _inside(name):
-                    value = function()
-                step = self._save(step, _encode(name, value), started)
-            self._note(step)
+            with self.finishing(step):
+                if atomic:
+                    step = self._run_atomically(step, function, started)
+                else:
+                    step = self.finish(step, _result_of(name, function), started)
         return self.read(step)
 
     async def arun(self, name: str, function: Callable[[], Any], *, atomic: bool) -> Any:
@@ -101,7 +108,7 @@ class Journal:
         """Return the stored step with this name, or a new one. The name counts as used."""
         self._check_call(name)
         if not self._is_current:
-            self._load()
+            self.persist(self._load)
         step = self._steps.get(name) or self._new_step(name, kind, awaited_id)
         if step.kind != kind:
             raise StepError(
@@ -133,9 +140,21 @@ class Journal:
         self, step: Step, text: str, started: float | None = None, *, is_sealed: bool = False
     ) -> Step:
         """Record and return a finished step. ``text`` is its encoded, or encrypted, result."""
-        step = self._save(step, text, started, is_sealed=is_sealed)
-        self._note(step)
-        return step
+        step = replace(step, result=text) if is_sealed else self._with_result(step, text)
+        save = partial(self._save, step, started)
+        try:
+            self.persist(save)
+        except Error as error:
+            if is_unavailable(error):
+                # The handler can't go on without its session's state, but the step is done.
+                self.connection.close()
+                self.persist(save)
+            raise
+        return self._note(step)
+
+    def persist(self, query: Callable[[], T]) -> T:
+        """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""
+        return outlast_outage(self._context, query)
 
     def read(self, step: Step) -> Any:
         """Return the result of a finished step."""
@@ -210,25 +229,47 @@ class Journal:
         self._last_position += 1
         return Step(name, kind, self._last_position, awaited_id)
 
-    def _transaction(self, *, if_true: bool) -> AbstractContextManager[Any]:
-        return transaction.atomic(using=self._context.database) if if_true else nullcontext()
+    def _run_atomically(self, step: Step, function: Callable[[], Any], started: float) -> Step:
+        self.persist(self.connection.ensure_connection)
+        own, session = HandlerTransaction(self._context), self.connection.connection
+        try:
+            with own.open():
+                step = self._with_result(step, _result_of(step.name, function))
+                own.begin_record()
+                self._save(step, started)
+        except Error as error:
+            if own.may_repeat_after(error):
+                self.suspend(step.name, timedelta(0))
+            # The handler can't go on without the state that it gave its session.
+            had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
+            if had_state or not (own.is_recording and is_unavailable(error)):
+                raise
+            # Only the response to the commit may have been lost.
+            self.persist(self._load)
+            if step.name not in self._steps:
+                raise
+        return self._note(step)
 
-    def _save(
-        self, step: Step, text: str, started: float | None, *, is_sealed: bool = False
-    ) -> Step:
-        if not is_sealed and is_encrypted(self._context.name):
-            text = self._owner.seal(step.name, text)
-        step = replace(step, result=text)
+    def _with_result(self, step: Step, text: str) -> Step:
+        is_secret = is_encrypted(self._context.name)
+        return replace(step, result=self._owner.seal(step.name, text) if is_secret else text)
+
+    def _save(self, step: Step, started: float | None) -> None:
+        connection = self.connection
         duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
         # After a failure, the step and the reset of the attempts must survive a crash together.
-        with self._transaction(if_true=self._context.attempt > 1):
-            saved = save_step(self.connection, self.job_id, self.fence_token, step, duration)
+        needs_transaction = self._context.attempt > 1 and not connection.in_atomic_block
+        with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():
+            saved = save_step(connection, self.job_id, self.fence_token, step, duration)
             if saved is None:
                 raise self.lost()
+            self._cancel_requested = saved.cancel_requested
             if saved.has_failures:
-                self._reset_attempts()
-        self._cancel_requested = saved.cancel_requested
-        return step
+                with unless_changed(connection):
+                    self._reset_attempts()
+                    return
+                reset = partial(self.persist, self._reset_attempts)
+                transaction.on_commit(reset, using=connection.alias)
 
     def _reset_attempts(self) -> None:
         # This transaction holds other locks, so it must not wait. Else the next step tries again.
@@ -237,12 +278,13 @@ class Journal:
                 return
             time.sleep(_PAUSE)
 
-    def _note(self, step: Step) -> None:
+    def _note(self, step: Step) -> Step:
         self._steps[step.name] = step
         self._context.attempt = 1
         if step.name == self._last_step:
             self.has_reached_last_step = True
             self.suspend(step.name, timedelta(0))
+        return step
 
 
 @contextmanager
@@ -252,6 +294,11 @@ def _inside(name: str) -> Iterator[None]:
         yield
     finally:
         _enclosing.reset(token)
+
+
+def _result_of(name: str, function: Callable[[], Any]) -> str:
+    with _inside(name):
+        return _encode(name, function())
 
 
 def _call(function: Callable[[], Any]) -> Any:

@@ -71,7 +71,7 @@ def receive(journal: Journal, name: str, timeout: Duration | None) -> Message:
             wait = _begin(journal, step, limit)
             if (message := wait.message) is None:
                 _suspend_until_deadline(journal, step, wait)
-                message = _close(journal, name)
+                message = journal.persist(lambda: _close(journal, name))
             try:
                 text = "null" if message is None else encode(journal.unseal(name, message))
             except EncryptionKeyMissing:
@@ -105,7 +105,9 @@ def _begin(
     journal: Journal, step: Step, timeout: timedelta | None, *, is_watched: bool = False
 ) -> Wait:
     attempt = journal.job_id, journal.fence_token
-    wait = begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
+    wait = journal.persist(
+        lambda: begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
+    )
     if wait is None:
         raise journal.lost()
     return wait
@@ -150,7 +152,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         return (alias, awaited) if awaited.is_known else None
 
     try:
-        found = ask_for(awaited_id, read)
+        found = journal.persist(lambda: ask_for(awaited_id, read))
     except ShardUnavailable as error:
         logger.warning(
             "A wait could not be checked, because a shard is unreachable: id=%s shards=%s",

@@ -34,12 +34,12 @@ WITH finished AS (
         AND jobs_active.locked_by = %(worker_id)s::text
         AND jobs_active.status = 'running'
     RETURNING @kept_columns(jobs_active),
-        CASE WHEN jobs_active.cancel_requested THEN 'cancelled' ELSE 'completed' END AS status,
+        CASE WHEN @ends_cancelled(jobs_active) THEN 'cancelled' ELSE 'completed' END AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         NULL AS error_class,
-        jobs_active.cancel_reason AS error_message,
+        CASE WHEN @ends_cancelled(jobs_active) THEN jobs_active.cancel_reason END AS error_message,
         NULL AS fingerprint,
-        CASE WHEN NOT jobs_active.cancel_requested THEN given.result END AS result,
+        CASE WHEN NOT @ends_cancelled(jobs_active) THEN given.result END AS result,
         given.log
 ),
 recorded AS (

@@ -12,7 +12,8 @@
 -- The job's cursor is the fence, as in save_cursor: the next attempt takes it over before it reads the steps, so it
 -- either waits for this transaction or makes this statement fail. A result is never overwritten.
 --
--- Returns `cancel_requested` and `has_failures` (see reset_attempts), or no row if the lease is lost.
+-- Returns `cancel_requested`, `has_failures` (see reset_attempts) and `keeps_snapshot` (see hold_job), or no
+-- row if the lease is lost.
 -- Locks   the rows of job_cursors and pgjobs_steps, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey
 WITH job AS MATERIALIZED (
@@ -56,8 +57,11 @@ saved AS (
         is_watched = false,
         result = excluded.result
     WHERE step.result IS NULL
+        -- The attempt repeats a write whose response was lost.
+        OR (step.claim, step.result) = (excluded.claim, excluded.result)
     RETURNING step.job_id
 )
 SELECT job.cancel_requested,
-    job.has_failures
+    job.has_failures,
+    @keeps_snapshot() AS keeps_snapshot
 FROM job, saved

@@ -4,50 +4,61 @@ The handler's changes and the job's success commit together or not at all, so ef
 database happen exactly once. A worker that dies before the commit leaves no trace; one that dies
 after it leaves a completed job. If the reply to the commit is lost, the worker finds the
 recorded success with ``cancel_unrecorded`` (worker/finish/heartbeat.py).
+
+Above READ COMMITTED, a transaction can't delete a row that has changed since its snapshot, and
+every heartbeat changes the job's row. The transaction then commits a *receipt* instead. A job with
+a receipt can only be completed: by the finisher, or by the reaper if the worker dies first.
 """
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterator
-from contextlib import contextmanager
-from typing import Final, cast
+from collections.abc import Callable
+from typing import Final
 
-from django.db import IntegrityError, connections, transaction
+from django.db import IntegrityError, OperationalError, connections
+from django.db.backends.base.base import BaseDatabaseWrapper
+from psycopg.errors import CheckViolation, SerializationFailure
 
+from ...definitions.attempts.transactions import HandlerTransaction
 from ...exceptions import LeaseLost
-from ...outcomes import Cancel
+from ...outcomes import Cancel, Snooze
 from ...states import JobStatus
 from ...store.execute import WorkerId
 from ...store.finish import EndedJob, Recorded, Success, complete_jobs
+from ...store.handlers import hold_job, read_receipt, recheck_job, save_receipt, unless_changed
 from ..attempts import Attempt
 from .reporting import log
 
 #: The insert into the history can fail while the maintenance process attaches today's partition.
 _TRIES: Final = 5
 
-#: The SQLSTATE of that failure.
-_CHECK_VIOLATION: Final = "23514"
 
+def run_atomically(
+    attempt: Attempt, call: Callable[[], Success], *, worker_id: WorkerId
+) -> Recorded | Success:
+    """Call the handler, and commit its writes with its success.
 
-@contextmanager
-def transaction_of(attempt: Attempt, *, alias: str) -> Iterator[None]:
-    """Open the attempt's transaction, and log errors from its ``on_commit`` hooks.
-
-    The hooks run after the success is committed, so their errors don't fail the job.
+    Raises:
+        LeaseLost: This worker no longer owns the attempt. Another one is running or has run the
+            job.
+        Cancel: The job's cancellation was requested. A cancelled job must have no effect, because
+            it may be redriven.
     """
-    connection = connections[alias]
-    committed: list[bool] = []
+    connection = connections[attempt.context.database]
+    # A statement that ended the last attempt just as it committed has not seen its receipt.
+    if attempt.job.claims > 1 and (committed := read_receipt(connection, *attempt.key)):
+        return committed
+    own, outcome = HandlerTransaction(attempt.context), None
     try:
-        # Inside a test's transaction, the hooks run later or never.
-        is_outermost = not connection.in_atomic_block
-        with transaction.atomic(using=alias):
-            if is_outermost:
-                # Registered first, because a hook that raises skips the hooks after it.
-                transaction.on_commit(lambda: committed.append(True), using=alias)
-            yield
-    except BaseException:
-        if not committed:
+        with own.open():
+            # The job's timeout ends when this returns, so it can't interrupt the commit.
+            success = call()
+            outcome = _record(connection, success, own.begin_record(), worker_id)
+    except BaseException as error:
+        if own.may_repeat_after(error):
+            raise Snooze(0) from error
+        if outcome is None or not own.is_committed:
             raise
         log(
             logging.ERROR,
@@ -57,37 +68,50 @@ def transaction_of(attempt: Attempt, *, alias: str) -> Iterator[None]:
             attempt.job.job_name,
             exc_info=True,
         )
+    return outcome
 
 
-def record_success(success: Success, *, alias: str, worker_id: WorkerId) -> Recorded:
-    """Record a success in the open transaction on ``alias``. Roll it back if this raises.
+def _record(
+    connection: BaseDatabaseWrapper, success: Success, savepoint: str, worker_id: WorkerId
+) -> Recorded | Success:
+    key = success.id, success.fence_token
+    try:
+        written = _complete(connection, success, savepoint, worker_id)
+    except OperationalError as error:
+        if not isinstance(error.__cause__, SerializationFailure):
+            raise
+        connection.savepoint_rollback(savepoint)
+        with unless_changed(connection):
+            _check(success, hold_job(connection, *key))
+            save_receipt(connection, success)
+            return success
+        _check(success, recheck_job(connection, *key))
+        raise
+    _check(success, [job.status != JobStatus.COMPLETED for job in written])
+    return Recorded(*key, written[0].batch_id)
 
-    Raises:
-        LeaseLost: This worker no longer owns the attempt. Another one is running or has run the
-            job.
-        Cancel: The job's cancellation was requested. A cancelled job must have no effect, because
-            it may be redriven.
-    """
-    written: list[EndedJob] = []
-    connection = connections[alias]
-    # Unlike atomic(), this leaves the release to the commit, which saves a round trip.
-    savepoint = connection.savepoint()
-    for tries in range(1, _TRIES + 1):
+
+def _complete(
+    connection: BaseDatabaseWrapper, success: Success, savepoint: str, worker_id: WorkerId
+) -> list[EndedJob]:
+    for _ in range(_TRIES - 1):
         try:
-            written = complete_jobs(connection, [success], worker_id=worker_id)
-            break
+            return complete_jobs(connection, [success], worker_id=worker_id)
         except IntegrityError as error:
-            if getattr(error.__cause__, "sqlstate", None) != _CHECK_VIOLATION or tries == _TRIES:
+            if not isinstance(error.__cause__, CheckViolation):
                 raise
-            connection.savepoint_rollback(cast("str", savepoint))
-    if not written:
+            connection.savepoint_rollback(savepoint)
+    return complete_jobs(connection, [success], worker_id=worker_id)
+
+
+def _check(success: Success, found: list[bool]) -> None:
+    """Raise unless the job may commit. ``found`` is a result like that of ``hold_job``."""
+    if not found:
         raise LeaseLost(
             f"Job {success.id} lost its lease before its transaction could commit. The handler's "
             "changes were rolled back.",
             job_id=success.id,
             fence_token=success.fence_token,
         )
-    (job,) = written
-    if job.status != JobStatus.COMPLETED:
+    if any(found):
         raise Cancel("The job was cancelled before its transaction could commit.")
-    return Recorded(job.id, success.fence_token, job.batch_id)

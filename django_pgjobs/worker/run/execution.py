@@ -37,10 +37,10 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...outcomes import Cancel
 from ...store.execute import WorkerId
-from ...store.finish import AttemptOutcome, Ending, Recorded, Success
+from ...store.finish import AttemptOutcome, Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
-from .atomic import record_success, transaction_of
+from .atomic import run_atomically
 from .connection_cleanup import clean_connections, refresh_connections
 from .deadlines import Deadline, DeadlineWatch
 from .endings import classify, released
@@ -218,12 +218,10 @@ class Execution(Steps):
     def _get_result(self, definition: JobDefinition, context: JobContext) -> Any:
         return call(definition, context) if self._chain is None else self._chain(context)
 
-    def _call_in_transaction(self, definition: JobDefinition, attempt: Attempt) -> Recorded:
-        alias = attempt.context.database
-        # The timeout ends when _call returns, so it can't interrupt the commit.
-        with transaction_of(attempt, alias=alias):
-            success = self._call(definition, attempt)
-            return record_success(success, alias=alias, worker_id=self._worker_id)
+    def _call_in_transaction(self, definition: JobDefinition, attempt: Attempt) -> AttemptOutcome:
+        return run_atomically(
+            attempt, lambda: self._call(definition, attempt), worker_id=self._worker_id
+        )
 
 
 class AsyncExecution(Steps):

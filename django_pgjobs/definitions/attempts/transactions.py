@@ -1,0 +1,60 @@
+"""The transaction of an atomic job or step, which commits a handler's writes with our record."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final
+
+from django.db import OperationalError, connections, transaction
+
+from ...store.handlers import begin_record
+from ...store.outages import is_unavailable
+
+if TYPE_CHECKING:
+    from .context import JobContext
+
+#: One in this many conflicts counts as a failure, so that a job that always conflicts ends.
+_COUNT_EVERY: Final = 10
+
+
+@dataclass(slots=True)
+class HandlerTransaction:
+    """Remembers how far the transaction got, which decides what an error means."""
+
+    context: JobContext
+    is_committed: bool = False
+    _has_returned: bool = False
+
+    @contextmanager
+    def open(self) -> Iterator[None]:
+        """Run the block in the transaction, at the project's isolation level."""
+        alias = self.context.database
+        # Inside a test's transaction, the hooks run later or never.
+        is_outermost = not connections[alias].in_atomic_block
+        with transaction.atomic(using=alias):
+            if is_outermost:
+                # Registered first, because a hook that raises skips the hooks after it.
+                transaction.on_commit(lambda: setattr(self, "is_committed", True), using=alias)
+            yield
+
+    def begin_record(self) -> str:
+        """Note that the project's code has returned. Return a savepoint."""
+        self._has_returned = True
+        return begin_record(connections[self.context.database])
+
+    @property
+    def is_recording(self) -> bool:
+        """Whether an error comes from our record or the commit, not from the project's code."""
+        return self._has_returned and not self.is_committed
+
+    def may_repeat_after(self, error: BaseException) -> bool:
+        """Return whether it lost to another transaction, and runs again without being counted."""
+        return (
+            self.is_recording
+            and isinstance(error, OperationalError)
+            and not is_unavailable(error)
+            and self.context.max_attempts > 1
+            and self.context.claims % _COUNT_EVERY != 0
+        )

@@ -1,0 +1,231 @@
+"""Atomic jobs, steps and checkpoints at REPEATABLE READ and SERIALIZABLE."""
+
+from __future__ import annotations
+
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from django.contrib.auth.models import Group
+from django.db import connections, transaction
+from psycopg import IsolationLevel
+
+from django_pgjobs import JobContext
+from django_pgjobs.definitions.pools import THREADS
+from django_pgjobs.exceptions import LeaseLost
+from django_pgjobs.maintenance.reaper import Reaper
+from django_pgjobs.models import ActiveJob, CompletedJob
+from django_pgjobs.models.steps import JobStep
+from django_pgjobs.outcomes import Cancel, Snooze, Suspended
+from django_pgjobs.states import Outcome
+from django_pgjobs.store.administer import cancel_jobs
+from django_pgjobs.store.finish import (
+    Ending,
+    Recorded,
+    Success,
+    complete_jobs,
+    end_attempts,
+    renew_leases,
+    report_progress,
+)
+from django_pgjobs.store.handlers import read_receipt
+from django_pgjobs.store.maintenance.upkeep import reap_leases
+from django_pgjobs.worker.attempts import Attempt
+from django_pgjobs.worker.run.atomic import run_atomically
+from tests import factories
+from tests.worker.claims import claimer
+from tests.worker.test_connection_health import query
+
+WORKER = {"worker_id": "worker-a"}
+BACKOFF = {"backoff_base": timedelta(0), "backoff_cap": timedelta(0)}
+
+
+@pytest.fixture(autouse=True, params=["repeatable read", "serializable"])
+def level(request, tables, monkeypatch):
+    """Set one level in Django's options, and the other as the session's default."""
+    wrapper = connections["default"]
+    wrapper.close()
+    options = wrapper.settings_dict["OPTIONS"]
+    if request.param == "serializable":
+        monkeypatch.setitem(options, "options", "-c default_transaction_isolation=serializable")
+    else:
+        monkeypatch.setitem(options, "isolation_level", IsolationLevel.REPEATABLE_READ)
+    yield request.param
+    wrapper.close()
+
+
+class Running:
+    """An attempt, and what other sessions can do to it."""
+
+    def __init__(self, connection):
+        self.connection = connection
+        (job,) = claimer().claim(connection, 1)
+        self.context = JobContext(
+            id=job.id,
+            name=job.job_name,
+            attempt=job.attempt,
+            max_attempts=3,
+            claims=job.claims,
+            _fence_token=job.fence_token,
+        )
+        self.attempt = Attempt(job, self.context, THREADS)
+        self.key = self.attempt.key
+
+    def beat(self):
+        renew_leases(self.connection, [self.key], lease=timedelta(hours=1), **WORKER)
+
+    def progress(self):
+        assert report_progress(self.connection, {self.key: '{"current": 1}'}, **WORKER)
+
+    def cancel(self):
+        assert cancel_jobs(self.connection, [self.context.id], reason="No")
+
+    def reap(self):
+        tomorrow = datetime.now(UTC) + timedelta(days=1)
+        reap_leases(self.connection, limit=1, now=tomorrow, **BACKOFF)
+
+    def release(self):
+        ending = Ending(id=self.key[0], fence_token=self.key[1], outcome=Outcome.RELEASED)
+        end_attempts(self.connection, [ending], **WORKER, **BACKOFF)
+
+    def skew(self):
+        """Commit a transaction that can't be serialized with ``work``."""
+        Group.objects.count()
+        self.connection.execute(
+            "BEGIN ISOLATION LEVEL SERIALIZABLE; SELECT count(*) FROM auth_group; "
+            "INSERT INTO auth_group (name) VALUES ('other'); COMMIT"
+        )
+
+    def work(self, *events):
+        Group.objects.create(name="effect")
+        level = query("SHOW transaction_isolation")
+        for event in events:
+            getattr(self, event)()
+        return level
+
+    def job(self, *events):
+        def call():
+            return Success(*self.key, f'"{self.work(*events)}"')
+
+        return run_atomically(self.attempt, call, **WORKER)
+
+    def step(self, *events):
+        return self.context.step("pay", lambda: self.work(*events), atomic=True)
+
+    def checkpoint(self, *events):
+        with transaction.atomic():
+            self.context.save_cursor(self.work(*events))
+        return self.context.cursor
+
+
+@pytest.fixture
+def running(connection):
+    factories.pending_job()
+    return Running(connection)
+
+
+def effects():
+    return Group.objects.filter(name="effect").count()
+
+
+def assert_completed(level):
+    job = CompletedJob.objects.get()
+    assert (job.status, job.result, job.error_message) == ("completed", level, None)
+    assert effects() == 1
+
+
+def test_a_job_whose_row_is_unchanged_completes_in_its_transaction(running, level):
+    assert isinstance(running.job(), Recorded)
+    assert_completed(level)
+
+
+@pytest.mark.parametrize("event", ["beat", "progress"])
+def test_a_job_completes_across_a_heartbeat(running, connection, level, event):
+    complete_jobs(connection, [running.job(event)], **WORKER)
+
+    assert_completed(level)
+
+
+@pytest.mark.parametrize("kind", ["job", "step", "checkpoint"])
+@pytest.mark.parametrize("events", [["reap"], ["beat", "reap"], ["beat", "beat", "release"]])
+def test_an_attempt_that_has_lost_its_lease_commits_nothing(running, kind, events):
+    with pytest.raises(LeaseLost):
+        getattr(running, kind)(*events)
+
+    assert effects() == 0
+
+
+@pytest.mark.parametrize("events", [["cancel"], ["beat", "cancel", "beat"]])
+def test_a_cancelled_job_commits_nothing(running, events):
+    with pytest.raises(Cancel):
+        running.job(*events)
+
+    assert effects() == 0
+
+
+@pytest.mark.parametrize("kind", ["step", "checkpoint"])
+@pytest.mark.parametrize("event", ["beat", "progress", "cancel"])
+def test_steps_and_checkpoints_commit_while_the_job_is_owned(running, level, kind, event):
+    assert getattr(running, kind)(event) == level
+    assert effects() == 1
+
+
+def test_no_step_starts_after_a_cancellation(running):
+    running.step("cancel")
+
+    with pytest.raises(Cancel):
+        running.context.step("next", list)
+
+
+def test_a_checkpoint_does_not_block_a_cancellation(running):
+    with transaction.atomic():
+        running.context.save_cursor(1)
+        running.cancel()
+
+    assert ActiveJob.objects.get().cancel_requested
+
+
+def test_a_step_resets_the_attempts_across_a_heartbeat(connection):
+    factories.pending_job(attempt=1, claims=1)
+
+    Running(connection).step("beat")
+
+    assert (ActiveJob.objects.get().attempt, JobStep.objects.count()) == (1, 1)
+
+
+@pytest.mark.parametrize("event", ["reap", "release", "cancel"])
+def test_a_job_that_has_committed_can_only_be_completed(running, connection, level, event):
+    running.job("beat")
+
+    getattr(running, event)()
+    reaper = Reaper(lease=timedelta(minutes=1), interval=timedelta(seconds=1), **BACKOFF)
+    reaper.run_once(connection, batch_size=10)
+
+    assert_completed(level)
+
+
+def test_a_job_that_was_requeued_as_it_committed_does_not_run_again(running, connection, level):
+    running.job("beat")
+    # Hide the receipt, as from a statement that began before the commit.
+    connection.execute("UPDATE job_cursors SET job_id = -job_id")
+    running.release()
+    connection.execute("UPDATE job_cursors SET job_id = -job_id")
+    connection.execute("UPDATE jobs_active SET status = 'pending'")
+
+    complete_jobs(connection, [Running(connection).job()], **WORKER)
+
+    assert_completed(level)
+
+
+def test_a_cursor_is_never_taken_for_a_receipt(running, connection):
+    running.context.save_cursor({"$receipt": [None, None]})
+
+    assert read_receipt(connection, *running.key) is None
+
+
+@pytest.mark.parametrize("level", ["serializable"], indirect=True)
+@pytest.mark.parametrize(("kind", "outcome"), [("job", Snooze), ("step", Suspended)])
+def test_a_conflict_at_the_commit_is_retried_without_counting(running, kind, outcome):
+    with pytest.raises(outcome):
+        getattr(running, kind)("skew")
+
+    assert effects() == 0
