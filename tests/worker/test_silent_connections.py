@@ -79,7 +79,7 @@ def running(request, connection, settings):
                 patch.setitem(values, "HOST", address["host"])
                 patch.setitem(values, "PORT", address["port"])
         connections["default"] = wrapper
-        monitor = QueryMonitor(comments=not is_direct)
+        monitor = QueryMonitor(comments=request.param == "pooled")
         connection_created.connect(monitor._watch)
         running = Unreliable(connection, stack)
         set_running_job(running.context)
@@ -113,6 +113,15 @@ def test_a_lost_transaction_ends_and_releases_its_locks(running, connection, kin
 
     wait_until(lambda: not has_orphan(connection), "the end of the orphaned session")
     assert effects() == 0
+
+
+@pytest.mark.thorough
+@pytest.mark.parametrize("running", ["pooled without comments"], indirect=True)
+def test_an_orphan_behind_a_pooler_is_found_without_comments(running, connection):
+    with pytest.raises(OperationalError):
+        running.job("silence")
+
+    wait_until(lambda: not has_orphan(connection), "the end of the orphaned session")
 
 
 def test_a_commit_without_a_response_ends(running):

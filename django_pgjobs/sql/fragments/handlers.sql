@@ -12,3 +12,6 @@
 -- is_other_session(session): whether a row of pg_stat_activity is another client with this database and login.
 (@session.datname = current_database() AND @session.usename = session_user
     AND @session.backend_type = 'client backend' AND @session.pid <> pg_backend_pid())
+
+-- has_comment(session, comment): whether its latest query, or else its transaction, is labeled with a job's comment.
+(starts_with(@session.query, @comment) OR @session.application_name = @comment)

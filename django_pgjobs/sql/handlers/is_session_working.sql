@@ -9,7 +9,7 @@
 -- Returns `is_working`.
 SELECT coalesce(
         bool_or(session.wait_event_type IS DISTINCT FROM 'Client')
-            FILTER (WHERE session.pid = %(pid)s::integer OR session.state <> 'idle' AND starts_with(session.query, %(comment)s::text)),
+            FILTER (WHERE session.pid = %(pid)s::integer OR session.state <> 'idle' AND @has_comment(session, %(comment)s::text)),
         bool_or(%(pid)s::integer IS NULL AND session.wait_event_type IS DISTINCT FROM 'Client')
             FILTER (WHERE coalesce(session.query_start NOT BETWEEN now() - %(age)s::interval AND clock_timestamp(), true)),
         false

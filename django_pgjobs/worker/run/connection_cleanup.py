@@ -46,7 +46,7 @@ from .connection_reuse import (
     keep_session,
     outlasts_reset,
 )
-from .connection_watch import may_use_replica, watch_connection
+from .connection_watch import label_transaction, may_use_replica, watch_connection
 from .reporting import errors_logged, log
 
 _FAILED: Final = "Could not clean up the database connections of a job"
@@ -305,6 +305,8 @@ class QueryMonitor:
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
                 sql = f"{comment_of(job.id)} {sql}"
+            elif not connection.autocommit:
+                label_transaction(connection, job.id)
         else:
             # There is no telling what a composed query sets.
             forbid_reuse(connection)

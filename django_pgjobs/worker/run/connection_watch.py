@@ -21,6 +21,7 @@ from time import monotonic, sleep
 from typing import Any, Final
 
 import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg.pq import TransactionStatus
 
 from ...conf import get_shards
@@ -45,6 +46,16 @@ def watch_connection(connection: object, alias: str) -> bool:
     if not isinstance(connection.wait, _Watch):
         connection.wait = _Watch(connection, alias)  # type: ignore[method-assign]
     return True
+
+
+def label_transaction(wrapper: BaseDatabaseWrapper, job_id: int) -> None:
+    """Keep a new transaction recognizable behind a pooler, if its queries have no comments."""
+    shard, connection = get_shards().get(wrapper.alias), wrapper.connection
+    is_pooled = shard is not None and not shard.settings.keeps_state
+    if is_pooled and connection.info.transaction_status == TransactionStatus.IDLE:
+        with wrapper.wrap_database_errors:
+            # Unlike set_config(), this leaves the handler free to choose an isolation level.
+            connection.execute(f"SET LOCAL application_name = '{comment_of(job_id)}'")
 
 
 class _Watch:
