@@ -140,3 +140,20 @@ def claim(connection):
     """Return an attempt that has just been claimed."""
     (job,) = claim_jobs(connection).jobs
     return Attempt(job, context_of(job, WORKER, threading.Event()), "threads")
+
+
+def test_an_error_that_the_encoding_lacks_is_recorded_with_escapes(connection):
+    factories.pending_job(max_attempts=1)
+    attempt = claim(connection)
+    job_id, token = attempt.key
+    failure = Ending(id=job_id, fence_token=token, outcome=Outcome.FAILED, error_message="5 €")
+    connection.execute(
+        "ALTER TABLE job_attempts ADD CONSTRAINT latin1 "
+        "CHECK (convert_to(error_message, 'LATIN1') <> '')"
+    )
+    try:
+        write(AttemptsInFlight({"threads": Load(10)}), [(attempt, failure)])
+    finally:
+        connection.execute("ALTER TABLE job_attempts DROP CONSTRAINT latin1")
+
+    assert CompletedJob.objects.get().error_message == r"5 \u20ac"

@@ -10,6 +10,7 @@ from django.db import Error
 from django.db.backends.base.base import BaseDatabaseWrapper
 from psycopg import errors
 
+from ...conf import get_settings
 from ...store.outages import LONGEST_OUTAGE, connection_of, is_unavailable
 
 if TYPE_CHECKING:
@@ -21,15 +22,18 @@ _CONFLICTS: Final = (errors.SerializationFailure, errors.DeadlockDetected, error
 
 
 def outlast_outage(context: JobContext, write: Callable[[], T]) -> T:
-    """Like ``retry_write``, until the attempt is cancelled or has lost its lease."""
+    """Like ``retry_write``, for as long as the attempt may still have its lease."""
     return retry_write(write, _pauses_of(context))
 
 
 def _pauses_of(context: JobContext) -> Iterator[float]:
-    started = monotonic()
+    started, lease = monotonic(), get_settings().lease_duration.total_seconds()
     # Often only this connection was lost.
     yield 0.0
-    while (waited := monotonic() - started) < LONGEST_OUTAGE and not context.is_cancelled:
+    while (waited := monotonic() - started) < LONGEST_OUTAGE:
+        # A cancelled job's finished work is still worth recording, but a lost attempt's isn't.
+        if context.is_cancelled and (context.is_stopping or waited > lease):
+            return
         yield min(0.1 + waited, 1.0)
 
 

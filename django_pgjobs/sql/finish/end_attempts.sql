@@ -178,6 +178,8 @@ owned AS MATERIALIZED (
             AND jobs_active.fence_token = given.fence_token
             AND jobs_active.locked_by = %(worker_id)s::text
             AND jobs_active.status = 'running'
+            -- An atomic job that has committed can only be completed.
+            AND @receipt(jobs_active.id) IS NULL
         FOR UPDATE
     ) AS job
     CROSS JOIN LATERAL (

@@ -39,6 +39,8 @@ WITH found AS MATERIALIZED (
     FROM jobs_active
     WHERE @is_running(jobs_active)
         AND jobs_active.lease_expires < coalesce(%(now)s::timestamptz, statement_timestamp())
+        -- An atomic job that has committed can only be completed.
+        AND @receipt(jobs_active.id) IS NULL
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
 ),

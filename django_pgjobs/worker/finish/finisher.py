@@ -7,6 +7,7 @@ import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import timedelta
 from queue import Empty, SimpleQueue
 from random import Random
@@ -289,6 +290,8 @@ class Finisher(ServiceThread):
         if len(batch) > 1:
             return [[item] for item in batch]
         ((attempt, outcome),) = batch
+        if isinstance(error, errors.UntranslatableCharacter) and _escaped(outcome) != outcome:
+            return [[(attempt, _escaped(outcome))]]
         logger.error(
             "The database rejected the outcome of job id=%s: %s", attempt.job.id, describe(error)
         )
@@ -302,6 +305,16 @@ class Finisher(ServiceThread):
                 return [[(attempt, instead)]]
         self._in_flight.give_up(attempt)
         return []
+
+
+def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
+    """Return an outcome with its texts in ASCII, for a database that is not UTF-8."""
+    texts = {
+        name: text.encode("ascii", "backslashreplace").decode()
+        for name in ("error_class", "error_message", "traceback", "log")
+        if (text := getattr(outcome, name, None))
+    }
+    return replace(outcome, **texts)
 
 
 def _is_requeue(outcome: AttemptOutcome) -> bool:

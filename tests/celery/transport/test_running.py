@@ -254,7 +254,7 @@ class TestLostWorkers:
 
     def test_a_task_that_is_lost_too_often_fails_although_celery_would_requeue_it(self):
         result = tasks.crash_late.delay(True)
-        ActiveJob.objects.update(max_attempts=1)
+        ActiveJob.objects.update(max_attempts=2, attempt=1, claims=1)
         run_jobs(crash_after="claim")
 
         run_jobs()
