@@ -15,6 +15,7 @@ from psycopg import errors
 
 from .. import signals
 from ..states import JobStatus
+from ..store.handlers import complete_committed_jobs
 from ..store.maintenance.upkeep import (
     ReapedAttempt,
     ServerClock,
@@ -69,6 +70,7 @@ class Reaper:
         # A new connection means that there was an outage, even if no run fell into it.
         last = self._last if connection is self._connection else None
         self._last, self._connection = None, connection
+        complete_committed_jobs(connection, limit=batch_size)
         # Every statement gets this time, in case the clock jumps between two of them.
         clock = read_clock(connection)
         this = (clock.now, monotonic())
