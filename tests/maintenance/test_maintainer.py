@@ -112,6 +112,26 @@ def test_an_outage_ends_the_pass_and_not_the_loop(start, caplog):
     assert "server closed the connection" in caplog.text
 
 
+@pytest.mark.parametrize(
+    "setback",
+    [psycopg.errors.AdminShutdown(), psycopg.errors.LockNotAvailable(), Report(is_blocked=True)],
+)
+def test_a_setback_does_not_postpone_a_service_for_its_interval(start, setback):
+    service = Recording(interval=timedelta(hours=1), reports=[setback])
+
+    start(service)
+
+    wait_for_runs(service, 2)
+
+
+def test_an_outage_that_hits_one_service_does_not_starve_the_next(start):
+    other = Recording(name="other")
+
+    start(Recording(reports=[psycopg.errors.DiskFull()] * 100), other)
+
+    wait_for_runs(other, 1)
+
+
 def test_only_the_leader_runs_the_services(start, connection):
     one, other = Recording(), Recording()
     leader, thread = start(one)

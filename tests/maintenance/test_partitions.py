@@ -230,3 +230,14 @@ def test_without_ddl_history_that_is_to_be_archived_is_not_deleted(connection):
     archiver.run_once(connection, batch_size=10)
 
     assert CompletedJob.objects.exists()
+
+
+def test_a_locked_table_asks_for_a_retry(connection, connect):
+    service, reader = Partitioner(days_ahead=1, retention=None), connect()
+    with reader.transaction():
+        reader.execute("SELECT FROM jobs_completed")
+        assert service.run_once(connection, batch_size=10).is_blocked
+
+    report = service.run_once(connection, batch_size=10)
+
+    assert (len(report.touched), report.is_blocked) == (2, False)

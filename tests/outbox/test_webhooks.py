@@ -177,6 +177,7 @@ def test_receivers_with_either_secret_can_verify_them(send, receiver, secret):
     ((headers, body),) = receiver.requests
     event = Webhook(secret).verify(body, headers)
     assert (event["id"], event["data"]) == (str(job.id), {"id": 7})
+    assert headers["webhook-id"] != event["id"]
     assert job.status == "completed"
 
 
