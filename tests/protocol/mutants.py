@@ -757,7 +757,7 @@ MUTANTS = [
     ),
     Mutant(
         "run twice behind a breaker what may run once",
-        {"finish/end_attempts": [("AND job.max_attempts > 1", "")]},
+        {"finish/end_attempts": [(" OR job.runs_once", "")]},
         oracle=one_run_is_one_run_behind_a_breaker,
     ),
     Mutant(
@@ -777,7 +777,7 @@ MUTANTS = [
     ),
     Mutant(
         "clear a suspect that has not run",
-        {"finish/end_attempts": [("WHEN 'released' THEN jobs_active.losses", "")]},
+        {"finish/end_attempts": [("WHEN owned.outcome = 'released' THEN jobs_active.losses", "")]},
         oracle=a_release_clears_no_suspect,
     ),
     Mutant(
@@ -787,11 +787,7 @@ MUTANTS = [
     ),
     Mutant(
         "run twice what may run once",
-        {
-            "maintain/reap_leases": [
-                ("owners.had_company AND found.max_attempts > 1", "owners.had_company")
-            ]
-        },
+        {"maintain/reap_leases": [("WHEN found.runs_once THEN", "WHEN false THEN")]},
         oracle=one_run_is_one_run,
     ),
     Mutant(
