@@ -13,7 +13,7 @@ from typing import Any
 import psycopg
 
 from django_pgjobs.producer.jobs import Job
-from tests.fix_workers import ROOT
+from tests.fix_workers import ROOT, wait_until
 from tools.postgres import PostgresServer, Setting
 
 
@@ -36,6 +36,19 @@ def migrated_server(**settings: Setting) -> Iterator[PostgresServer]:
             check=True,
         )
         yield server
+
+
+def make_synchronous(primary: PostgresServer) -> None:
+    """Return when a server's standby has every commit so far, and each later one waits for it."""
+    # In a database where no chaos terminates the session.
+    with psycopg.connect(primary.url("template1"), autocommit=True) as connection:
+        connection.execute("ALTER SYSTEM SET synchronous_standby_names = '*'")
+        connection.execute("SELECT pg_reload_conf()")
+        standby = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'"
+        wait_until(lambda: connection.execute(standby).rowcount, "the standby is synchronous")
+        # Commits only wait once the checkpointer has read the setting.
+        connection.execute("CHECKPOINT")
+        connection.execute("SELECT pg_logical_emit_message(true, '', '')")
 
 
 def insert_job(connection: psycopg.Connection[Any], job: Job[Any, Any], **arguments: str) -> int:

@@ -6,11 +6,12 @@ import argparse
 import signal
 import sys
 import tempfile
+from bisect import insort
 from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from tests.chaos.faults import schedule
+from tests.chaos.faults import failover, schedule
 from tests.chaos.run import run_chaos, run_kills
 from tests.chaos.steps import run_step_kills
 
@@ -35,6 +36,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         replace(fault, at=fault.at * slower)
         for fault in schedule(options.seed, options.seconds / slower)
     ]
+    insort(faults, failover(options.seed, options.seconds), key=lambda fault: fault.at)
     if options.show:
         print(*faults, sep="\n")
         return 0

@@ -14,10 +14,11 @@ import psycopg
 
 from django_pgjobs.sql import statement
 from django_pgjobs.store.administer import cancel_jobs
-from tests.chaos.faults import UPGRADE, Fault
+from tests.chaos.faults import FAILOVER, UPGRADE, Fault
 from tests.chaos.proxy import Proxy
 from tests.chaos.site import Place, Site
 from tests.fix_workers import PATIENCE, ROOT, Process
+from tests.own_server import make_synchronous
 
 #: How many jobs one operator action or lock storm affects.
 SOME = 5
@@ -180,6 +181,19 @@ class Chaos:
             self._last(fault)
             self._site.server.start()
 
+    def fail_over(self, fault: Fault) -> None:
+        """Crash the server. The processes reach its synchronous standby before the promotion."""
+        site = self._site
+        with self._restarting:
+            standby = site.resources.enter_context(site.server.standby())
+            make_synchronous(site.server)
+            site.server.stop("immediate")
+            for proxy in self._proxies():
+                proxy.redirect(standby.port)
+            self._last(fault)
+            standby.promote()
+            site.switch_to(standby)
+
     def pin_horizon(self, fault: Fault) -> None:
         begin = "BEGIN ISOLATION LEVEL REPEATABLE READ"
         self._hold("SELECT count(*) FROM jobs_active", fault, begin=begin)
@@ -271,5 +285,6 @@ ACTS: dict[str, Callable[[Chaos, Fault], None]] = {
     "redrive jobs": Chaos.redrive_jobs,
     "begin an epoch": Chaos.begin_epoch,
     "pause a queue": Chaos.pause_queue,
+    FAILOVER: Chaos.fail_over,
     UPGRADE: Chaos.upgrade,
 }

@@ -67,6 +67,9 @@ KINDS = {
 #: Not shuffled with the others: it happens once to each process.
 UPGRADE = "upgrade a process"
 
+#: Not shuffled either: it happens once in each run.
+FAILOVER = "promote a standby"
+
 #: Seconds between two faults.
 PAUSE = (0.2, 1.0)
 
@@ -95,6 +98,12 @@ def schedule(seed: int, seconds: float, kinds: dict[str, Kind] | None = None) ->
         faults.append(Fault(round(at, 3), name, random.randrange(1000), round(lasts, 3)))
         at += random.uniform(*PAUSE)
     return faults
+
+
+def failover(seed: int, seconds: float) -> Fault:
+    """Return a failover in the middle of a run. It lasts until the standby is promoted."""
+    random = Random(seed)
+    return Fault(seconds * random.uniform(0.3, 0.6), FAILOVER, 0, random.uniform(1.0, 4.0))
 
 
 def rolling_upgrade(seed: int, seconds: float, places: int) -> list[Fault]:

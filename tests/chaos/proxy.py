@@ -93,6 +93,10 @@ class Proxy:
         """Reset every connection. New ones are accepted."""
         self._do(self._reset)
 
+    def redirect(self, server_port: int) -> None:
+        """Send new connections to another server."""
+        self._do(lambda: setattr(self, "_server_port", server_port))
+
     def delay(self, seconds: float) -> None:
         """Delay all data by the given number of seconds, in both directions."""
         self._do(lambda: setattr(self, "_latency", seconds))

@@ -79,6 +79,8 @@ class Site:
         server: of its own.
         folder: logs and ledger.
         environment: of every process.
+        resources: closed when the site is removed.
+        former_servers: those that a standby has replaced.
         places: of all processes.
         forks: its processes are forked instead of executed.
         ended: every process that has been replaced.
@@ -87,6 +89,8 @@ class Site:
     server: PostgresServer
     folder: Path
     environment: dict[str, str]
+    resources: ExitStack = field(default_factory=ExitStack)
+    former_servers: list[PostgresServer] = field(default_factory=list)
     places: list[Place] = field(default_factory=list)
     forks: bool = False
     ended: list[Process] = field(default_factory=list)
@@ -115,6 +119,13 @@ class Site:
             if place.is_alive:
                 place.running.send(signal.SIGTERM)
                 self.start(place)
+
+    def switch_to(self, server: PostgresServer) -> None:
+        """Use a promoted standby from now on."""
+        with self._starting:
+            self.former_servers.append(self.server)
+            self.server = server
+            self.environment["DATABASE_URL"] = server.url()
 
     def revive(self) -> None:
         """Restart every process that has exited, as a process manager does."""
@@ -225,7 +236,7 @@ def site(
             "PGJOBS_CHAOS_MUTANT": mutant,
             VARIABLE: str(folder / "ledger"),
         }
-        made = Site(server, folder, environment)
+        made = Site(server, folder, environment, stack)
         made.manage("migrate").check_returncode()
         with made.connect() as connection:
             connection.execute(TABLES)

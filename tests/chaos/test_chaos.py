@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.chaos.acts import ACTS
-from tests.chaos.faults import KINDS, PAUSE, UPGRADE, schedule
+from tests.chaos.faults import FAILOVER, KINDS, PAUSE, UPGRADE, schedule
 from tests.chaos.run import run_chaos, run_kills, run_zombies
 from tests.chaos.steps import run_step_kills
 
@@ -68,4 +68,4 @@ def test_a_long_run_has_faults_of_every_kind():
 
     faults = schedule(1, hand * PAUSE[1] * 2)
 
-    assert {fault.kind for fault in faults} == set(KINDS) == set(ACTS) - {UPGRADE}
+    assert {fault.kind for fault in faults} == set(KINDS) == set(ACTS) - {FAILOVER, UPGRADE}

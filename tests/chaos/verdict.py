@@ -229,7 +229,8 @@ def _judge_process(verdict: Verdict, process: Process) -> None:
 
 
 def _judge_server(verdict: Verdict, site: Site) -> None:
-    log = site.server.log_path.read_text(encoding="utf-8", errors="replace")
+    servers = [*site.former_servers, site.server]
+    log = "".join(one.log_path.read_text(encoding="utf-8", errors="replace") for one in servers)
     errors = Counter(
         re.sub(r"\d+|\"[^\"]*\"", "…", error)
         for error in re.findall(r"(?:ERROR|PANIC):  (.*)", log)
