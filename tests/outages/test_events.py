@@ -1,0 +1,202 @@
+"""The events in the table of docs/internals/guarantees.md, each on a real server."""
+
+from __future__ import annotations
+
+import json
+from collections import Counter
+from contextlib import ExitStack
+
+import psycopg
+import pytest
+
+from tests.acceptance.jobs import gated, gated_atomic
+from tests.chaos.proxy import Proxy
+from tests.fix_database import url_of
+from tests.fix_workers import running_processes, wait_until
+from tests.outages.event_jobs import charge, decline
+from tests.own_server import insert_job, make_synchronous, migrated_server
+from tests.releases.sites import Site
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+
+SETTINGS = {"JOB_MODULES": ["tests.outages.event_jobs"]}
+ENDS = "SELECT id, status::text, attempt, error_message FROM jobs_completed"
+
+
+class Deployment:
+    """A server, and a worker that reaches it through an address that can move."""
+
+    def __init__(self, stack, folder):
+        self.enter = stack.enter_context
+        self.gate = folder / "gate"
+        self.server = self.enter(migrated_server())
+        self.address = self.enter(Proxy(self.server.port))
+        connection = self.enter(psycopg.connect(self.server.url(), autocommit=True))
+        connection.execute("CREATE TABLE effects (job_id bigint)")
+        url = url_of(connection, port=self.address.port)
+        environment = {"PGJOBS_TEST_SETTINGS": json.dumps(SETTINGS)}
+        self.processes = self.enter(running_processes(folder, url, connection, environment))
+
+    def start_worker(self):
+        # However slow the machine, each outage is shorter than a lease.
+        self.worker = self.processes.worker("--maintain", durations={"LEASE_DURATION": 300})
+
+    def move_to(self, server):
+        self.address.redirect(server.port)
+        self.processes.connection = psycopg.connect(server.url(), autocommit=True)
+        self.enter(self.processes.connection)
+
+    def execute(self, *statements):
+        return [self.processes.connection.execute(statement) for statement in statements][-1]
+
+    def enqueue(self, *jobs):
+        return [insert_job(self.processes.connection, job, gate=str(self.gate)) for job in jobs]
+
+    def start_jobs(self, *jobs):
+        self.start_worker()
+        for job_id in (ids := self.enqueue(*jobs)):
+            self.processes.wait_for_start(job_id)
+        return ids
+
+    def wait_for_rejections(self, server, text, count=1):
+        wait_until(lambda: server.log_path.read_text().count(text) >= count, f"{count} × {text}")
+
+    def ends(self, ids):
+        """Return the status, counted attempts and error of each job, and how often it ran."""
+        self.processes.wait_until_empty()
+        rows = {job_id: row for job_id, *row in self.execute(ENDS)}
+        runs = Counter(event.job_id for event in self.processes.events("start"))
+        return [(*rows[job_id], runs[job_id]) for job_id in ids]
+
+
+COMPLETED = ("completed", 1, None, 1)
+DECLINED = ("dead", 1, "The card was declined.", 1)
+
+
+@pytest.fixture
+def site(tmp_path):
+    with ExitStack() as stack:
+        yield Deployment(stack, tmp_path)
+
+
+def assert_applied_once_in_one_attempt(site, job_id):
+    assert site.ends([job_id])[0][:2] == ("completed", 1)
+    assert site.execute("SELECT job_id FROM effects").fetchall() == [(job_id,)]
+
+
+def test_worker_crash(site):
+    *ids, atomic = site.start_jobs(gated, charge, gated_atomic)
+
+    site.worker.kill()
+    site.execute("UPDATE jobs_active SET lease_expires = now()", "DELETE FROM maintenance_leader")
+    site.gate.touch()
+    site.processes.worker("--maintain")
+
+    assert [(end[0], end[-1]) for end in site.ends(ids)] == [("completed", 2), ("dead", 1)]
+    assert site.execute("SELECT job_id FROM effects").fetchall() == [(atomic,)]
+
+
+def test_server_crash(site):
+    *ids, atomic = site.start_jobs(gated, charge, decline, gated_atomic)
+
+    site.server.stop("immediate")
+    site.gate.touch()
+    wait_until(lambda: "Writing outcomes failed" in site.worker.output(), "an outcome waits")
+    site.server.start()
+    site.move_to(site.server)
+
+    assert site.ends(ids) == [COMPLETED, COMPLETED, DECLINED]
+    assert_applied_once_in_one_attempt(site, atomic)
+
+
+def test_failover(site):
+    standby = site.enter(site.server.standby())
+    make_synchronous(site.server)
+    declined, atomic = site.start_jobs(decline, gated_atomic)
+
+    site.server.stop("immediate")
+    site.move_to(standby)
+    site.gate.touch()
+    site.wait_for_rejections(standby, "end_attempts */", 2)
+    standby.promote()
+
+    assert site.ends([declined, *site.enqueue(charge)]) == [DECLINED, COMPLETED]
+    assert_applied_once_in_one_attempt(site, atomic)
+
+
+def test_failover_with_data_loss(site):
+    site.gate.touch()
+    kept = site.enqueue(charge)
+    standby = site.enter(site.server.standby())
+    standby.stop()
+    # A standby's sequence is a few values ahead of the ids that it knows.
+    lost = site.enqueue(*[charge] * 40)
+    site.start_worker()
+    site.processes.wait_until_empty()
+
+    site.server.stop("immediate")
+    standby.start()
+    standby.promote()
+    site.move_to(standby)
+
+    assert_went_back_in_time(site, kept, lost)
+
+
+def test_restore(site):
+    site.gate.touch()
+    kept = site.enqueue(charge)
+    database = Site(site.processes.connection)
+    backup = database.client("pg_dump")
+    lost = site.enqueue(charge, charge)
+    site.start_worker()
+    site.processes.wait_until_empty()
+
+    site.worker.kill()
+    site.execute("DROP SCHEMA public CASCADE", "CREATE SCHEMA public")
+    database.restore(backup)
+    site.start_worker()
+
+    assert_went_back_in_time(site, kept, lost)
+
+
+def assert_went_back_in_time(site, kept, lost):
+    (new,) = site.enqueue(charge)
+
+    assert site.ends(kept) == [("completed", 1, None, 2)]
+    assert {row[0] for row in site.execute(ENDS)} == {*kept, new}
+    assert new in lost
+    # Only the job that ran again has repeated a key.
+    uses = Counter(site.gate.read_text().split())
+    assert sorted(uses.values()) == [1] * (len(lost) + 1) + [2]
+
+
+def test_read_only(site):
+    ids = site.start_jobs(gated, charge, decline)
+    setting, reload = "default_transaction_read_only", "SELECT pg_reload_conf()"
+
+    site.execute(f"SET {setting} = off", f"ALTER SYSTEM SET {setting} = on", reload)
+    site.wait_for_rejections(site.server, "renew_leases */")
+    *new, atomic = site.enqueue(charge, gated_atomic)
+    site.gate.touch()
+    wait_until(lambda: "Writing outcomes failed" in site.worker.output(), "an outcome waits")
+    site.execute(f"ALTER SYSTEM RESET {setting}", reload)
+
+    assert site.ends(ids + new) == [COMPLETED, COMPLETED, DECLINED, COMPLETED]
+    assert_applied_once_in_one_attempt(site, atomic)
+
+
+def test_no_free_connections(site):
+    # No limit applies to a superuser.
+    connection = site.processes.connection
+    site.execute(f"CREATE ROLE app LOGIN PASSWORD '{connection.info.password}' IN ROLE postgres")
+    site.processes.database_url = url_of(connection, port=site.address.port, role="app")
+    site.gate.touch()
+    site.ends(site.start_jobs(gated))
+
+    site.execute("ALTER ROLE app CONNECTION LIMIT 0")
+    plain, atomic = site.enqueue(gated, gated_atomic)
+    site.processes.wait_for_status(plain, "completed")
+    wait_until(lambda: site.execute("TABLE job_attempts").rowcount, "the atomic job is requeued")
+    site.execute("ALTER ROLE app CONNECTION LIMIT -1")
+
+    assert site.ends([plain, atomic]) == [COMPLETED, COMPLETED]
