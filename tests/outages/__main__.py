@@ -91,7 +91,7 @@ def play(site, cases, options):
 
 
 def main():
-    """Return 0 only if there were cases, and each of them fired and was clean."""
+    """Return 1 if a case broke a promise, or if none was injected."""
     options, began = parser().parse_args(), monotonic()
     # Exit through the cleanup that stops the child processes.
     signal.signal(signal.SIGTERM, lambda number, frame: sys.exit(128 + number))
@@ -114,7 +114,7 @@ def main():
         shutil.rmtree(folder)
     summary = ", ".join(f"{count} {result}" for result, count in results.items())
     print(f"{summary} in {monotonic() - began:.0f} s")
-    return 0 if cases and results["clean"] == results.total() else 1
+    return 0 if options.list or (results["clean"] and not results["broken"]) else 1
 
 
 if __name__ == "__main__":

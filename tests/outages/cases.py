@@ -13,6 +13,7 @@ FULL_DISK = "full-disk"
 KINDS = (LOST, STANDBY, READ_ONLY, NO_CONNECTIONS, SHUTDOWN, FULL_DISK)
 
 BEFORE, AFTER = "before", "after"
+NEW_CONNECTION, NEW_PROCESS = "new connection", "new process"
 WORKER, MAINTENANCE = "worker", "maintenance"
 
 #: The sender of statements on Django's connections, which handlers use.
@@ -48,12 +49,12 @@ class Point:
     """A statement, and the part of the workload that sends it.
 
     Attributes:
-        needs_restart: only a process that has just started, or is stopping, is sure to send it.
+        needs: a NEW_CONNECTION or a NEW_PROCESS, if it isn't sent otherwise.
     """
 
     part: str
     statement: Statement
-    needs_restart: bool
+    needs: str = ""
 
 
 @dataclass(frozen=True)

@@ -81,6 +81,10 @@ class Injector(Proxy):
         self._do(lambda: setattr(self, "_case", self._case if self.has_fired else None))
         return self.has_fired
 
+    def drop(self, sender):
+        """Reset the connections of a sender, so that it has to connect again."""
+        self._do(lambda: [link.close() for link in self._links if link.sender == sender])
+
     def recover(self):
         """End the outage."""
         self._do(self._recover)

@@ -79,13 +79,14 @@ def atomic_once(*, label: str):
     return book(run(label))
 
 
+# The event loop has free slots, so the gated jobs are claimed together, and all but one blocked.
 @job(limits=[Limit("outages", concurrency=1)])
-def limited(*, label: str):
+async def limited(*, label: str):
     return run(label)
 
 
 @job(group_by="key")
-def grouped(*, label: str, key: int):
+async def grouped(*, label: str, key: int):
     return run(label)
 
 

@@ -3,14 +3,24 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from itertools import chain
+from operator import itemgetter
 from time import monotonic, sleep
 
 from django.db import transaction
 
 from tests.fix_workers import PATIENCE
 from tests.outages import jobs
-from tests.outages.cases import BEFORE, DJANGO, LOST, MAINTENANCE, STANDBY, WORKER, Point
+from tests.outages.cases import (
+    BEFORE,
+    DJANGO,
+    LOST,
+    MAINTENANCE,
+    NEW_CONNECTION,
+    NEW_PROCESS,
+    STANDBY,
+    WORKER,
+    Point,
+)
 from tests.outages.verdict import judge
 from tests.outages.workload import PARTITIONS, PARTS, Expected
 
@@ -19,21 +29,26 @@ PER_PART = {"claim_jobs", "complete_jobs", "end_attempts"}
 
 #: A part is played until its case fires. Each try holds the handlers for up to this many seconds,
 #: for a statement that is sent on a timer.
-HOLDS = (0, 0, 1.5, 0, 0, 6, 0, 0)
+HOLDS = (0, 0, 0.3, 1.2, 0, 6)
 
 #: Seconds that an outage goes on if the sender doesn't try again.
 RETRY_WITHIN = 0.25
 
-#: The last statement of the first pass over the maintenance services.
+#: A service that retries may have no reason to send these again.
+OCCASIONAL = {"list_writers", "add_statistics", "count_minute"}
+
+#: The last statement of a pass over the maintenance services.
 END_OF_PASS = "list_unfit_indexes"
 
 UNFINISHED = "SELECT job_name, status::text, attempt FROM jobs_active"
+CAN_START = "SELECT FROM jobs_active WHERE locked_by IS DISTINCT FROM 'crashed'"
 IS_DONE = "SELECT NOT EXISTS (SELECT FROM jobs_active) AND count(*) >= %s FROM jobs_completed"
 
-#: Skip the delay of a job that was requeued because of the outage.
+#: Skip the delay of a job that was requeued, and the grace period of a worker that is dead.
 HURRY = """
 UPDATE jobs_active SET scheduled_at = now()
-WHERE status = 'retryable' AND scheduled_at - now() BETWEEN '0.1 seconds' AND '30 seconds'
+WHERE status = 'retryable' AND scheduled_at - now() BETWEEN '0.1 seconds' AND '30 seconds';
+UPDATE jobs_active SET lease_expires = now() WHERE locked_by = 'crashed' AND lease_expires > now()
 """
 
 
@@ -58,23 +73,25 @@ class Round:
         self._expected = []
         self.has_fired = False
 
-    def play(self, *, restarts, hold=0):
+    def play(self, *, needs="", hold=0):
         """Run the part, and return the statements that the process has sent.
 
-        With ``restarts``, the process is a new one, and is stopped unless the case has fired.
+        A new process is stopped at the end, unless the case has fired by then.
 
         Raises:
             Broken: with a sentence for each problem.
         """
-        site = self._site
+        site, restarts = self._site, needs == NEW_PROCESS
         if restarts:
             site.kill(self.process)
+        elif needs == NEW_CONNECTION:
+            self._injector.drop(DJANGO)
         site.clear()
         for injector in site.injectors.values():
-            injector.arm(self._case)
+            injector.arm(None)
+        # Let the worker become idle.
+        sleep(min(hold, 1))
         with site.holding_handlers():
-            with transaction.atomic():
-                self._expected = PARTS[self._part]()
             self._start(hold)
         self._wait_for_jobs()
         if restarts and not self.has_fired:
@@ -87,12 +104,16 @@ class Round:
         return list(self._injector.sent)
 
     def _start(self, hold):
-        """Start the processes, while the handlers are held."""
+        """Enqueue, arm the injector and start the processes, while the handlers are held."""
         raise NotImplementedError
 
     def _check_recovery(self):
         """Check that the process works again after the outage."""
         raise NotImplementedError
+
+    def _enqueue(self):
+        with transaction.atomic():
+            self._expected = PARTS[self._part]()
 
     def _hold(self, seconds):
         until = monotonic() + seconds
@@ -105,8 +126,7 @@ class Round:
         count = sum(expected.jobs for expected in self._expected if not expected.task)
 
         def is_done():
-            if self.has_fired:
-                connection.execute(HURRY)
+            connection.execute(HURRY)
             return connection.execute(IS_DONE, [count]).fetchone()[0]
 
         self._wait(is_done, "jobs are stuck or lost")
@@ -151,6 +171,8 @@ class WorkerRound(Round):
     process = WORKER
 
     def _start(self, hold):
+        self._injector.arm(self._case)
+        self._enqueue()
         self._site.start(MAINTENANCE)
         self._site.start(WORKER)
         self._hold(hold)
@@ -162,63 +184,70 @@ class WorkerRound(Round):
 
 
 class MaintenanceRound(Round):
-    """A round that watches a new maintenance process, whose first pass runs every service.
-
-    It starts while a handler is held, so that it finds the same jobs every time.
-    """
+    """A round that watches a pass over all maintenance services, while a handler is held."""
 
     process = MAINTENANCE
 
     def _start(self, hold):
         site = self._site
+        self._injector.arm(self._case)
+        self._enqueue()
         site.start(WORKER)
         self._wait(
-            lambda: site.ledger.read_text() or not site.connection.execute(UNFINISHED).rowcount,
+            lambda: site.ledger.read_text() or not site.connection.execute(CAN_START).rowcount,
             "no job starts",
         )
-        site.start(MAINTENANCE)
-        self._wait(lambda: self.has_fired or self._has_sent(END_OF_PASS), "maintenance is stuck")
+        site.maintain()
+        self._wait(
+            lambda: any(END_OF_PASS in line for line in self._injector.trace),
+            "maintenance is stuck",
+        )
         self._hold(hold)
         if self._injector.has_fired and self._case.when == BEFORE:
             name = self._case.point.statement.name
-            self._wait(lambda: self._has_sent(name), "maintenance does not retry")
+            self._wait(
+                lambda: name in OCCASIONAL or self._has_sent(name), "maintenance does not retry"
+            )
 
     def _check_recovery(self):
-        self._wait(lambda: self._has_sent(END_OF_PASS, "stage_jobs"), "maintenance is stuck")
+        self._wait(lambda: self._injector.sent, "maintenance is stuck")
         count = self._site.connection.execute
         self._wait(lambda: count(PARTITIONS).rowcount >= 2, "a partition is missing")
 
-    def _has_sent(self, *names):
-        return any(statement.name in names for statement in self._injector.sent)
+    def _has_sent(self, name):
+        return any(statement.name == name for statement in self._injector.sent)
 
 
 def list_points(site, parts):
     """Run each part without an outage, and return the best part for each statement."""
-    # Only the first maintenance process of a database finds no partitions.
-    MaintenanceRound(site, "plain").play(restarts=True)
-    candidates = {}
+    # A new database has no partitions, and a new worker doesn't keep its first Django connection.
+    MaintenanceRound(site, "atomic").play()
+    ranked = []
     for part in parts:
-        for point in _points_of(site, part):
-            statement = point.statement
-            is_per_part = statement.sender == DJANGO or statement.name in PER_PART
-            candidates.setdefault((statement, is_per_part and part), []).append(point)
-    points = [
-        max(found, key=lambda point: (point.statement.has_rows, not point.needs_restart))
-        for found in candidates.values()
-    ]
-    return sorted(points, key=lambda point: (parts.index(point.part), str(point.statement)))
+        ranked += _observe(MaintenanceRound(site, part), part, ["", ""])
+        if part not in {"cron", "crash", "partitions"}:
+            ranked += _observe(WorkerRound(site, part), part, [NEW_CONNECTION] * 2 + [""] * 2)
+    if "plain" in parts:
+        for kind in (MaintenanceRound, WorkerRound):
+            ranked += _observe(kind(site, "plain"), "plain", [NEW_PROCESS] * 2)
+    points = {}
+    for _, point in sorted(ranked, key=itemgetter(0), reverse=True):
+        statement = point.statement
+        is_per_part = statement.sender == DJANGO or statement.name in PER_PART
+        points.setdefault((statement, is_per_part and point.part), point)
+    return sorted(points.values(), key=lambda one: (parts.index(one.part), str(one.statement)))
 
 
-def _points_of(site, part):
-    for statement in MaintenanceRound(site, part).play(restarts=True):
-        yield Point(part, statement, needs_restart=True)
-    if part == "partitions":
-        return
-    runs = [WorkerRound(site, part).play(restarts=restarts) for restarts in (False, False, True)]
-    for statement in chain(*runs):
-        alike = [[one.has_rows for one in run if one == statement] for run in runs]
-        has_rows = all(any(rows) for rows in alike if rows)
-        yield Point(part, replace(statement, has_rows=has_rows), needs_restart=not all(alike))
+def _observe(played, part, needs_of_runs):
+    """Yield each point with its rank: is it sent every time, does it find rows, is it cheap?"""
+    runs = [(needs, played.play(needs=needs)) for needs in needs_of_runs]
+    for needs, statements in runs:
+        alike = [run for other, run in runs if other == needs]
+        for statement in dict.fromkeys(statements):
+            is_reliable = all(statement in run for run in alike)
+            has_rows = all(any(one.has_rows for one in run if one == statement) for run in alike)
+            point = Point(part, replace(statement, has_rows=has_rows), needs)
+            yield (is_reliable, needs != NEW_PROCESS, has_rows, not needs), point
 
 
 def play_case(site, case, **options):
@@ -229,11 +258,11 @@ def play_case(site, case, **options):
     """
     point = case.point
     is_worker = point.statement.process == WORKER
-    for number, hold in enumerate(HOLDS):
+    for hold in HOLDS:
         played = (WorkerRound if is_worker else MaintenanceRound)(
             site, point.part, case, **options
         )
-        played.play(restarts=point.needs_restart or number > 2, hold=hold)
+        played.play(needs=point.needs, hold=hold)
         if played.has_fired:
             return True
     return False

@@ -26,6 +26,7 @@ PGJOBS = {
     "CELERY_APP": "tests.outages.jobs.app",
     "LEASE_DURATION": timedelta(minutes=5),
     "HEARTBEAT_INTERVAL": timedelta(seconds=0.25),
+    "REAPER_INTERVAL": timedelta(seconds=0.5),
     "POLL_INTERVAL": timedelta(seconds=0.1),
     "BACKOFF_BASE": timedelta(seconds=0.01),
     "PARTITIONS_AHEAD": 1,

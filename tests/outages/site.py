@@ -59,6 +59,11 @@ class Site:
             environment = {"PGPORT": str(self.injectors[name].port), VARIABLE: str(self.ledger)}
             self.processes[name] = Process(Forked(self._commands[name], environment, log), log)
 
+    def maintain(self):
+        """Have maintenance run every service now."""
+        (self.folder / "due").touch()
+        self.start(MAINTENANCE)
+
     @contextmanager
     def holding_handlers(self):
         """Keep each handler that starts from going on."""

@@ -54,7 +54,7 @@ def _judge_jobs(expected, jobs, own_errors):
         elif job.status == "dead":
             if expected.statuses == ("dead",) and not job.error_class.endswith("ValueError"):
                 yield f"has lost its own error: {job.error_class}"
-        elif max(job.attempt - 1, len(job.failures)) > own_errors:
+        elif max(job.attempt - 1, len(job.failures)) > own_errors + expected.losses:
             yield f"was charged an attempt: {job.failures}"
 
 

@@ -20,6 +20,12 @@ VALUES ('hourly', 'tests.outages.jobs.plain',
     '{"label": "cron"}', now() - interval '2 hours')
 """
 
+ABANDON = """
+UPDATE jobs_active
+SET status = 'running', attempt = 1, claims = 1, fence_token = nextval('jobs_fence'),
+    locked_by = 'crashed', locked_at = now(), started_at = now(), lease_expires = now()
+"""
+
 PARTITIONS = "SELECT relname FROM pg_class WHERE relkind = 'r' AND relname ~ '^jobs_completed_2'"
 
 
@@ -30,6 +36,7 @@ class Expected:
     Attributes:
         runs: the calls of their handler. None if it may be repeated after a rollback.
         statuses: in which they may end.
+        losses: the attempts that they lose even without an outage.
         books: a completed job leaves exactly one effect, and any other job leaves none.
         after: the label of a job that must run first.
         task: the AsyncResult of a Celery task, which must get the ``result``.
@@ -39,6 +46,7 @@ class Expected:
     jobs: int = 1
     runs: int | None = 1
     statuses: tuple[str, ...] = ("completed",)
+    losses: int = 0
     books: bool = False
     after: str = ""
     task: Any = None
@@ -62,7 +70,7 @@ def once():
 
 
 def limit():
-    labels = ["first", "second", "third"]
+    labels = ["first", "second"]
     for label in labels:
         jobs.limited.enqueue(label=label)
     return [Expected(label) for label in labels]
@@ -105,6 +113,14 @@ def cron():
     return [Expected("cron", jobs=2, runs=2)]
 
 
+def crash():
+    """Leave a job with a worker that has died, which does cost an attempt."""
+    jobs.plain.enqueue(label="job")
+    with connection.cursor() as cursor:
+        cursor.execute(ABANDON)
+    return [Expected("job", losses=1)]
+
+
 def partitions():
     """Leave a job in the default partition, for maintenance to move into a new one."""
     with connection.cursor() as cursor:
@@ -131,5 +147,6 @@ PARTS = {
     "chord": celery_chord,
     "chain": celery_chain,
     "cron": cron,
+    "crash": crash,
     "partitions": partitions,
 }
