@@ -11,6 +11,7 @@ from django.db import connections
 from psycopg.types.datetime import TimestamptzLoader
 
 from ..conf import get_shards
+from ..store.connections.intervals import IntervalLoader
 from ..store.connections.placeholders import numbered
 from ..store.connections.sessions import Session
 from .frozen_clock import on_frozen_clock
@@ -57,6 +58,7 @@ class _LentConnection:
         """Return a cursor."""
         kind = _PreparingCursor if self._keeps_state else _Cursor
         cursor = kind(self._connection)
+        cursor.adapters.register_loader("interval", IntervalLoader)
         if not settings.USE_TZ:
             # Django's loader would drop the time zone, which a worker's own sessions keep.
             cursor.adapters.register_loader("timestamptz", TimestamptzLoader)
