@@ -39,8 +39,6 @@ WITH found AS MATERIALIZED (
     FROM jobs_active
     WHERE @is_running(jobs_active)
         AND jobs_active.lease_expires < coalesce(%(now)s::timestamptz, statement_timestamp())
-        -- An atomic job that has committed can only be completed.
-        AND @receipt(jobs_active.id) IS NULL
     LIMIT %(limit)s::integer
     FOR UPDATE SKIP LOCKED
 ),
@@ -83,6 +81,8 @@ expired AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT CASE WHEN found.runs_once THEN found.is_unstarted ELSE owners.had_company AND found.losses < 2 END AS is_uncounted
     ) AS verdict
+    -- An atomic job that has committed can only be completed.
+    WHERE @receipt(found.id) IS NULL
 ),
 recorded AS (
     INSERT INTO job_attempts (
