@@ -14,7 +14,15 @@ from ...store.administer import count_unfinished_jobs
 from ...store.execute import JobId
 from ...store.monitoring.transactions import read_in_time
 from ..actors import Actor
-from ..filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter, parameters_of, search
+from ..filters import (
+    ChosenJobs,
+    JobFilter,
+    UnfinishedFilter,
+    UnsuccessfulFilter,
+    parameters_of,
+    search,
+)
+from ..operations.forecasts import RUNNING
 from ..operations.selection import BATCH, batched, connection
 from ..tenants import tenants_of
 from .kinds import KINDS
@@ -87,8 +95,14 @@ def preview_shard(
 ) -> Preview:
     """Like ``preview``, for the current shard."""
     seen = count_jobs(actor, wanted)
-    if not seen.count or (action == "cancel" and isinstance(wanted, UnfinishedFilter)):
+    if not seen.count:
         return seen
+    if action in {"cancel", "purge", "move"} and not (options or isinstance(wanted, ChosenJobs)):
+        # Only the status matters, and the count has it. That saves a walk through the table.
+        skips_running = seen.exceptions and action != "cancel"
+        return (
+            replace(seen, skipped=Counter({RUNNING: seen.exceptions})) if skips_running else seen
+        )
     deadline, checked = monotonic() + _SECONDS, 0
 
     def batches() -> Iterator[list[JobId]]:
