@@ -5,11 +5,13 @@ from __future__ import annotations
 import json
 import os
 import signal
+from datetime import timedelta
 from pathlib import Path
 
 import pytest
 
-from tests.acceptance.jobs import gated
+from tests import factories
+from tests.acceptance.jobs import gated, quick
 from tests.fix_workers import wait_until
 from tests.own_server import insert_job, migrated_server
 from tools import postgres
@@ -106,3 +108,12 @@ def test_after_a_jump_back_maintenance_resumes_and_health_names_what_is_stalled(
     report = json.loads(health.output())
     assert report["problem_details"][0]["kind"] == "clock"
     assert "'tick'" in report["problems"][0]
+
+
+def test_a_burst_worker_stays_long_enough_to_recover_a_lost_job(processes):
+    is_up = "SELECT now() - pg_postmaster_start_time() > interval '3 s'"
+    wait_until(lambda: processes.value(is_up), "the server has been up for a lease")
+    job = factories.running_job(job_name=quick.name, payload={}, lease_expired_by=timedelta(1))
+
+    assert processes.start("pgjobs_worker", "--maintain", "--until-empty").wait() == 0
+    assert processes.status_of(job.id) == "completed"

@@ -19,6 +19,7 @@ from django_pgjobs.celery import consumer, send
 from django_pgjobs.celery.lane import TASK
 from django_pgjobs.checks import check_settings
 from django_pgjobs.definitions.arguments.encryption import new_key
+from django_pgjobs.definitions.attempts.context import running_job
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.testing import run_jobs
 from tests.acceptance.jobs import misbehave_in_celery
@@ -281,6 +282,24 @@ def test_a_frozen_broker_does_not_hang_an_app_without_transport_options(lane):
         send(echo.prepare(2))
 
     assert ActiveJob.objects.get().payload == {"value": 2}
+
+
+@with_redis
+def test_each_delivery_of_a_message_has_the_same_uid(lane, declare):
+    seen = []
+
+    @declare
+    def pay():
+        seen.append(running_job().uid)
+
+    send(pay.prepare())
+    fields = lane.receive().payload[1]
+    lane.configure(CELERY_QUEUES=[])
+    for _ in range(2):
+        lane.app.tasks[TASK].apply(kwargs=fields, throw=True)
+    run_jobs()
+
+    assert seen == [seen[0]] * 2
 
 
 @with_redis

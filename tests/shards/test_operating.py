@@ -150,12 +150,12 @@ def test_a_cap_that_is_saved_on_the_wrong_shard_is_logged(caplog, alias, is_wron
 
 
 def test_a_job_that_was_alone_on_its_shard_is_not_a_poison_pill():
-    with on_shard("eu"):
-        job = factories.running_job(losses=2, max_attempts=9, lease_expired_by=timedelta(hours=1))
     maintainer = Maintainer.from_settings(get_shards()["eu"].settings, registry)
     (reaper,) = [one for one in maintainer._services if one.name == "reaper"]
-    # Otherwise the server would have started too recently for this.
-    reaper.lease = timedelta(0)
+    # The first run only grants a grace period.
+    reaper.run_once(connections["eu"], batch_size=10)
+    with on_shard("eu"):
+        job = factories.running_job(losses=2, max_attempts=9, lease_expired_by=timedelta(hours=1))
 
     reaper.run_once(connections["eu"], batch_size=10)
 
