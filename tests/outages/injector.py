@@ -26,7 +26,7 @@ from dataclasses import replace
 from tests.chaos.proxy import Proxy
 from tests.outages import cases
 from tests.outages.cases import AFTER, BEFORE, DJANGO, Statement
-from tests.outages.wire import Conversation, has, last_words, query, read_message
+from tests.outages.wire import Conversation, has_error, has_rows, last_words, query, read_message
 from tools.machine import LOOPBACK
 
 _PURPOSE = re.compile(rb"application_name\0pgjobs (\w+)")
@@ -153,9 +153,9 @@ class Injector(Proxy):
         await self._set_read_only(link)
         is_full = self._outage == cases.FULL_DISK and request.writes
         response = await link.ask(_NO_SPACE if is_full else request.data)
-        statement = replace(statement, has_rows=has(response, b"D"))
-        self._record(statement, has_failed=has(response, b"E"))
-        if not has(response, b"E") and not link.in_transaction and self._fires(statement, AFTER):
+        statement = replace(statement, has_rows=has_rows(response))
+        self._record(statement, has_failed=has_error(response))
+        if not has_error(response) and not link.in_transaction and self._fires(statement, AFTER):
             self._disconnect(link)
         link.answer(response)
 

@@ -12,7 +12,7 @@ from functools import lru_cache
 
 from tests.chaos.proxy import Link
 
-_NAME = re.compile(r"/\* pgjobs ([\w/]+) \*/")
+_NAME = re.compile(r"/\* pgjobs (\w+) \*/")
 _COMMENT = re.compile(r"/\*.*?\*/", re.DOTALL)
 _WRITE = re.compile(r"\b(INSERT|UPDATE|DELETE|CREATE|ALTER|DROP|setval|nextval)\b")
 _WORD = re.compile(r"\b[A-Za-z][A-Za-z_]*\b")
@@ -34,9 +34,18 @@ def last_words(severity, sqlstate, text):
     return message(b"E", f"S{severity}\0V{severity}\0C{sqlstate}\0M{text}\0\0".encode())
 
 
-def has(response, kind):
-    """Return whether a response has a message of a kind: E is an error, and D is a row."""
-    return any(one.startswith(kind) for one in response)
+def has_error(response):
+    """Return whether a response has an ErrorResponse."""
+    return any(one.startswith(b"E") for one in response)
+
+
+def has_rows(response):
+    """Return whether a statement found something. An empty poll's row starts with null or 0."""
+    for row in (one for one in response if one.startswith(b"D")):
+        length = int.from_bytes(row[7:11], signed=True)
+        if row[11 : 11 + length].strip(b"0\0"):
+            return True
+    return False
 
 
 async def read_message(reader, *, header=5):
@@ -50,7 +59,8 @@ def describe(statement):
     """Return a statement's name, or else its first words, and whether it writes."""
     text = statement.decode()
     if named := _NAME.search(text):
-        name = named[1].rpartition("/")[2]
+        # Timing decides which of the two claim statements finds a job, so they count as one.
+        name = named[1].replace("claim_jobs_of_tenant", "claim_jobs")
     else:
         first, *others = _WORD.findall(_COMMENT.sub("", text)) or ["EMPTY"]
         is_control = first in {"BEGIN", "SAVEPOINT", "RELEASE"}
