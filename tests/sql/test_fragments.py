@@ -44,8 +44,8 @@ def test_each_fragment_is_defined_once_and_used():
 @pytest.mark.parametrize(
     ("rule", "exempt"),
     [
-        # Neither ends a row of jobs_active.
-        ("INSERT INTO jobs_completed", ["record_job", "put_jobs"]),
+        # It does not end a row of jobs_active.
+        ("INSERT INTO jobs_completed", ["record_job"]),
         ("pgjobs_after_end", []),
         ("DependencyNotMet", []),
         *((f"'{prefix}'", []) for prefix in PREFIXES.values()),

@@ -36,30 +36,12 @@ jobs AS (
     RETURNING jobs_completed.id,
         jobs_completed.batch_id
 ),
-keys AS (
-    DELETE FROM job_keys
-    WHERE job_keys.job_id = ANY (%(ids)s::bigint[])
-),
-cursors AS (
-    DELETE FROM job_cursors
-    WHERE job_cursors.job_id = ANY (%(ids)s::bigint[])
-),
-steps AS (
-    DELETE FROM pgjobs_steps
-    WHERE pgjobs_steps.job_id = ANY (%(ids)s::bigint[])
-),
-messages AS (
-    DELETE FROM pgjobs_messages
-    WHERE pgjobs_messages.job_id = ANY (%(ids)s::bigint[])
-),
-places AS (
-    DELETE FROM job_places
-    WHERE job_places.job_id = ANY (%(ids)s::bigint[])
-),
-seats AS (
-    DELETE FROM job_seats
-    WHERE job_seats.job_id = ANY (%(ids)s::bigint[])
-),
+keys AS (@delete_for_jobs(job_keys, %(ids)s::bigint[])),
+cursors AS (@delete_for_jobs(job_cursors, %(ids)s::bigint[])),
+steps AS (@delete_for_jobs(pgjobs_steps, %(ids)s::bigint[])),
+messages AS (@delete_for_jobs(pgjobs_messages, %(ids)s::bigint[])),
+places AS (@delete_for_jobs(job_places, %(ids)s::bigint[])),
+seats AS (@delete_for_jobs(job_seats, %(ids)s::bigint[])),
 -- The copies of a job's result that were saved for its dependents.
 results AS (
     UPDATE job_dependencies
@@ -93,9 +75,6 @@ waits AS (
         AND step.result IS NOT NULL
         AND NOT step.timed_out
 ),
-reservations AS (
-    DELETE FROM pgjobs_reservations
-    WHERE pgjobs_reservations.job_id = ANY (%(ids)s::bigint[])
-)
+reservations AS (@delete_for_jobs(pgjobs_reservations, %(ids)s::bigint[]))
 SELECT count(*) AS jobs
 FROM jobs

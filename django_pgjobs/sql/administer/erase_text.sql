@@ -13,83 +13,80 @@ WITH entries AS (
     SET details = '{"erased": true}',
         reason = '',
         subject = CASE
-            WHEN strpos(lower(admin_audit_log.subject), lower(%(text)s::text)) > 0 THEN ''
+            WHEN @mentions(admin_audit_log.subject) THEN ''
             ELSE admin_audit_log.subject
         END
-    WHERE strpos(
-        lower(concat_ws(' ', admin_audit_log.subject, admin_audit_log.reason, admin_audit_log.details::text)),
-        lower(%(text)s::text)
-    ) > 0
+    WHERE @mentions(concat_ws(' ', admin_audit_log.subject, admin_audit_log.reason, admin_audit_log.details::text))
     RETURNING admin_audit_log.id
 ),
 acts AS (
     UPDATE bulk_acts
     SET reason = ''
-    WHERE strpos(lower(bulk_acts.reason), lower(%(text)s::text)) > 0
+    WHERE @mentions(bulk_acts.reason)
 ),
 pauses AS (
     UPDATE queue_config
     SET pause_reason = ''
-    WHERE strpos(lower(queue_config.pause_reason), lower(%(text)s::text)) > 0
+    WHERE @mentions(queue_config.pause_reason)
 ),
 job_pauses AS (
     UPDATE pgjobs_job_pauses AS pause
     SET pause_reason = ''
-    WHERE strpos(lower(pause.pause_reason), lower(%(text)s::text)) > 0
+    WHERE @mentions(pause.pause_reason)
 ),
 batches AS (
     UPDATE job_batches
     SET name = ''
-    WHERE strpos(lower(job_batches.name), lower(%(text)s::text)) > 0
+    WHERE @mentions(job_batches.name)
 ),
 keys AS (
     DELETE FROM job_keys
-    WHERE strpos(lower(job_keys.idempotency_key), lower(%(text)s::text)) > 0
+    WHERE @mentions(job_keys.idempotency_key)
 ),
 uses AS (
     DELETE FROM limit_uses
-    WHERE strpos(lower(limit_uses.gate), lower(%(text)s::text)) > 0
+    WHERE @mentions(limit_uses.gate)
 ),
 breaker_keys AS (
     DELETE FROM breakers
     WHERE breakers.keyed_by IS NOT NULL
-        AND strpos(lower(concat_ws(' ', breakers.name, breakers.reason)), lower(%(text)s::text)) > 0
+        AND @mentions(concat_ws(' ', breakers.name, breakers.reason))
 ),
 breaker_reasons AS (
     UPDATE breakers
     SET reason = ''
     WHERE breakers.keyed_by IS NULL
-        AND strpos(lower(breakers.reason), lower(%(text)s::text)) > 0
+        AND @mentions(breakers.reason)
 ),
 results AS (
     UPDATE job_dependencies
     SET result = NULL
-    WHERE strpos(lower(job_dependencies.result::text), lower(%(text)s::text)) > 0
+    WHERE @mentions(job_dependencies.result::text)
 ),
 batch_results AS (
     UPDATE pgjobs_batch_outcomes AS kept
     SET result = NULL
-    WHERE strpos(lower(kept.result::text), lower(%(text)s::text)) > 0
+    WHERE @mentions(kept.result::text)
 ),
 changes AS (
     DELETE FROM pgjobs_gate_changes
-    WHERE strpos(lower(pgjobs_gate_changes.gate COLLATE "default"), lower(%(text)s::text)) > 0
+    WHERE @mentions(pgjobs_gate_changes.gate COLLATE "default")
 ),
 -- The state may quote one of the project's statements. The maintenance process soon rewrites it.
 facts AS (
     DELETE FROM database_state
-    WHERE strpos(lower(database_state.facts::text), lower(%(text)s::text)) > 0
+    WHERE @mentions(database_state.facts::text)
 ),
 -- An alert may name a schedule or quote a pause's reason. Its watcher loses the lease, or it would write it back.
 alerts AS (
     UPDATE pgjobs_alerts
     SET state = '{}',
         watcher_id = ''
-    WHERE strpos(lower(pgjobs_alerts.state::text), lower(%(text)s::text)) > 0
+    WHERE @mentions(pgjobs_alerts.state::text)
 ),
 outcomes AS (
     DELETE FROM outcome_counts
-    WHERE strpos(lower(outcome_counts.subject), lower(%(text)s::text)) > 0
+    WHERE @mentions(outcome_counts.subject)
 )
 SELECT count(*) AS entries
 FROM entries

@@ -12,12 +12,7 @@
 WITH found AS MATERIALIZED (
     SELECT job.id
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = wanted.id
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock(wanted.id) AS job
 )
 UPDATE jobs_active
 SET priority = %(priority)s::smallint,

@@ -29,24 +29,10 @@ WITH unfinished AS MATERIALIZED (
     ) AS job
 ),
 finished AS MATERIALIZED (
-    SELECT job.id,
-        job.completed_at,
-        job.tenant_id,
-        job.batch_id,
-        job.job_name,
-        job.status,
-        job.fingerprint,
-        job.result
+    SELECT @outcome_columns(job)
     FROM unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
-        SELECT jobs_completed.id,
-            jobs_completed.completed_at,
-            jobs_completed.tenant_id,
-            jobs_completed.batch_id,
-            jobs_completed.job_name,
-            jobs_completed.status,
-            jobs_completed.fingerprint,
-            jobs_completed.result
+        SELECT @outcome_columns(jobs_completed)
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
         LIMIT 1
@@ -75,22 +61,10 @@ gone_finished AS (
         AND jobs_completed.id = finished.id
         AND jobs_completed.completed_at = finished.completed_at
 ),
-gone_attempts AS (
-    DELETE FROM job_attempts
-    WHERE job_attempts.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
-),
-gone_steps AS (
-    DELETE FROM pgjobs_steps
-    WHERE pgjobs_steps.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
-),
-gone_messages AS (
-    DELETE FROM pgjobs_messages
-    WHERE pgjobs_messages.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
-),
-gone_dependencies AS (
-    DELETE FROM job_dependencies
-    WHERE job_dependencies.job_id = ANY (ARRAY(SELECT purged.id FROM purged))
-),
+gone_attempts AS (@delete_for_jobs(job_attempts, ARRAY(SELECT purged.id FROM purged))),
+gone_steps AS (@delete_for_jobs(pgjobs_steps, ARRAY(SELECT purged.id FROM purged))),
+gone_messages AS (@delete_for_jobs(pgjobs_messages, ARRAY(SELECT purged.id FROM purged))),
+gone_dependencies AS (@delete_for_jobs(job_dependencies, ARRAY(SELECT purged.id FROM purged))),
 batches AS MATERIALIZED (
     SELECT job_batches.id
     FROM job_batches

@@ -14,10 +14,7 @@
 -- Returns nothing.
 -- Locks   waits for a transaction that is enqueueing one of the keys: set lock_timeout.
 -- Index   jobs_active_pkey
-WITH unreserved AS (
-    DELETE FROM pgjobs_reservations
-    WHERE pgjobs_reservations.job_id = ANY (%(ids)s::bigint[])
-)
+WITH unreserved AS (@delete_for_jobs(pgjobs_reservations, %(ids)s::bigint[]))
 UPDATE jobs_active AS job
 SET job_name = %(job_name)s::text,
     payload = given.payload,

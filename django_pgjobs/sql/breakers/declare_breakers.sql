@@ -21,11 +21,7 @@
 WITH given AS MATERIALIZED (
     SELECT named.name,
         ARRAY(SELECT jsonb_array_elements_text(named.job_names)) AS job_names,
-        named.failure_ratio,
-        named.minimum,
-        named.period,
-        named.cooldown,
-        named.probes
+        @breaker_options(named)
     FROM unnest(
         %(names)s::text[],
         %(job_lists)s::jsonb[],
@@ -63,8 +59,8 @@ stale AS MATERIALIZED (
     SELECT wanted.name
     FROM wanted
     JOIN breakers ON breakers.name = wanted.name
-    WHERE (breakers.job_names, breakers.failure_ratio, breakers.minimum, breakers.period, breakers.cooldown, breakers.probes)
-        IS DISTINCT FROM (wanted.job_names, wanted.failure_ratio, wanted.minimum, wanted.period, wanted.cooldown, wanted.probes)
+    WHERE (breakers.job_names, @breaker_options(breakers))
+        IS DISTINCT FROM (wanted.job_names, @breaker_options(wanted))
 ),
 locked AS MATERIALIZED (
     SELECT wanted.name
@@ -80,11 +76,7 @@ added AS (
     INSERT INTO breakers (name, job_names, failure_ratio, minimum, period, cooldown, probes)
     SELECT given.name,
         given.job_names,
-        given.failure_ratio,
-        given.minimum,
-        given.period,
-        given.cooldown,
-        given.probes
+        @breaker_options(given)
     FROM given
     WHERE given.name NOT IN (SELECT wanted.name FROM wanted)
     ORDER BY given.name

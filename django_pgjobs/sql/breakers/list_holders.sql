@@ -16,14 +16,7 @@ WITH RECURSIVE holders AS (
     UNION ALL
     SELECT next.held_by
     FROM holders
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.held_by
-        FROM jobs_active
-        WHERE jobs_active.held_by > holders.held_by
-            AND jobs_active.held_by < @end_of_gates(@BREAKER_GATE)
-        ORDER BY jobs_active.held_by
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value_if(jobs_active, held_by, holders.held_by, jobs_active.held_by < @end_of_gates(@BREAKER_GATE)) AS next
 )
 SELECT @gate_subject(holders.held_by) AS name
 FROM holders

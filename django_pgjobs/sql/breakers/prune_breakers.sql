@@ -18,9 +18,7 @@ WITH stale AS MATERIALIZED (
             OR (
                 breakers.state = 'closed'
                 AND (
-                    (breakers.failure_ratio, breakers.minimum, breakers.period, breakers.cooldown, breakers.probes)
-                        IS DISTINCT FROM
-                        (declared.failure_ratio, declared.minimum, declared.period, declared.cooldown, declared.probes)
+                    (@breaker_options(breakers)) IS DISTINCT FROM (@breaker_options(declared))
                     OR (
                         breakers.changed_at < statement_timestamp() - %(kept)s::interval
                         AND NOT EXISTS (

@@ -14,9 +14,7 @@ WITH picked AS MATERIALIZED (
     FOR NO KEY UPDATE SKIP LOCKED
 )
 UPDATE jobs_active
-SET status = 'pending',
-    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-    held_by = NULL
+SET @unblock()
 WHERE jobs_active.ctid = ANY (ARRAY(SELECT picked.ctid FROM picked))
     AND jobs_active.locked_at IS NULL
 RETURNING jobs_active.queue_name

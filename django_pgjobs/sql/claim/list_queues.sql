@@ -9,18 +9,7 @@ WITH RECURSIVE live AS (
     @live_queues()
 ),
 kept AS (
-    SELECT 0::bigint AS epoch, '' AS queue_name
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM kept
-    CROSS JOIN LATERAL (
-        SELECT floor.epoch, floor.queue_name
-        FROM claim_floors AS floor
-        WHERE floor.generation = (SELECT last_value FROM jobs_floors)
-            AND (floor.epoch, floor.queue_name) > (kept.epoch, kept.queue_name)
-        ORDER BY floor.epoch, floor.queue_name
-        LIMIT 1
-    ) AS next
+    @kept_queues(true)
 )
 SELECT DISTINCT queue_name
 FROM (

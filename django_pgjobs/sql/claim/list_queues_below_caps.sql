@@ -32,14 +32,6 @@ FROM idle
 CROSS JOIN LATERAL (
     SELECT job.tenant_id
     FROM below
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.tenant_id
-        FROM jobs_active
-        WHERE jobs_active.epoch = ANY (@epochs(jobs_epoch_low, jobs_epoch))
-            AND jobs_active.queue_name = idle.queue_name
-            AND jobs_active.tenant_id = below.tenant_id
-            AND jobs_active.status = 'pending'
-        LIMIT 1
-    ) AS job
+    CROSS JOIN LATERAL @any_pending_job(idle.queue_name, below.tenant_id) AS job
     LIMIT 1
 ) AS startable

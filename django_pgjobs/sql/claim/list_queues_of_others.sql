@@ -14,25 +14,13 @@ WITH served AS MATERIALIZED (
     CROSS JOIN LATERAL unnest(job_workers.queues) AS queues (queue_name)
     WHERE queues.queue_name <> ALL (%(queues)s::text[])
         AND job_workers.heartbeat_at > clock_timestamp() - %(lost_after)s::interval
-        AND NOT EXISTS (
-            SELECT FROM queue_config
-            WHERE queue_config.queue_name = queues.queue_name
-                AND queue_config.paused
-        )
+        AND NOT @is_paused(queues.queue_name)
 )
 SELECT served.queue_name
 FROM served
 CROSS JOIN LATERAL (
     SELECT job.tenant_id
     FROM unnest(%(tenant_ids)s::bigint[]) AS given (tenant_id)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.tenant_id
-        FROM jobs_active
-        WHERE jobs_active.epoch = ANY (@epochs(jobs_epoch_low, jobs_epoch))
-            AND jobs_active.queue_name = served.queue_name
-            AND jobs_active.tenant_id = given.tenant_id
-            AND jobs_active.status = 'pending'
-        LIMIT 1
-    ) AS job
+    CROSS JOIN LATERAL @any_pending_job(served.queue_name, given.tenant_id) AS job
     LIMIT 1
 ) AS pending

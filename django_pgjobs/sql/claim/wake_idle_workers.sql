@@ -15,11 +15,7 @@ WITH chosen AS MATERIALIZED (
         SELECT given.queue_name,
             EXISTS (SELECT FROM job_workers WHERE given.queue_name = ANY (job_workers.queues)) AS is_served
         FROM unnest(%(queues)s::text[]) AS given (queue_name)
-        WHERE NOT EXISTS (
-            SELECT FROM queue_config
-            WHERE queue_config.queue_name = given.queue_name
-                AND queue_config.paused
-        )
+        WHERE NOT @is_paused(given.queue_name)
     ) AS waiting
     CROSS JOIN LATERAL (
         SELECT job_workers.channel

@@ -25,7 +25,6 @@ SELECT batches.id,
     CASE WHEN batches.has_reader THEN member.result END
 FROM jobs_completed AS member
 JOIN batches ON batches.id = member.batch_id
-WHERE member.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-    AND member.completed_at < %(ends_at)s::timestamptz
+WHERE @is_in_partition(member)
     AND (batches.is_needed OR @has_failed(member))
 ON CONFLICT (batch_id, job_id) DO NOTHING

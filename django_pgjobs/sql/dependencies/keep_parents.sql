@@ -21,16 +21,14 @@ FROM (
         jobs_completed.fingerprint,
         jobs_completed.result
     FROM jobs_completed
-    WHERE jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-        AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+    WHERE @is_in_partition(jobs_completed)
     UNION ALL
     SELECT jobs_completed.batch_id,
         jobs_completed.status,
         jobs_completed.fingerprint,
         NULL
     FROM jobs_completed
-    WHERE jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-        AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+    WHERE @is_in_partition(jobs_completed)
         AND @is_member(jobs_completed)
         AND @has_failed(jobs_completed)
 ) AS parent

@@ -15,9 +15,7 @@
 -- is true for such a job, and for one with a reason. For `is_unneeded`, see the fragment verdicts.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, until commit.
 -- Index   jobs_active_lines, jobs_active_batch, jobs_completed_pkey, jobs_completed_batch
-WITH hint AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-),
+WITH hint AS MATERIALIZED (@commit_without_waiting()),
 -- CASE fixes the evaluation order: a batch is closed only if it has dependents and no unfinished member.
 ended AS MATERIALIZED (
     SELECT named.gate

@@ -15,13 +15,7 @@ WITH unmarked AS MATERIALIZED (
 found AS MATERIALIZED (
     SELECT job.id
     FROM unmarked
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = unmarked.id
-            AND NOT @is_watched(jobs_active)
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_if(unmarked.id, NOT @is_watched(jobs_active)) AS job
 ),
 marked AS (
     UPDATE jobs_active

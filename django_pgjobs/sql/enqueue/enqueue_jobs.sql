@@ -32,11 +32,7 @@ WITH given AS MATERIALIZED (
         ordered.payload,
         ordered.payload_version,
         ordered.max_attempts,
-        coalesce(
-            ordered.scheduled_at,
-            statement_timestamp() + ordered.delay,
-            statement_timestamp()
-        ) AS scheduled_at,
+        @start_time(ordered.scheduled_at, ordered.delay) AS scheduled_at,
         ordered.expires_at,
         ordered.expires_in,
         ordered.idempotency_key,
@@ -119,9 +115,7 @@ written AS (
     FROM given
     -- Lock ordering: two calls with common keys wait for each other instead of deadlocking. Callers
     -- that need several statements must follow this order too.
-    ORDER BY given.tenant_id,
-        given.job_name COLLATE "C",
-        given.idempotency_key COLLATE "C",
+    ORDER BY @key_lock_order(given),
         given.position
     ON CONFLICT (tenant_id, job_name, idempotency_key) WHERE idempotency_key IS NOT NULL DO NOTHING
     RETURNING id

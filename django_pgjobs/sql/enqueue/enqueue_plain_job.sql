@@ -12,31 +12,7 @@
 --
 -- Returns `id` and `created_at`.
 -- Locks   only the new row.
-
--- Omits priority_worth, which has no effect at priority 0.
-INSERT INTO jobs_active (
-    epoch,
-    tenant_id,
-    created_at,
-    scheduled_at,
-    status,
-    max_attempts,
-    payload_version,
-    job_name,
-    queue_name,
-    payload
-)
-VALUES (
-    (SELECT jobs_epoch.last_value FROM jobs_epoch),
-    %(tenant_id)s::bigint,
-    statement_timestamp(),
-    statement_timestamp(),
-    'pending',
-    %(max_attempts)s::integer,
-    %(payload_version)s::smallint,
-    %(job_name)s::text,
-    %(queue)s::text,
-    %(payload)s::jsonb
-)
+INSERT INTO jobs_active (@plain_job_columns())
+VALUES (@plain_job_values())
 RETURNING id,
     created_at

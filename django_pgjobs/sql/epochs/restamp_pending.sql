@@ -17,26 +17,9 @@ WITH RECURSIVE place AS MATERIALIZED (
         jobs_epoch AS newest,
         jobs_floors AS floors
 ),
--- Loose index scan over the closed epochs, for the first job of each queue and tenant. It starts from a
--- dummy row that matches no job.
+-- The first job of each queue and tenant in the closed epochs.
 begun AS (
-    SELECT %(from_epoch)s::bigint AS epoch,
-        '' AS queue_name,
-        0::bigint AS tenant_id,
-        0::bigint AS claim_order,
-        0::bigint AS id
-    UNION ALL
-    SELECT next.epoch, next.queue_name, next.tenant_id, next.claim_order, next.id
-    FROM begun
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name, job.tenant_id, job.claim_order, job.id
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name, job.tenant_id) > (begun.epoch, begun.queue_name, begun.tenant_id)
-            AND job.epoch < (SELECT place.oldest FROM place)
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name, job.tenant_id, job.claim_order, job.id
-        LIMIT 1
-    ) AS next
+    @first_jobs(%(from_epoch)s::bigint, (SELECT place.oldest FROM place))
 ),
 -- Three kinds of rows: those in closed epochs (in a kept epoch, only those before their floor or without
 -- one), those in live epochs other than the newest, and those in future epochs.
@@ -60,10 +43,7 @@ stray AS MATERIALIZED (
         CROSS JOIN LATERAL (
             SELECT jobs_active.id
             FROM jobs_active
-            WHERE jobs_active.epoch = begun.epoch
-                AND jobs_active.queue_name = begun.queue_name
-                AND jobs_active.tenant_id = begun.tenant_id
-                AND jobs_active.status = 'pending'
+            WHERE @is_pending_in(jobs_active, begun.epoch, begun.queue_name, begun.tenant_id)
                 AND (jobs_active.claim_order, jobs_active.id) >= (begun.claim_order, begun.id)
                 AND (
                     floor.claim_order IS NULL
@@ -101,13 +81,7 @@ stray AS MATERIALIZED (
 held AS MATERIALIZED (
     SELECT job.id
     FROM stray
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = stray.id
-            AND jobs_active.status = 'pending'
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_if(stray.id, jobs_active.status = 'pending') AS job
 )
 UPDATE jobs_active
 SET epoch = (SELECT place.newest FROM place)

@@ -34,13 +34,7 @@ WITH stray AS MATERIALIZED (
 held AS MATERIALIZED (
     SELECT job.id
     FROM stray
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = stray.id
-            AND jobs_active.status = 'running'
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_if(stray.id, jobs_active.status = 'running') AS job
 )
 UPDATE jobs_active
 SET epoch = (SELECT jobs_running_epoch.last_value FROM jobs_running_epoch)

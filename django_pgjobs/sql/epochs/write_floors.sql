@@ -15,26 +15,8 @@ WITH RECURSIVE place AS MATERIALIZED (
     FROM jobs_epoch_low AS oldest,
         jobs_floors AS floors
 ),
--- Loose index scan for the first job of each epoch, queue and tenant. It starts from a dummy row with an
--- empty queue name.
 begun AS (
-    SELECT (SELECT place.oldest FROM place) AS epoch,
-        '' AS queue_name,
-        0::bigint AS tenant_id,
-        0::bigint AS claim_order,
-        0::bigint AS id
-    UNION ALL
-    SELECT next.epoch, next.queue_name, next.tenant_id, next.claim_order, next.id
-    FROM begun
-    CROSS JOIN LATERAL (
-        SELECT job.epoch, job.queue_name, job.tenant_id, job.claim_order, job.id
-        FROM jobs_active AS job
-        WHERE (job.epoch, job.queue_name, job.tenant_id) > (begun.epoch, begun.queue_name, begun.tenant_id)
-            AND job.epoch < %(epoch)s::bigint
-            AND job.status = 'pending'
-        ORDER BY job.epoch, job.queue_name, job.tenant_id, job.claim_order, job.id
-        LIMIT 1
-    ) AS next
+    @first_jobs((SELECT place.oldest FROM place), %(epoch)s::bigint)
 ),
 kept AS (
     INSERT INTO kept_epochs (epoch)
@@ -75,10 +57,7 @@ written AS (
             SELECT jobs_active.claim_order,
                 jobs_active.id
             FROM jobs_active
-            WHERE jobs_active.epoch = claim_floors.epoch
-                AND jobs_active.queue_name = claim_floors.queue_name
-                AND jobs_active.tenant_id = claim_floors.tenant_id
-                AND jobs_active.status = 'pending'
+            WHERE @is_pending_in(jobs_active, claim_floors.epoch, claim_floors.queue_name, claim_floors.tenant_id)
                 AND (jobs_active.claim_order, jobs_active.id) >= (claim_floors.claim_order, claim_floors.job_id)
             ORDER BY jobs_active.claim_order, jobs_active.id
             LIMIT 1

@@ -13,7 +13,7 @@
 -- Returns nothing.
 -- Locks   those pgjobs_job_periods rows, waiting, in the order of their names.
 WITH given AS MATERIALIZED (
-    SELECT one.kind, one.queue_name, one.job_name, one.bound, one.count, one.microseconds
+    SELECT @statistic_key(one), one.count, one.microseconds
     FROM unnest(
         %(kinds)s::text[],
         %(queues)s::text[],
@@ -45,10 +45,7 @@ periods AS (
         microseconds = known.microseconds + excluded.microseconds
 )
 INSERT INTO job_statistics (kind, queue_name, job_name, bound, count, microseconds)
-SELECT given.kind,
-    given.queue_name,
-    given.job_name,
-    given.bound,
+SELECT @statistic_key(given),
     given.count,
     given.microseconds
 FROM given

@@ -14,19 +14,13 @@ SELECT given.id,
     job.id IS NOT NULL AS is_owned,
     coalesce(job.cancel_requested, false) AS cancel_requested,
     coalesce(job.is_inspected, false) AS is_inspected
-FROM unnest(
-    %(ids)s::bigint[],
-    %(fence_tokens)s::bigint[]
-) AS given (id, fence_token)
+FROM @given_claims()
 LEFT JOIN LATERAL (
     SELECT jobs_active.id,
         jobs_active.cancel_requested,
         jobs_active.inspect_until > statement_timestamp() AS is_inspected
     FROM jobs_active
-    WHERE jobs_active.id = given.id
-        AND jobs_active.fence_token = given.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
     LIMIT 1
 ) AS job ON true
 WHERE job.id IS NULL

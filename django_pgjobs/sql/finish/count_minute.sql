@@ -10,9 +10,7 @@
 --
 -- Returns nothing.
 -- Locks   the queues' rows of this minute, waiting, in the order of their names.
-WITH hint AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-)
+WITH hint AS MATERIALIZED (@commit_without_waiting())
 INSERT INTO queue_minutes (minute, queue_name, completed, failed, dead, started)
 SELECT date_trunc('minute', statement_timestamp()),
     given.queue_name,

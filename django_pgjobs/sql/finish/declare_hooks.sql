@@ -38,12 +38,7 @@ removed AS (
 )
 INSERT INTO job_hooks AS known (job_name, hook_name, arguments, queue_name, priority, max_attempts, version)
 SELECT given.job_name,
-    given.hook_name,
-    given.arguments,
-    given.queue_name,
-    given.priority,
-    given.max_attempts,
-    given.version
+    @hook_options(given)
 FROM given
 WHERE given.hook_name IS NOT NULL
 ORDER BY given.job_name
@@ -54,5 +49,5 @@ SET hook_name = excluded.hook_name,
     priority = excluded.priority,
     max_attempts = excluded.max_attempts,
     version = excluded.version
-WHERE (known.hook_name, known.arguments, known.queue_name, known.priority, known.max_attempts, known.version)
-    IS DISTINCT FROM (excluded.hook_name, excluded.arguments, excluded.queue_name, excluded.priority, excluded.max_attempts, excluded.version)
+WHERE (@hook_options(known))
+    IS DISTINCT FROM (@hook_options(excluded))

@@ -10,10 +10,7 @@
 -- Returns `fence_token` of each. LIMIT forces one index lookup per attempt.
 -- Index   job_attempts_pkey, in every partition
 SELECT given.fence_token
-FROM unnest(
-    %(ids)s::bigint[],
-    %(fence_tokens)s::bigint[]
-) AS given (id, fence_token)
+FROM @given_claims()
 CROSS JOIN LATERAL (
     SELECT job_attempts.job_id
     FROM job_attempts

@@ -29,16 +29,7 @@ held AS MATERIALIZED (
     SELECT job.id,
         job.fence_token
     FROM given
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id,
-            jobs_active.fence_token
-        FROM jobs_active
-        WHERE jobs_active.id = given.id
-            AND jobs_active.fence_token = given.fence_token
-            AND jobs_active.locked_by = %(worker_id)s::text
-            AND jobs_active.status = 'running'
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_owned(given, %(worker_id)s::text) AS job
     WHERE given.extends
 ),
 renewed AS (
@@ -48,10 +39,7 @@ renewed AS (
             coalesce(%(now)s::timestamptz, clock_timestamp()) + %(lease)s::interval
         )
     FROM held
-    WHERE jobs_active.id = held.id
-        AND jobs_active.fence_token = held.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, held, %(worker_id)s::text)
     RETURNING jobs_active.id,
         jobs_active.fence_token,
         jobs_active.cancel_requested,
@@ -68,8 +56,5 @@ LEFT JOIN LATERAL (
     SELECT jobs_active.id,
         jobs_active.cancel_requested
     FROM jobs_active
-    WHERE jobs_active.id = given.id
-        AND jobs_active.fence_token = given.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
 ) AS seen ON renewed.id IS NULL

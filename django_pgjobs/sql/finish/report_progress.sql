@@ -20,22 +20,10 @@ WITH held AS MATERIALIZED (
         %(fence_tokens)s::bigint[],
         %(progress)s::jsonb[]
     ) AS given (id, fence_token, progress)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id,
-            jobs_active.fence_token
-        FROM jobs_active
-        WHERE jobs_active.id = given.id
-            AND jobs_active.fence_token = given.fence_token
-            AND jobs_active.locked_by = %(worker_id)s::text
-            AND jobs_active.status = 'running'
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_owned(given, %(worker_id)s::text) AS job
 )
 UPDATE jobs_active
 SET progress = held.progress
 FROM held
-WHERE jobs_active.id = held.id
-    AND jobs_active.fence_token = held.fence_token
-    AND jobs_active.locked_by = %(worker_id)s::text
-    AND jobs_active.status = 'running'
+WHERE @is_owned_by(jobs_active, held, %(worker_id)s::text)
 RETURNING jobs_active.fence_token

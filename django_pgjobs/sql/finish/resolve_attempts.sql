@@ -13,10 +13,7 @@
 -- Index   jobs_completed_pkey, job_attempts_pkey, in every partition
 SELECT given.id,
     success.id IS NOT NULL OR ending.job_id IS NOT NULL AS is_recorded
-FROM unnest(
-    %(ids)s::bigint[],
-    %(fence_tokens)s::bigint[]
-) AS given (id, fence_token)
+FROM @given_claims()
 LEFT JOIN LATERAL (
     SELECT jobs_completed.id
     FROM jobs_completed

@@ -13,11 +13,7 @@ INSERT INTO breakers (name, keyed_by, job_names, failure_ratio, minimum, period,
 SELECT given.name,
     breakers.name,
     '{}',
-    breakers.failure_ratio,
-    breakers.minimum,
-    breakers.period,
-    breakers.cooldown,
-    breakers.probes
+    @breaker_options(breakers)
 FROM unnest(%(names)s::text[], %(declared)s::text[]) AS given (name, declared)
 JOIN breakers ON breakers.name = given.declared
 WHERE (SELECT count(*) FROM breakers AS watched WHERE watched.keyed_by = given.declared) < %(most)s::integer

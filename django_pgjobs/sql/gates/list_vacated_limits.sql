@@ -8,6 +8,5 @@
 -- Index   jobs_active_pkey
 SELECT DISTINCT job_seats.gate
 FROM job_seats
-WHERE (SELECT jobs_active.fence_token FROM jobs_active WHERE jobs_active.id = job_seats.job_id)
-    IS DISTINCT FROM job_seats.fence_token
+WHERE @is_vacated(job_seats)
 LIMIT %(limit)s::integer

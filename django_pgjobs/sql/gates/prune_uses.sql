@@ -4,14 +4,5 @@
 --
 -- Returns `gate` of each.
 -- Locks   limit_uses rows, SKIP LOCKED, until commit.
-WITH gone AS MATERIALIZED (
-    SELECT limit_uses.ctid
-    FROM limit_uses
-    WHERE limit_uses.expires_at < clock_timestamp()
-    ORDER BY limit_uses.expires_at
-    LIMIT %(limit)s::integer
-    FOR UPDATE SKIP LOCKED
-)
-DELETE FROM limit_uses
-WHERE limit_uses.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
+@prune_before(limit_uses, expires_at, clock_timestamp())
 RETURNING limit_uses.gate

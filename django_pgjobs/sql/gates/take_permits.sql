@@ -120,10 +120,7 @@ passed AS MATERIALIZED (
     FROM judged
     WHERE judged.id NOT IN (SELECT closed.id FROM closed)
 ),
-redeemed AS (
-    DELETE FROM pgjobs_reservations
-    WHERE pgjobs_reservations.job_id = ANY (ARRAY(SELECT passed.id FROM passed))
-),
+redeemed AS (@delete_for_jobs(pgjobs_reservations, ARRAY(SELECT passed.id FROM passed))),
 seated AS (
     INSERT INTO job_seats (gate, fence_token, job_id, cost)
     SELECT passed.gate,

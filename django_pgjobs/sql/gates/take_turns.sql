@@ -13,11 +13,7 @@ WITH asked AS MATERIALIZED (
     SELECT given.id,
         given.gate,
         coalesce(
-            (
-                SELECT jobs_active.fence_token
-                FROM jobs_active
-                WHERE jobs_active.id = given.id
-            ) = given.fence_token,
+            @token_of(given.id) = given.fence_token,
             false
         ) AS is_owned
     FROM unnest(

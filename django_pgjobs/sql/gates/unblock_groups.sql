@@ -10,9 +10,7 @@
 -- Returns `queue_name` of each job unblocked.
 -- Locks   jobs_active rows, and job_places rows of finished jobs, SKIP LOCKED, until commit.
 -- Index   jobs_active_pkey
-WITH hint AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-),
+WITH hint AS MATERIALIZED (@commit_without_waiting()),
 nexts AS MATERIALIZED (
     SELECT named.gate,
         next.job_id,
@@ -29,7 +27,7 @@ gone AS MATERIALIZED (
         FROM job_places
         WHERE job_places.gate = nexts.gate
             AND job_places.place < coalesce(nexts.place, 9223372036854775807)
-            AND (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = job_places.job_id) IS NULL
+            AND NOT @is_unfinished(job_places.job_id)
         LIMIT 1000
         FOR UPDATE SKIP LOCKED
     ) AS place
@@ -59,9 +57,7 @@ unblocked AS MATERIALIZED (
     ) AS job
 )
 UPDATE jobs_active
-SET status = 'pending',
-    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-    held_by = NULL,
+SET @unblock(),
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM unblocked

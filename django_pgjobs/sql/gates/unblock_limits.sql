@@ -127,9 +127,7 @@ next AS MATERIALIZED (
 ),
 unblocked AS (
     UPDATE jobs_active
-    SET status = 'pending',
-        epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-        held_by = NULL,
+    SET @unblock(),
         -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
     FROM next
@@ -149,11 +147,7 @@ gone AS MATERIALIZED (
         SELECT job_seats.ctid
         FROM job_seats
         WHERE job_seats.gate = rooms.gate
-            AND (
-                SELECT jobs_active.fence_token
-                FROM jobs_active
-                WHERE jobs_active.id = job_seats.job_id
-            ) IS DISTINCT FROM job_seats.fence_token
+            AND @is_vacated(job_seats)
         FOR UPDATE SKIP LOCKED
     ) AS seat
 ),

@@ -28,9 +28,7 @@ WITH picked AS MATERIALIZED (
     LIMIT %(limit)s::integer
 )
 UPDATE jobs_active
-SET status = 'pending',
-    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-    held_by = NULL,
+SET @unblock(),
     held_cost = NULL,
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority

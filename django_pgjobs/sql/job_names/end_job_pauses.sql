@@ -14,12 +14,7 @@ resumed AS (
     WHERE pause.job_name = due.job_name
 ),
 recorded AS (
-    INSERT INTO admin_audit_log (actor, act, subject, reason)
-    SELECT 'maintenance',
-        'resume job',
-        due.job_name,
-        'Its pause has ended.'
-    FROM due
+    @record_resumed('resume job', due.job_name)
 )
 SELECT due.job_name
 FROM due

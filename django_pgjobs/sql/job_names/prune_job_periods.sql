@@ -5,13 +5,5 @@
 --
 -- Returns `job_name` of each.
 -- Locks   the rows, SKIP LOCKED, until commit.
-WITH old AS MATERIALIZED (
-    SELECT counted.ctid
-    FROM pgjobs_job_periods AS counted
-    WHERE counted.period < statement_timestamp() - %(kept)s::interval
-    LIMIT %(limit)s::integer
-    FOR UPDATE SKIP LOCKED
-)
-DELETE FROM pgjobs_job_periods AS counted
-WHERE counted.ctid = ANY (ARRAY(SELECT old.ctid FROM old))
-RETURNING counted.job_name
+@prune(pgjobs_job_periods, pgjobs_job_periods.period < statement_timestamp() - %(kept)s::interval)
+RETURNING pgjobs_job_periods.job_name

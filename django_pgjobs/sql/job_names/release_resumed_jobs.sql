@@ -12,14 +12,7 @@ WITH RECURSIVE lines AS (
     UNION ALL
     SELECT next.held_by
     FROM lines
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.held_by
-        FROM jobs_active
-        WHERE jobs_active.held_by > lines.gate
-            AND jobs_active.held_by < @end_of_gates(@PAUSE_GATE)
-        ORDER BY jobs_active.held_by
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value_if(jobs_active, held_by, lines.gate, jobs_active.held_by < @end_of_gates(@PAUSE_GATE)) AS next
 ),
 picked AS MATERIALIZED (
     SELECT job.ctid
@@ -36,9 +29,7 @@ picked AS MATERIALIZED (
     LIMIT %(limit)s::integer
 )
 UPDATE jobs_active
-SET status = 'pending',
-    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch),
-    held_by = NULL
+SET @unblock()
 WHERE jobs_active.ctid = ANY (ARRAY(SELECT picked.ctid FROM picked))
     AND jobs_active.locked_at IS NULL
 RETURNING jobs_active.queue_name

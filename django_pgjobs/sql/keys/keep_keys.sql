@@ -9,14 +9,7 @@
 -- Returns nothing.
 -- Locks   the rows of job_keys, in the order of their keys, until commit.
 -- Index   job_keys_pkey
-INSERT INTO job_keys (
-    tenant_id,
-    job_name,
-    idempotency_key,
-    job_id,
-    taken_at,
-    expires_at
-)
+INSERT INTO job_keys (@key_columns())
 SELECT given.tenant_id,
     given.job_name,
     given.idempotency_key,
@@ -30,9 +23,7 @@ FROM unnest(
     %(job_ids)s::bigint[],
     %(periods)s::interval[]
 ) AS given (tenant_id, job_name, idempotency_key, job_id, period)
-ORDER BY given.tenant_id,
-    given.job_name COLLATE "C",
-    given.idempotency_key COLLATE "C"
+ORDER BY @key_lock_order(given)
 ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE
 SET job_id = excluded.job_id,
     taken_at = excluded.taken_at,

@@ -70,7 +70,7 @@ WITH given AS MATERIALIZED (
         debounce_gate
     )
     CROSS JOIN LATERAL (
-        SELECT coalesce(wanted.scheduled_at, statement_timestamp() + wanted.delay, statement_timestamp()) AS scheduled_at
+        SELECT @start_time(wanted.scheduled_at, wanted.delay) AS scheduled_at
     ) AS asked
     CROSS JOIN LATERAL (
         SELECT jobs_active.tenant_id,

@@ -8,6 +8,5 @@
 DELETE FROM job_cursors
 USING jobs_completed
 WHERE jobs_completed.id = job_cursors.job_id
-    AND jobs_completed.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity')
-    AND jobs_completed.completed_at < %(ends_at)s::timestamptz
+    AND @is_in_partition(jobs_completed)
 RETURNING job_cursors.job_id

@@ -20,12 +20,7 @@ resumed AS (
     WHERE queue_config.queue_name = due.queue_name
 ),
 recorded AS (
-    INSERT INTO admin_audit_log (actor, act, subject, reason)
-    SELECT 'maintenance',
-        'resume queue',
-        due.queue_name,
-        'Its pause has ended.'
-    FROM due
+    @record_resumed('resume queue', due.queue_name)
 )
 SELECT due.queue_name
 FROM due

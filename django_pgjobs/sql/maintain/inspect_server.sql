@@ -69,9 +69,7 @@ tables AS (
         ]::regclass[]
     ) AS ours (id)
     UNION ALL
-    SELECT pg_inherits.inhrelid
-    FROM pg_inherits
-    WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
+    @history_partitions()
 ),
 blockers AS (
     -- Table-level locks that block all other writers.
@@ -201,11 +199,7 @@ SELECT jsonb_build_object(
                 - current_setting('superuser_reserved_connections')::integer
         )
         FROM pg_stat_activity
-        -- backend_type may be hidden for other roles' sessions. Only clients have both a role and a database.
-        WHERE coalesce(
-            pg_stat_activity.backend_type = 'client backend',
-            pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL
-        )
+        WHERE @is_client(pg_stat_activity)
     ),
     -- In seconds, of the slowest standby or subscriber. Null without one, or without pg_read_all_stats.
     'flush_lag',

@@ -30,9 +30,7 @@ tables AS (
         'job_attempts'::regclass
     )
     UNION ALL
-    SELECT pg_inherits.inhrelid
-    FROM pg_inherits
-    WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
+    @history_partitions()
 )
 SELECT jsonb_build_object(
     'days_ahead',

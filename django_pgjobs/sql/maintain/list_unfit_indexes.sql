@@ -8,9 +8,7 @@
 WITH tables AS (
     SELECT 'jobs_active'::regclass::oid AS id
     UNION ALL
-    SELECT pg_inherits.inhrelid
-    FROM pg_inherits
-    WHERE pg_inherits.inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
+    @history_partitions()
 )
 SELECT pg_index.indexrelid::regclass::text AS name,
     pg_index.indisvalid AS is_valid,

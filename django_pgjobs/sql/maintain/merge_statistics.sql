@@ -10,16 +10,10 @@
 WITH old AS MATERIALIZED (
     SELECT job_statistics.id
     FROM job_statistics
-    WHERE (job_statistics.kind, job_statistics.queue_name, job_statistics.job_name, job_statistics.bound) IN (
-            SELECT repeated.kind,
-                repeated.queue_name,
-                repeated.job_name,
-                repeated.bound
+    WHERE (@statistic_key(job_statistics)) IN (
+            SELECT @statistic_key(repeated)
             FROM job_statistics AS repeated
-            GROUP BY repeated.kind,
-                repeated.queue_name,
-                repeated.job_name,
-                repeated.bound
+            GROUP BY @statistic_key(repeated)
             HAVING count(*) > 1
         )
     ORDER BY job_statistics.id
@@ -29,23 +23,14 @@ WITH old AS MATERIALIZED (
 taken AS (
     DELETE FROM job_statistics
     WHERE job_statistics.id = ANY (ARRAY(SELECT old.id FROM old))
-    RETURNING job_statistics.kind,
-        job_statistics.queue_name,
-        job_statistics.job_name,
-        job_statistics.bound,
+    RETURNING @statistic_key(job_statistics),
         job_statistics.count,
         job_statistics.microseconds
 )
 INSERT INTO job_statistics (kind, queue_name, job_name, bound, count, microseconds)
-SELECT taken.kind,
-    taken.queue_name,
-    taken.job_name,
-    taken.bound,
+SELECT @statistic_key(taken),
     sum(taken.count)::bigint,
     sum(taken.microseconds)::bigint
 FROM taken
-GROUP BY taken.kind,
-    taken.queue_name,
-    taken.job_name,
-    taken.bound
+GROUP BY @statistic_key(taken)
 RETURNING id

@@ -5,14 +5,5 @@
 --
 -- Returns `queue_name` of each.
 -- Locks   the rows, SKIP LOCKED, until commit.
-WITH old AS MATERIALIZED (
-    SELECT queue_minutes.ctid
-    FROM queue_minutes
-    WHERE queue_minutes.minute < statement_timestamp() - %(kept)s::interval
-    ORDER BY queue_minutes.minute
-    LIMIT %(limit)s::integer
-    FOR UPDATE SKIP LOCKED
-)
-DELETE FROM queue_minutes
-WHERE queue_minutes.ctid = ANY (ARRAY(SELECT old.ctid FROM old))
+@prune_before(queue_minutes, minute, statement_timestamp() - %(kept)s::interval)
 RETURNING queue_minutes.queue_name

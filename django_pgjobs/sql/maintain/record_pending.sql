@@ -7,9 +7,7 @@
 --
 -- Returns nothing.
 -- Locks   the queues' rows of this minute, waiting, in the order of their names.
-WITH hint AS MATERIALIZED (
-    SELECT set_config('synchronous_commit', 'off', true)
-)
+WITH hint AS MATERIALIZED (@commit_without_waiting())
 INSERT INTO queue_minutes (minute, queue_name, pending)
 SELECT date_trunc('minute', statement_timestamp()),
     named.queue_name,

@@ -49,32 +49,17 @@ active AS (
         END
     FROM arrived
 ),
-completed AS (
-    INSERT INTO jobs_completed SELECT (kept).*
-    FROM unnest(%(completed)s::text[]) AS given, jsonb_populate_record(NULL::jobs_completed, given::jsonb) AS kept
-),
-attempts AS (
-    INSERT INTO job_attempts SELECT (kept).*
-    FROM unnest(%(attempts)s::text[]) AS given, jsonb_populate_record(NULL::job_attempts, given::jsonb) AS kept
-),
+completed AS (@put_rows(jobs_completed, %(completed)s::text[])),
+attempts AS (@put_rows(job_attempts, %(attempts)s::text[])),
 -- Reset the fencing token, because this shard's tokens may be lower than the other shard's.
 cursors AS (
     INSERT INTO job_cursors (job_id, fence_token, cursor)
     SELECT kept.job_id, 0, kept.cursor
-    FROM unnest(%(cursors)s::text[]) AS given, jsonb_populate_record(NULL::job_cursors, given::jsonb) AS kept
+    FROM @taken_rows(job_cursors, %(cursors)s::text[])
 ),
-dependencies AS (
-    INSERT INTO job_dependencies SELECT (kept).*
-    FROM unnest(%(dependencies)s::text[]) AS given, jsonb_populate_record(NULL::job_dependencies, given::jsonb) AS kept
-),
-outcomes AS (
-    INSERT INTO pgjobs_batch_outcomes SELECT (kept).*
-    FROM unnest(%(outcomes)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_batch_outcomes, given::jsonb) AS kept
-),
-batches AS (
-    INSERT INTO job_batches SELECT (kept).*
-    FROM unnest(%(batches)s::text[]) AS given, jsonb_populate_record(NULL::job_batches, given::jsonb) AS kept
-)
+dependencies AS (@put_rows(job_dependencies, %(dependencies)s::text[])),
+outcomes AS (@put_rows(pgjobs_batch_outcomes, %(outcomes)s::text[])),
+batches AS (@put_rows(job_batches, %(batches)s::text[]))
 SELECT (job).id
 FROM arrived
 WHERE arrived.is_twin

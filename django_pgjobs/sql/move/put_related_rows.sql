@@ -13,7 +13,7 @@
 -- Locks   the tenant's rows of job_places, cron_schedules and tenant_config, until commit.
 WITH moved AS MATERIALIZED (
     SELECT kept.gate, kept.place, kept.job_id
-    FROM unnest(%(places)s::text[]) AS given, jsonb_populate_record(NULL::job_places, given::jsonb) AS kept
+    FROM @taken_rows(job_places, %(places)s::text[])
 ),
 fronts AS MATERIALIZED (
     SELECT moved.gate,
@@ -52,23 +52,16 @@ places AS (
     )
 ),
 keys AS (
-    INSERT INTO job_keys SELECT (kept).*
-    FROM unnest(%(keys)s::text[]) AS given, jsonb_populate_record(NULL::job_keys, given::jsonb) AS kept
+    @put_rows(job_keys, %(keys)s::text[])
     ON CONFLICT DO NOTHING
 ),
-steps AS (
-    INSERT INTO pgjobs_steps SELECT (kept).*
-    FROM unnest(%(steps)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_steps, given::jsonb) AS kept
-),
-messages AS (
-    INSERT INTO pgjobs_messages SELECT (kept).*
-    FROM unnest(%(messages)s::text[]) AS given, jsonb_populate_record(NULL::pgjobs_messages, given::jsonb) AS kept
-),
+steps AS (@put_rows(pgjobs_steps, %(steps)s::text[])),
+messages AS (@put_rows(pgjobs_messages, %(messages)s::text[])),
 -- A deploy may already have created the schedule here. It stays paused if either is, and repeats no tick.
 schedules AS (
     INSERT INTO cron_schedules AS here
     SELECT (kept).*
-    FROM unnest(%(schedules)s::text[]) AS given, jsonb_populate_record(NULL::cron_schedules, given::jsonb) AS kept
+    FROM @taken_rows(cron_schedules, %(schedules)s::text[])
     ON CONFLICT (name, tenant_id) DO UPDATE
     SET enabled = here.enabled AND excluded.enabled,
         last_slot_at = greatest(here.last_slot_at, excluded.last_slot_at),
@@ -77,8 +70,7 @@ schedules AS (
     RETURNING here.id
 ),
 runs AS (
-    INSERT INTO cron_runs SELECT (kept).*
-    FROM unnest(%(runs)s::text[]) AS given, jsonb_populate_record(NULL::cron_runs, given::jsonb) AS kept
+    @put_rows(cron_runs, %(runs)s::text[])
     WHERE kept.schedule_id IN (SELECT schedules.id FROM schedules)
 ),
 quotas AS (
@@ -87,7 +79,7 @@ quotas AS (
     )
     SELECT kept.tenant_id, kept.queue_name, kept.below_priority, kept.max_enqueue_per_minute, kept.max_pending_jobs,
         kept.max_backlog
-    FROM unnest(%(quotas)s::text[]) AS given, jsonb_populate_record(NULL::enqueue_quotas, given::jsonb) AS kept
+    FROM @taken_rows(enqueue_quotas, %(quotas)s::text[])
     WHERE NOT EXISTS (SELECT FROM enqueue_quotas AS here WHERE here.tenant_id = kept.tenant_id)
 ),
 -- The cap takes effect with release_tenant.
@@ -95,7 +87,7 @@ inherited AS (
     UPDATE tenant_holds AS hold
     SET had_config = true,
         max_concurrent_jobs = kept.max_concurrent_jobs
-    FROM unnest(%(configs)s::text[]) AS given, jsonb_populate_record(NULL::tenant_config, given::jsonb) AS kept
+    FROM @taken_rows(tenant_config, %(configs)s::text[])
     WHERE hold.tenant_id = kept.tenant_id
         AND NOT hold.had_config
     RETURNING kept.tenant_id,

@@ -7,30 +7,13 @@
 --
 -- Returns one row with an array of JSON texts for each table.
 -- Locks   the rows, until commit.
-WITH active AS (
-    DELETE FROM jobs_active AS gone
-    WHERE gone.id = ANY (%(ids)s::bigint[])
-        AND gone.status <> 'running'
-    RETURNING to_jsonb(gone)::text
-),
-completed AS (
-    DELETE FROM jobs_completed AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-attempts AS (
-    DELETE FROM job_attempts AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-cursors AS (
-    DELETE FROM job_cursors AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-dependencies AS (
-    DELETE FROM job_dependencies AS gone WHERE gone.job_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-outcomes AS (
-    DELETE FROM pgjobs_batch_outcomes AS gone WHERE gone.batch_id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-batches AS (
-    DELETE FROM job_batches AS gone WHERE gone.id = ANY (%(ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-)
+WITH active AS (@take_rows(jobs_active, gone.id = ANY (%(ids)s::bigint[]) AND gone.status <> 'running')),
+completed AS (@take_rows(jobs_completed, gone.id = ANY (%(ids)s::bigint[]))),
+attempts AS (@take_rows(job_attempts, gone.job_id = ANY (%(ids)s::bigint[]))),
+cursors AS (@take_rows(job_cursors, gone.job_id = ANY (%(ids)s::bigint[]))),
+dependencies AS (@take_rows(job_dependencies, gone.job_id = ANY (%(ids)s::bigint[]))),
+outcomes AS (@take_rows(pgjobs_batch_outcomes, gone.batch_id = ANY (%(ids)s::bigint[]))),
+batches AS (@take_rows(job_batches, gone.id = ANY (%(ids)s::bigint[])))
 SELECT ARRAY(TABLE active) AS active,
     ARRAY(TABLE completed) AS completed,
     ARRAY(TABLE attempts) AS attempts,

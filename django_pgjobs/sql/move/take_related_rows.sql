@@ -9,33 +9,12 @@
 --
 -- Returns one row with an array for each table, like take_jobs.
 -- Locks   the rows, until commit.
-WITH places AS (
-    DELETE FROM job_places AS gone
-    WHERE gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
-    RETURNING to_jsonb(gone)::text
-),
-keys AS (
-    DELETE FROM job_keys AS gone
-    WHERE gone.tenant_id = %(tenant_id)s::bigint
-        AND gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
-    RETURNING to_jsonb(gone)::text
-),
-steps AS (
-    DELETE FROM pgjobs_steps AS gone
-    WHERE gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
-    RETURNING to_jsonb(gone)::text
-),
-messages AS (
-    DELETE FROM pgjobs_messages AS gone
-    WHERE gone.job_id IN (SELECT unnest(%(ids)s::bigint[]))
-    RETURNING to_jsonb(gone)::text
-),
-schedules AS (
-    DELETE FROM cron_schedules AS gone WHERE gone.id = ANY (%(schedule_ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-),
-runs AS (
-    DELETE FROM cron_runs AS gone WHERE gone.schedule_id = ANY (%(schedule_ids)s::bigint[]) RETURNING to_jsonb(gone)::text
-)
+WITH places AS (@take_rows(job_places, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
+keys AS (@take_rows(job_keys, gone.tenant_id = %(tenant_id)s::bigint AND gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
+steps AS (@take_rows(pgjobs_steps, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
+messages AS (@take_rows(pgjobs_messages, gone.job_id IN (SELECT unnest(%(ids)s::bigint[])))),
+schedules AS (@take_rows(cron_schedules, gone.id = ANY (%(schedule_ids)s::bigint[]))),
+runs AS (@take_rows(cron_runs, gone.schedule_id = ANY (%(schedule_ids)s::bigint[])))
 SELECT ARRAY(TABLE places) AS places,
     ARRAY(TABLE keys) AS keys,
     ARRAY(TABLE steps) AS steps,

@@ -23,21 +23,13 @@ FROM (
     CROSS JOIN LATERAL (
         SELECT
         FROM (
-            SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value) AS epoch
-            FROM jobs_epoch_low,
-                jobs_epoch
-            UNION
-            SELECT kept_epochs.epoch
-            FROM kept_epochs
+            @claimable_epochs()
         ) AS epochs
         -- The LIMIT keeps the planner from joining the whole table, so there is one index lookup per epoch.
         CROSS JOIN LATERAL (
             SELECT
             FROM jobs_active AS other
-            WHERE other.epoch = epochs.epoch
-                AND other.queue_name = asked.queue_name
-                AND other.tenant_id = asked.tenant_id
-                AND other.status = 'pending'
+            WHERE @is_pending_in(other, epochs.epoch, asked.queue_name, asked.tenant_id)
                 AND (other.claim_order, other.id) < (asked.claim_order, asked.id)
             LIMIT %(limit)s::integer
         ) AS pending

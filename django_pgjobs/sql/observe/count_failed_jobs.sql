@@ -16,12 +16,7 @@ CROSS JOIN LATERAL (
     SELECT count(DISTINCT latest.job_id) AS jobs
     FROM (
         SELECT job_attempts.job_id
-        FROM job_attempts
-        WHERE job_attempts.fingerprint = wanted.fingerprint
-            AND job_attempts.finished_at > %(since)s::timestamptz
-            AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
-            AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
-        ORDER BY job_attempts.finished_at DESC
+        @latest_errors(wanted.fingerprint)
         LIMIT (SELECT %(most)s::integer)
     ) AS latest
 ) AS counted

@@ -9,7 +9,7 @@
 SELECT batch.id,
     batch.name,
     batch.created_at,
-    unfinished.jobs AS unfinished,
+    unfinished.count AS unfinished,
     finished.completed,
     finished.dead,
     finished.cancelled + batch.purged AS cancelled,
@@ -54,15 +54,7 @@ SELECT batch.id,
     after.wants AS then_wants
 FROM unnest(%(ids)s::bigint[]) AS wanted (id)
 JOIN job_batches AS batch ON batch.id = wanted.id
-CROSS JOIN LATERAL (
-    SELECT count(*)::integer AS jobs
-    FROM (
-        SELECT
-        FROM jobs_active
-        WHERE jobs_active.batch_id = batch.id
-        LIMIT %(counted)s::integer
-    ) AS member
-) AS unfinished
+CROSS JOIN LATERAL @count_up_to(%(counted)s::integer, jobs_active, jobs_active.batch_id = batch.id) AS unfinished
 CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE member.status = 'completed')::integer AS completed,
         count(*) FILTER (WHERE member.status = 'dead')::integer AS dead,

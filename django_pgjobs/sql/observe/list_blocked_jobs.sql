@@ -77,7 +77,7 @@ CROSS JOIN LATERAL (
         ) AS first
     ) AS job
     WHERE job.scheduled_at <= statement_timestamp()
-        AND (%(tenants)s::bigint[] IS NULL OR job.tenant_id = ANY (%(tenants)s::bigint[]))
+        AND @is_of_tenants(job)
     GROUP BY job.queue_name
 ) AS part
 LEFT JOIN queue_config ON queue_config.queue_name = part.queue_name

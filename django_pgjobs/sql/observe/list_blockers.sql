@@ -29,7 +29,7 @@ CROSS JOIN LATERAL (
         SELECT job_seats.job_id
         FROM job_seats
         WHERE job_seats.gate = asked.gate
-            AND job_seats.fence_token = (SELECT jobs_active.fence_token FROM jobs_active WHERE jobs_active.id = job_seats.job_id)
+            AND job_seats.fence_token = @token_of(job_seats.job_id)
         ORDER BY job_seats.fence_token
         LIMIT %(most)s::integer
     )

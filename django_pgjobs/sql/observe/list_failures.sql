@@ -14,14 +14,7 @@ WITH RECURSIVE kinds AS (
     UNION ALL
     SELECT next.fingerprint, kinds.step + 1
     FROM kinds
-    CROSS JOIN LATERAL (
-        SELECT job_attempts.fingerprint
-        FROM job_attempts
-        WHERE job_attempts.fingerprint > kinds.fingerprint
-            AND job_attempts.finished_at > %(since)s::timestamptz
-        ORDER BY job_attempts.fingerprint
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value_if(job_attempts, fingerprint, kinds.fingerprint, job_attempts.finished_at > %(since)s::timestamptz) AS next
     WHERE kinds.step < %(limit)s::integer
 ),
 grouped AS MATERIALIZED (

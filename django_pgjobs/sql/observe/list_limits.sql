@@ -28,13 +28,7 @@ occupied AS (
     UNION ALL
     SELECT next.gate, occupied.step + 1
     FROM occupied
-    CROSS JOIN LATERAL (
-        SELECT job_seats.gate
-        FROM job_seats
-        WHERE job_seats.gate > occupied.gate
-        ORDER BY job_seats.gate
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value(job_seats, gate, occupied.gate) AS next
     WHERE occupied.step < %(walked)s::integer
 ),
 used AS (
@@ -42,13 +36,7 @@ used AS (
     UNION ALL
     SELECT next.gate, used.step + 1
     FROM used
-    CROSS JOIN LATERAL (
-        SELECT limit_uses.gate
-        FROM limit_uses
-        WHERE limit_uses.gate > used.gate
-        ORDER BY limit_uses.gate
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value(limit_uses, gate, used.gate) AS next
     WHERE used.step < %(walked)s::integer
 ),
 gates AS (
@@ -66,21 +54,13 @@ SELECT limits.name,
     coalesce(limits.per_period_override, limits.per_period) AS per_period,
     limits.period,
     room.opens_at - clock.now AS opens_in,
-    line.waiting
+    line.count AS waiting
 FROM limits
 CROSS JOIN (SELECT clock_timestamp() AS now) AS clock
 LEFT JOIN gates ON split_part(@gate_subject(gates.gate), '/', 1) = limits.name
 LEFT JOIN LATERAL room_of_limit(coalesce(gates.gate, @LIMIT_GATE || limits.name), clock.now) AS room ON true
-CROSS JOIN LATERAL (
-    SELECT count(*)::integer AS waiting
-    FROM (
-        SELECT
-        FROM jobs_active
-        WHERE jobs_active.held_by = gates.gate
-        LIMIT %(counted)s::integer
-    ) AS first
-) AS line
-ORDER BY line.waiting DESC,
+CROSS JOIN LATERAL @count_up_to(%(counted)s::integer, jobs_active, jobs_active.held_by = gates.gate) AS line
+ORDER BY line.count DESC,
     limits.name,
     key
 LIMIT %(limit)s::integer

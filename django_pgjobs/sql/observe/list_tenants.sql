@@ -62,10 +62,7 @@ kept AS (
         SELECT job.claim_order,
             job.scheduled_at
         FROM jobs_active AS job
-        WHERE job.epoch = floor.epoch
-            AND job.queue_name = floor.queue_name
-            AND job.tenant_id = floor.tenant_id
-            AND job.status = 'pending'
+        WHERE @is_pending_in(job, floor.epoch, floor.queue_name, floor.tenant_id)
             AND (job.claim_order, job.id) >= (floor.claim_order, floor.job_id)
         ORDER BY job.claim_order,
             job.id
@@ -228,10 +225,7 @@ LEFT JOIN LATERAL (
             CROSS JOIN LATERAL (
                 SELECT job.claim_order, job.scheduled_at
                 FROM jobs_active AS job
-                WHERE job.epoch = places.epoch
-                    AND job.queue_name = places.queue_name
-                    AND job.tenant_id = chosen.tenant_id
-                    AND job.status = 'pending'
+                WHERE @is_pending_in(job, places.epoch, places.queue_name, chosen.tenant_id)
                     AND job.claim_order
                         >= (((walk.claim_order + 35184372088832) >> 46) + 1) * 70368744177664 - 35184372088832
                 ORDER BY job.claim_order
@@ -250,10 +244,7 @@ CROSS JOIN LATERAL (
         CROSS JOIN LATERAL (
             SELECT job.claim_order
             FROM jobs_active AS job
-            WHERE job.epoch = places.epoch
-                AND job.queue_name = places.queue_name
-                AND job.tenant_id = chosen.tenant_id
-                AND job.status = 'pending'
+            WHERE @is_pending_in(job, places.epoch, places.queue_name, chosen.tenant_id)
                 AND job.claim_order >= places.claim_order
             ORDER BY job.claim_order
         ) AS behind

@@ -9,11 +9,7 @@ SELECT limits.holder,
     (
         SELECT count(*)::integer
         FROM pg_stat_activity
-        -- backend_type may be hidden for other roles' sessions, so recognize clients by their role and database.
-        WHERE coalesce(
-            pg_stat_activity.backend_type = 'client backend',
-            pg_stat_activity.usesysid IS NOT NULL AND pg_stat_activity.datid IS NOT NULL
-        )
+        WHERE @is_client(pg_stat_activity)
             AND pg_stat_activity.pid <> pg_backend_pid()
             AND (limits.holder <> 'database' OR pg_stat_activity.datname = current_database())
             AND (limits.holder <> 'role' OR pg_stat_activity.usename = session_user)

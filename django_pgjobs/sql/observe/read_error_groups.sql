@@ -21,14 +21,7 @@ WITH RECURSIVE kinds AS (
     UNION ALL
     SELECT next.fingerprint
     FROM kinds
-    CROSS JOIN LATERAL (
-        SELECT job_attempts.fingerprint
-        FROM job_attempts
-        WHERE job_attempts.fingerprint > kinds.fingerprint
-            AND job_attempts.finished_at > %(since)s::timestamptz
-        ORDER BY job_attempts.fingerprint
-        LIMIT 1
-    ) AS next
+    CROSS JOIN LATERAL @next_value_if(job_attempts, fingerprint, kinds.fingerprint, job_attempts.finished_at > %(since)s::timestamptz) AS next
 ),
 bars AS MATERIALIZED (
     SELECT array_agg(%(since)s::timestamptz + %(within)s::interval / %(bars)s::integer * number) AS starts
@@ -48,12 +41,7 @@ counted AS MATERIALIZED (
         FROM (
             SELECT width_bucket(job_attempts.finished_at, (SELECT bars.starts FROM bars)) AS bar,
                 job_attempts.tenant_id
-            FROM job_attempts
-            WHERE job_attempts.fingerprint = kinds.fingerprint
-                AND job_attempts.finished_at > %(since)s::timestamptz
-                AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
-                AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
-            ORDER BY job_attempts.finished_at DESC
+            @latest_errors(kinds.fingerprint)
             -- The subquery hides the value from the planner, which would sort a whole day's attempts per group.
             LIMIT (SELECT %(most)s::integer)
         ) AS latest
@@ -88,7 +76,7 @@ CROSS JOIN LATERAL (
     FROM job_attempts
     WHERE job_attempts.fingerprint = counted.fingerprint
         AND (%(first_since)s::timestamptz IS NULL OR job_attempts.finished_at > %(first_since)s::timestamptz)
-        AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
+        AND @is_of_tenants(job_attempts)
     ORDER BY job_attempts.finished_at
     LIMIT 1
 ) AS oldest
@@ -99,12 +87,7 @@ CROSS JOIN LATERAL (
         job_attempts.error_class,
         job_attempts.error_message,
         right(job_attempts.traceback, 10000) AS traceback
-    FROM job_attempts
-    WHERE job_attempts.fingerprint = counted.fingerprint
-        AND job_attempts.finished_at > %(since)s::timestamptz
-        AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
-        AND (%(tenants)s::bigint[] IS NULL OR job_attempts.tenant_id = ANY (%(tenants)s::bigint[]))
-    ORDER BY job_attempts.finished_at DESC
+    @latest_errors(counted.fingerprint)
     LIMIT 1
 ) AS newest
 CROSS JOIN LATERAL (
@@ -115,7 +98,7 @@ CROSS JOIN LATERAL (
         WHERE jobs_completed.fingerprint = counted.fingerprint
             AND jobs_completed.status = 'dead'
             AND (%(dead_since)s::timestamptz IS NULL OR jobs_completed.completed_at > %(dead_since)s::timestamptz)
-            AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
+            AND @is_of_tenants(jobs_completed)
         LIMIT 10000
     ) AS bounded
 ) AS buried

@@ -6,12 +6,7 @@
 -- Returns one row per job name; see PendingJobs for the columns.
 -- Index   jobs_active_claim
 WITH epochs AS MATERIALIZED (
-    SELECT generate_series(jobs_epoch_low.last_value, jobs_epoch.last_value) AS epoch
-    FROM jobs_epoch_low,
-        jobs_epoch
-    UNION
-    SELECT kept_epochs.epoch
-    FROM kept_epochs
+    @claimable_epochs()
 ),
 pending AS (
     SELECT found.job_name,

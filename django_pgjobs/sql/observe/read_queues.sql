@@ -13,19 +13,7 @@ WITH RECURSIVE live AS (
     @live_queues()
 ),
 kept AS (
-    SELECT 0::bigint AS epoch, '' AS queue_name
-    UNION ALL
-    SELECT next.epoch, next.queue_name
-    FROM kept
-    CROSS JOIN LATERAL (
-        SELECT floor.epoch, floor.queue_name
-        FROM claim_floors AS floor
-        WHERE floor.generation = (SELECT last_value FROM jobs_floors)
-            AND floor.epoch < (SELECT last_value FROM jobs_epoch_low)
-            AND (floor.epoch, floor.queue_name) > (kept.epoch, kept.queue_name)
-        ORDER BY floor.epoch, floor.queue_name
-        LIMIT 1
-    ) AS next
+    @kept_queues(floor.epoch < (SELECT last_value FROM jobs_epoch_low))
 ),
 -- Pending jobs are counted up to the limit in each epoch, then summed.
 waiting AS (
@@ -59,10 +47,7 @@ waiting AS (
                 CROSS JOIN LATERAL (
                     SELECT
                     FROM jobs_active
-                    WHERE jobs_active.epoch = kept.epoch
-                        AND jobs_active.queue_name = kept.queue_name
-                        AND jobs_active.tenant_id = claim_floors.tenant_id
-                        AND jobs_active.status = 'pending'
+                    WHERE @is_pending_in(jobs_active, kept.epoch, kept.queue_name, claim_floors.tenant_id)
                         AND (jobs_active.claim_order, jobs_active.id) >= (claim_floors.claim_order, claim_floors.job_id)
                     ORDER BY jobs_active.claim_order, jobs_active.id
                     LIMIT %(limit)s::integer

@@ -2,18 +2,9 @@
 --
 -- Returns `kind`, `queue_name`, `job_name`, `bound`, `count` and `microseconds` for each nonempty bucket, sorted
 -- in that order. The totals never decrease.
-SELECT job_statistics.kind,
-    job_statistics.queue_name,
-    job_statistics.job_name,
-    job_statistics.bound,
+SELECT @statistic_key(job_statistics),
     sum(job_statistics.count)::bigint AS count,
     sum(job_statistics.microseconds)::bigint AS microseconds
 FROM job_statistics
-GROUP BY job_statistics.kind,
-    job_statistics.queue_name,
-    job_statistics.job_name,
-    job_statistics.bound
-ORDER BY job_statistics.kind,
-    job_statistics.queue_name,
-    job_statistics.job_name,
-    job_statistics.bound
+GROUP BY @statistic_key(job_statistics)
+ORDER BY @statistic_key(job_statistics)

@@ -35,7 +35,7 @@ starts AS (
     FROM claim_floors AS floor
     WHERE floor.generation = (SELECT jobs_floors.last_value FROM jobs_floors)
         AND floor.epoch < (SELECT jobs_epoch_low.last_value FROM jobs_epoch_low)
-        AND (%(tenants)s::bigint[] IS NULL OR floor.tenant_id = ANY (%(tenants)s::bigint[]))
+        AND @is_of_tenants(floor)
 ),
 -- Visit each tenant's first job of each priority, with one index lookup however many jobs lie between them.
 -- That job is the oldest of its priority, because one priority level is worth 2^46 in claim_order.

@@ -45,10 +45,7 @@ counted AS MATERIALIZED (
             (
                 SELECT job.epoch
                 FROM jobs_active AS job
-                WHERE job.epoch = live.epoch
-                    AND job.queue_name = live.queue_name
-                    AND job.tenant_id = due.tenant_id
-                    AND job.status = 'pending'
+                WHERE @is_pending_in(job, live.epoch, live.queue_name, due.tenant_id)
                 ORDER BY job.claim_order
                 LIMIT due.max_pending_jobs
             )

@@ -32,11 +32,7 @@ WHERE cron_schedules.enabled
         -- may hash all of jobs_active.
         OR (
             cron_schedules.queued_slot_at IS NOT NULL
-            AND (
-                SELECT jobs_active.id
-                FROM jobs_active
-                WHERE jobs_active.id = cron_schedules.last_job_id
-            ) IS NULL
+            AND NOT @is_unfinished(cron_schedules.last_job_id)
         )
     )
 ORDER BY cron_schedules.next_run_at

@@ -9,15 +9,5 @@
 -- Returns `slot_at` of each.
 -- Locks   cron_runs rows, SKIP LOCKED, until commit.
 -- Index   cron_runs_recorded
-WITH old AS MATERIALIZED (
-    SELECT cron_runs.ctid
-    FROM cron_runs
-    WHERE cron_runs.recorded_at
-        < coalesce(%(now)s::timestamptz, statement_timestamp()) - %(retention)s::interval
-    ORDER BY cron_runs.recorded_at
-    LIMIT %(limit)s::integer
-    FOR UPDATE SKIP LOCKED
-)
-DELETE FROM cron_runs
-WHERE cron_runs.ctid = ANY (ARRAY(SELECT old.ctid FROM old))
+@prune_before(cron_runs, recorded_at, coalesce(%(now)s::timestamptz, statement_timestamp()) - %(retention)s::interval)
 RETURNING slot_at

@@ -1,0 +1,16 @@
+-- The fencing check, and what else depends on a job's current claim.
+
+-- is_owned_by(job, claim, worker): the fencing check. `claim` has the `id` and `fence_token` that the worker was given.
+@job.id = @claim.id
+AND @job.fence_token = @claim.fence_token
+AND @job.locked_by = @worker
+AND @job.status = 'running'
+
+-- token_of(job_id): a job's current fencing token; null unless it is running.
+(SELECT jobs_active.fence_token FROM jobs_active WHERE jobs_active.id = @job_id)
+
+-- is_vacated(permit): whether the attempt that took a row of job_seats is over.
+@token_of(@permit.job_id) IS DISTINCT FROM @permit.fence_token
+
+-- given_claims(): the claims that a worker has passed in `ids` and `fence_tokens`, for a FROM clause.
+unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[]) AS given (id, fence_token)

@@ -1,0 +1,43 @@
+-- Deleting rows that are no longer needed. A batch has up to `limit` rows, and leaves locked ones for the next.
+
+-- prune(table, condition): delete a batch of the rows that meet a condition.
+WITH gone AS MATERIALIZED (
+    SELECT @table.ctid
+    FROM @table
+    WHERE @condition
+    LIMIT %(limit)s::integer
+    FOR UPDATE SKIP LOCKED
+)
+DELETE FROM @table
+WHERE @table.ctid = ANY (ARRAY(SELECT gone.ctid FROM gone))
+
+-- prune_before(table, column, time): delete a batch of the rows from before a time, oldest first, to use its index.
+@prune(@table, @table.@column < @time ORDER BY @table.@column)
+
+-- delete_for_jobs(table, ids): delete the rows that belong to the jobs in an array.
+DELETE FROM @table WHERE @table.job_id = ANY (@ids)
+
+-- is_in_partition(job): whether a row of jobs_completed is in the partition from `starts_at` to `ends_at`.
+@job.completed_at >= coalesce(%(starts_at)s::timestamptz, '-infinity') AND @job.completed_at < %(ends_at)s::timestamptz
+
+-- lock_old_history(column, value): lock a batch of the jobs that are past `retention` and have no unfinished dependent.
+SELECT job.id
+FROM jobs_completed AS job
+-- Written as an index range: without statistics an equality looks selective, and the planner would sort.
+WHERE (job.@column, job.id) >= (@value, 0)
+    AND job.@column <= @value
+    -- A subquery for the same reason. Newer partitions are pruned at execution time.
+    AND job.completed_at < (SELECT statement_timestamp() - %(retention)s::interval)
+    AND NOT EXISTS (
+        SELECT
+        FROM job_dependencies AS edge
+        WHERE edge.parent_id IN (job.id, job.batch_id)
+            AND (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = edge.job_id) IS NOT NULL
+        OFFSET 0
+    )
+ORDER BY job.@column, job.id
+LIMIT %(limit)s::integer
+FOR UPDATE SKIP LOCKED
+
+-- mentions(value): whether a value contains the `text` to erase, ignoring case.
+strpos(lower(@value), lower(%(text)s::text)) > 0

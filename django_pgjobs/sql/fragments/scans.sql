@@ -1,0 +1,21 @@
+-- Reads that take a bounded time, however large the table is.
+
+-- next_value(table, column, after): one step of a loose index scan: the lowest value of a column above another.
+(SELECT @table.@column FROM @table WHERE @table.@column > @after ORDER BY @table.@column LIMIT 1)
+
+-- next_value_if(table, column, after, condition): the same, among the rows that meet a condition.
+(SELECT @table.@column FROM @table WHERE @table.@column > @after AND @condition ORDER BY @table.@column LIMIT 1)
+
+-- count_up_to(most, table, condition): one row with the `count` of the rows that meet a condition.
+(SELECT count(*)::integer AS count FROM (SELECT FROM @table WHERE @condition LIMIT @most) AS first)
+
+-- is_of_tenants(row): whether a row belongs to one of `tenants`, or that is null.
+(%(tenants)s::bigint[] IS NULL OR @row.tenant_id = ANY (%(tenants)s::bigint[]))
+
+-- latest_errors(fingerprint): the clauses that read the attempts with an error that match a filter, newest first.
+FROM job_attempts
+WHERE job_attempts.fingerprint = @fingerprint
+    AND job_attempts.finished_at > %(since)s::timestamptz
+    AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
+    AND @is_of_tenants(job_attempts)
+ORDER BY job_attempts.finished_at DESC
