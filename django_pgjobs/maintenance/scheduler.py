@@ -5,11 +5,12 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime, timedelta
 from typing import Any, Final
 
 import psycopg
+from psycopg.errors import LockNotAvailable, UniqueViolation
 
 from ..definitions.registry import Registry
 from ..definitions.schedules.slots import Defaults, firing_of
@@ -23,6 +24,8 @@ from ..store.schedules import (
     FiredSlot,
     Firing,
     advance_schedules,
+    find_held_slots,
+    fire_slots,
     list_unfinished_jobs,
     lock_due_schedules,
     prune_slots,
@@ -30,7 +33,6 @@ from ..store.schedules import (
 )
 from .due import Decision, decide, jitter_of
 from .service import Report
-from .unique_slots import fire_unique, split_unique
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
@@ -89,8 +91,8 @@ class Scheduler:
             if isinstance(decision, Decision)
             for firing in self._firings(schedule, decision)
         ]
-        firings, held, holders = split_unique(connection, firings)
-        fired = fire_unique(connection, firings, now=now) if firings else []
+        firings, held, holders = _split_unique(connection, firings)
+        fired = _fire_unique(connection, firings, now=now) if firings else []
         skipped = [(slot.schedule_id, slot.slot_at) for slot in held if slot.slot_at] + [
             (schedule.id, slot)
             for schedule, decision in decisions
@@ -216,3 +218,36 @@ def _advance(
         # With queue_one, a later tick would wait for the duplicate and then repeat its work.
         holder_id=None if schedule.overlap == Overlap.QUEUE_ONE else holder_id,
     )
+
+
+def _split_unique(
+    connection: psycopg.Connection[Any], firings: Sequence[Firing]
+) -> tuple[list[Firing], list[Firing], dict[int, JobId]]:
+    """Return the ticks to fire, those that would duplicate a job, and that job by schedule id."""
+    if not any(firing.idempotency_key for firing in firings):
+        return list(firings), [], {}
+    held = {slot.position: slot.job_id for slot in find_held_slots(connection, firings)}
+    seen: set[tuple[int, str]] = set()
+    parts: tuple[list[Firing], list[Firing]] = ([], [])
+    for position, firing in enumerate(firings, 1):
+        key = firing.idempotency_key and (firing.schedule_id, firing.idempotency_key)
+        parts[position in held or key in seen].append(firing)
+        if key:
+            seen.add(key)
+    return *parts, {firings[position - 1].schedule_id: job for position, job in held.items()}
+
+
+def _fire_unique(
+    connection: psycopg.Connection[Any], firings: Sequence[Firing], *, now: datetime | None
+) -> list[FiredSlot]:
+    """Enqueue the jobs of the given ticks, in the current transaction.
+
+    Maintenance must not wait for other sessions. If one is enqueueing a job with the same key at
+    this moment, the scheduled jobs are enqueued without their keys.
+    """
+    try:
+        with connection.transaction():
+            return fire_slots(connection, firings, now=now)
+    except (LockNotAvailable, UniqueViolation):
+        keyless = [replace(firing, idempotency_key=None) for firing in firings]
+        return fire_slots(connection, keyless, now=now)

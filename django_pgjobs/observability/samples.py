@@ -23,6 +23,7 @@ from ..conf import PgJobsSettings, get_settings, get_shards
 from ..states import Outcome
 from ..store.breakers import BreakerState
 from ..store.connections.sessions import RESPONSE_FACTOR, SessionOptions, connect
+from ..store.maintenance.database_state import DatabaseState
 from ..store.monitoring.lists import TenantRow
 from ..store.monitoring.minutes import read_history
 from ..store.monitoring.queues import QueueState, UnfinishedJobs, count_unfinished
@@ -35,10 +36,11 @@ from ..store.monitoring.statistics import (
     Statistic,
     read_statistics,
 )
-from .database_samples import samples_of_database
+from .durations import age_of
 from .health import Health, read_health
 from .problems import COUNT_AT_MOST, Problem
 from .scaling import wanted_slots
+from .server_checks import STALE_AFTER
 from .tenants import read_tenants
 
 logger: Final = logging.getLogger("django_pgjobs.metrics")
@@ -321,3 +323,19 @@ def _options(settings: PgJobsSettings) -> SessionOptions:
         statement_timeout=timeout,
         response_timeout=timeout * RESPONSE_FACTOR,
     )
+
+
+def samples_of_database(
+    state: DatabaseState | None,
+) -> Iterator[tuple[str, tuple[str, ...], float]]:
+    """Yield the metrics of vacuum, wraparound and replication, unless the check is stale."""
+    if state is None or state.age > STALE_AFTER:
+        return
+    yield "pgjobs_table_rows", ("live",), state.jobs.live
+    yield "pgjobs_table_rows", ("dead",), state.jobs.dead
+    if state.jobs.vacuumed_at is not None:
+        yield "pgjobs_vacuum_age_seconds", (), age_of(state.jobs.vacuumed_at).total_seconds()
+    yield "pgjobs_transaction_id_age", (), state.oldest_id
+    for stage, seconds in (("flush", state.flush_lag), ("replay", state.replay_lag)):
+        if seconds is not None:
+            yield "pgjobs_replication_lag_seconds", (stage,), seconds

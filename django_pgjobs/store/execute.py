@@ -88,6 +88,12 @@ def fetch_values(connection: Executor, name: str, params: Mapping[str, Any]) -> 
     return [value for (value,) in run(connection, name, params)]
 
 
+def fetch_value(connection: Executor, name: str, params: Mapping[str, Any]) -> Any:
+    """Execute the statement ``name`` and return the only column of its only row."""
+    ((value,),) = run(connection, name, params)
+    return value
+
+
 def execute(connection: Executor, name: str, params: Mapping[str, Any]) -> None:
     """Execute the statement ``name`` without reading its result."""
     with cursor_of(connection) as cursor:

@@ -23,8 +23,7 @@ from ...definitions.definition import queue_problems
 from ...models import ActiveJob, AuditEntry, JobWorker, QueueConfig
 from ...observability.health import read_queue_states
 from ...store.monitoring.minutes import QueueHistory
-from ...store.monitoring.pending import PendingJobs, read_pending
-from ...store.monitoring.queues import QueueState
+from ...store.monitoring.queues import PendingJobs, QueueState, read_pending
 from ..common.charts import Sparkline, sparkline
 from ..common.links import admin_url
 from ..common.slots import Slots, slots_of

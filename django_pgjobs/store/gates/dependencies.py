@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from ...gate_names import BATCH, JOB
 from ..connections.arrays import bigints
-from ..execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from ..execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
 
 #: The maximum number of jobs that one call of ``resolve_dependents`` handles.
 MAX_RESOLVED: Final = 500
@@ -206,8 +206,7 @@ def begin_cancellations(connection: Executor) -> bool:
 
     See sql/dependencies/begin_cancellations.sql.
     """
-    (is_allowed,) = fetch_values(connection, "dependencies/begin_cancellations", {})
-    return bool(is_allowed)
+    return bool(fetch_value(connection, "dependencies/begin_cancellations", {}))
 
 
 def hold_cancellations(connection: Executor) -> None:
@@ -269,8 +268,7 @@ def list_relatives(connection: Executor, job_id: int, *, limit: int) -> list[Rel
 
 def insert_batch(connection: Executor, *, name: str) -> int:
     """Create a batch; return its id. See sql/dependencies/insert_batch.sql."""
-    (batch_id,) = fetch_values(connection, "dependencies/insert_batch", {"name": name})
-    return int(batch_id)
+    return int(fetch_value(connection, "dependencies/insert_batch", {"name": name}))
 
 
 def hold_batch(connection: Executor, batch_id: int) -> None:

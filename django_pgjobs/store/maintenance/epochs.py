@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..execute import Executor, JobId, fetch_rows, fetch_values
+from ..execute import Executor, JobId, fetch_rows, fetch_value, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,14 +54,12 @@ def read_epochs(connection: Executor) -> Epochs:
 
 def move_epoch(connection: Executor) -> int:
     """Start a new epoch of pending rows and return it. See sql/epochs/move_epoch.sql."""
-    (epoch,) = fetch_values(connection, "epochs/move_epoch", {})
-    return int(epoch)
+    return int(fetch_value(connection, "epochs/move_epoch", {}))
 
 
 def move_running_epoch(connection: Executor) -> int:
     """Start a new epoch of running rows and return it. See sql/epochs/move_running_epoch.sql."""
-    (epoch,) = fetch_values(connection, "epochs/move_running_epoch", {})
-    return int(epoch)
+    return int(fetch_value(connection, "epochs/move_running_epoch", {}))
 
 
 def restamp_pending(connection: Executor, *, limit: int, from_epoch: int = 0) -> list[JobId]:
@@ -113,8 +111,7 @@ def use_floors(connection: Executor, *, generation: int) -> int:
 
     See sql/epochs/use_floors.sql.
     """
-    (used,) = fetch_values(connection, "epochs/use_floors", {"generation": generation})
-    return int(used)
+    return int(fetch_value(connection, "epochs/use_floors", {"generation": generation}))
 
 
 def prune_floors(connection: Executor, *, from_generation: int = 0) -> list[int]:
@@ -128,11 +125,9 @@ def prune_floors(connection: Executor, *, from_generation: int = 0) -> list[int]
 
 def find_waiting_floor(connection: Executor) -> int:
     """Return a lower bound of waiting jobs' due times. See sql/epochs/find_waiting_floor.sql."""
-    (floor,) = fetch_values(connection, "epochs/find_waiting_floor", {})
-    return int(floor)
+    return int(fetch_value(connection, "epochs/find_waiting_floor", {}))
 
 
 def set_waiting_floor(connection: Executor, *, floor: int) -> int:
     """Start the stager's scan at ``floor``. See sql/epochs/set_waiting_floor.sql."""
-    (stored,) = fetch_values(connection, "epochs/set_waiting_floor", {"floor": floor})
-    return int(stored)
+    return int(fetch_value(connection, "epochs/set_waiting_floor", {"floor": floor}))

@@ -13,7 +13,7 @@ from typing import Any, Final
 import psycopg
 from psycopg import sql
 
-from ..execute import Executor, fetch_rows, fetch_values, run
+from ..execute import Executor, fetch_rows, fetch_value, fetch_values, run
 from ..monitoring.server import read_schema_owner
 
 #: The partitioned tables and their partition keys.
@@ -49,8 +49,7 @@ def find_schema(connection: psycopg.Connection[Any], *, table: str) -> str:
 
     See sql/partitions/find_schema.sql.
     """
-    (schema,) = fetch_values(connection, "partitions/find_schema", {"table_name": table})
-    return str(schema)
+    return str(fetch_value(connection, "partitions/find_schema", {"table_name": table}))
 
 
 def find_default(connection: psycopg.Connection[Any], *, table: str) -> str | None:
@@ -198,8 +197,7 @@ def drop_partition(
 def name_archive(connection: Executor, partition: Partition) -> str:
     """Return an unused name for a detached partition. See sql/partitions/name_archive.sql."""
     params = {"partition_name": partition.name}
-    (name,) = fetch_values(connection, "partitions/name_archive", params)
-    return str(name)
+    return str(fetch_value(connection, "partitions/name_archive", params))
 
 
 def detach_partition(

@@ -6,7 +6,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import timedelta
 
-from ..execute import Executor, fetch_rows, fetch_values
+from ..execute import Executor, fetch_rows, fetch_value
 from .transactions import read_now
 
 
@@ -72,8 +72,7 @@ def list_caps(connection: Executor, tenant_ids: Collection[int]) -> list[TenantC
 def count_ahead(connection: Executor, job_id: int, *, limit: int) -> int:
     """Return how many jobs are ahead of a job. See sql/observe/count_ahead.sql."""
     params = {"job_id": job_id, "limit": limit}
-    (jobs,) = fetch_values(connection, "observe/count_ahead", params)
-    return int(jobs)
+    return int(fetch_value(connection, "observe/count_ahead", params))
 
 
 def read_usual_times(

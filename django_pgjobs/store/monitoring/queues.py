@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import timedelta
 from typing import Final
 
-from ..execute import Executor, fetch_rows, fetch_values
+from ..execute import Executor, fetch_rows, fetch_value
 
 #: How long a job may stay pending, unless its queue sets another target.
 TARGET: Final = timedelta(minutes=5)
@@ -66,8 +66,7 @@ class UnfinishedJobs:
 
 def count_pending(connection: Executor, *, limit: int) -> int:
     """Return the number of pending jobs, at most ``limit``. See sql/observe/count_pending.sql."""
-    (pending,) = fetch_values(connection, "observe/count_pending", {"limit": limit})
-    return int(pending)
+    return int(fetch_value(connection, "observe/count_pending", {"limit": limit}))
 
 
 def read_queues(
@@ -100,3 +99,27 @@ def count_unfinished(connection: Executor, *, waiting: int, blocked: int) -> lis
     """Return how many jobs are waiting or blocked. See sql/observe/count_unfinished.sql."""
     params = {"waiting": waiting, "blocked": blocked}
     return fetch_rows(connection, "observe/count_unfinished", params, UnfinishedJobs)
+
+
+@dataclass(frozen=True, slots=True)
+class PendingJobs:
+    """Pending jobs with the same name, counted up to a bound.
+
+    Attributes:
+        oldest_age: how long the oldest of them has been due.
+        tenants: the top three tenants by number of these jobs; 0 means no tenant.
+        tenant_jobs: how many jobs each of those tenants has.
+    """
+
+    job_name: str
+    jobs: int
+    oldest_age: timedelta
+    tenants: list[int]
+    tenant_jobs: list[int]
+
+
+def read_pending(connection: Executor, queue: str, *, most: int) -> list[PendingJobs]:
+    """Return the pending jobs of a queue by name. See sql/observe/read_pending.sql."""
+    return fetch_rows(
+        connection, "observe/read_pending", {"queue": queue, "most": most}, PendingJobs
+    )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from ..execute import Executor, fetch_rows, fetch_values
+from ..execute import Executor, fetch_rows, fetch_value, fetch_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,20 +54,17 @@ def read_connection_limits(connection: Executor) -> list[ConnectionLimit]:
 
 def read_backend(connection: Executor) -> int:
     """Return the process id of the server's backend. See sql/observe/read_backend.sql."""
-    (pid,) = fetch_values(connection, "observe/read_backend", {})
-    return int(pid)
+    return int(fetch_value(connection, "observe/read_backend", {}))
 
 
 def can_reset_session(connection: Executor, *, pid: int) -> bool:
     """Return whether a new session can be reset later. See sql/observe/can_reset_session.sql."""
-    (can_reset,) = fetch_values(connection, "observe/can_reset_session", {"pid": pid})
-    return bool(can_reset)
+    return bool(fetch_value(connection, "observe/can_reset_session", {"pid": pid}))
 
 
 def read_statement_timeout(connection: Executor) -> int:
     """Return the session's timeout in ms. See sql/observe/read_statement_timeout.sql."""
-    (milliseconds,) = fetch_values(connection, "observe/read_statement_timeout", {})
-    return int(milliseconds)
+    return int(fetch_value(connection, "observe/read_statement_timeout", {}))
 
 
 def list_hidden_tables(connection: Executor, tables: Sequence[str]) -> list[str]:
