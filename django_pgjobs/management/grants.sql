@@ -37,7 +37,7 @@ GRANT SELECT ON enqueue_quotas TO :"worker";
 GRANT SELECT, INSERT ON job_attempts TO :"worker";
 GRANT SELECT, INSERT, UPDATE (outsiders, is_closed) ON job_batches TO :"worker";
 GRANT SELECT, INSERT, UPDATE (fence_token, cursor) ON job_cursors TO :"worker";
-GRANT SELECT, INSERT ON job_dependencies TO :"worker";
+GRANT SELECT, INSERT, DELETE ON job_dependencies TO :"worker";
 GRANT SELECT, INSERT, UPDATE (hook_name, arguments, queue_name, priority, max_attempts, version), DELETE ON job_hooks TO :"worker";
 GRANT SELECT, INSERT, UPDATE (job_id, taken_at, expires_at) ON job_keys TO :"worker";
 GRANT SELECT, INSERT, UPDATE (place), DELETE ON job_places TO :"worker";
