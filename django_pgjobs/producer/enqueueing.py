@@ -22,6 +22,7 @@ from ..store.enqueue import (
     cheapest_insert,
     enqueue_job_and_wake,
     find_unfinished,
+    key_gate,
 )
 from ..store.execute import JobId
 from ..store.gates.admission import assign_positions
@@ -130,9 +131,10 @@ def _insert_or_find(job: NewJob) -> EnqueuedJob:
         check_quotas([job])
     if (inserted := insert_one(job)) is not None:
         return EnqueuedJob(inserted.id, job.job_name, created=True)
-    if holders := find_unfinished(connections[get_settings().database], [job]):
+    connection = connections[get_settings().database]
+    if holders := find_unfinished(connection, [job], unless_gate=key_gate(job)):
         return EnqueuedJob(holders[0].id, job.job_name, created=False)
-    # The holder finished between the two statements, or the key is only shared.
+    # The holder finished between the two statements, or the key is shared.
     return _enqueue_traced([job])[0]
 
 

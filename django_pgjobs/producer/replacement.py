@@ -115,7 +115,11 @@ def _attempt(
     taken = {index: duplicates[index] for index in duplicates.keys() - free}
     replacing = {index: job for index, job in enumerate(jobs) if job.key_policy}
     unlocked = [index for index in taken if not _holders(_to_change(jobs[index], taken[index]))]
-    _await_keys(connection, list(replacing.values()), [jobs[index] for index in unlocked])
+    # No open replace has added a job beside a holder that is still waiting.
+    unsure = [
+        job for index, job in replacing.items() if not _holders(_waiting(taken.get(index, ())))
+    ]
+    _await_keys(connection, unsure, [jobs[index] for index in unlocked])
     found = _insert(connection, {index: jobs[index] for index in free}, duplicates)
     if replacing:
         _lock(connection, jobs, taken)

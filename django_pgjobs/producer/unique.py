@@ -160,13 +160,15 @@ def _merge(first: NewJob, later: NewJob) -> NewJob:
             expires_in=later.expires_in,
             key_policy=later.key_policy,
         )
+    # The first request that doesn't skip a started job decides about it.
+    policy = first.key_policy
     return replace(
         first,
         payload=later.payload,
         payload_version=later.payload_version,
         meta=meta_with_order(first.meta, order_in(later.meta)),
         group_key=later.group_key or first.group_key,
-        key_policy=first.key_policy if first.is_debounced else later.key_policy,
+        key_policy=policy if policy and policy.if_started != "skip" else later.key_policy,
     )
 
 

@@ -256,12 +256,15 @@ def enqueue_jobs(
     return fetch_rows(connection, "enqueue/enqueue_jobs", params, WrittenJob)
 
 
-def find_unfinished(connection: Executor, jobs: Sequence[NewJob]) -> list[WrittenJob]:
+def find_unfinished(
+    connection: Executor, jobs: Sequence[NewJob], *, unless_gate: str | None = None
+) -> list[WrittenJob]:
     """Return the holders of the keys of ``jobs``. See sql/enqueue/find_unfinished.sql."""
     params = {
         "tenant_ids": [job.tenant_id for job in jobs],
         "job_names": [job.job_name for job in jobs],
         "idempotency_keys": [job.idempotency_key for job in jobs],
+        "unless_gate": unless_gate,
     }
     return fetch_rows(connection, "enqueue/find_unfinished", params, WrittenJob)
 

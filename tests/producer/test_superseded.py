@@ -131,6 +131,16 @@ class TestReplace:
 
         assert list(operations.redrive([old.id]).conflicting) == [old.id]
 
+    def test_a_later_skip_in_the_same_call_loses_no_correction(self, db, pay, done):
+        pay.enqueue(7, -1)
+        run_jobs(raise_errors=False)
+        replacing = pay.using(replace=True)
+
+        enqueue_many([replacing.prepare(7, 1), replacing.using(if_started="skip").prepare(7, 2)])
+        drain()
+
+        assert done == [2]
+
     def test_a_later_job_is_not_superseded(self, connection, pay, done):
         pay.using(replace=True).enqueue(7, 3100)
         run_jobs()

@@ -81,6 +81,17 @@ def test_batches_with_the_same_members_share_a_callback(pay, first, second, call
     assert len(enqueued(pay)) == callbacks
 
 
+def test_one_redrive_brings_back_only_one_of_two_dead_duplicates(declare):
+    @declare(unique_by=[], max_attempts=1)
+    def fail():
+        raise ValueError
+
+    ids = [fail.enqueue().id, fail.using(after=noop.enqueue()).enqueue().id]
+    run_jobs(raise_errors=False)
+
+    assert list(operations.redrive(ids).conflicting) == ids[1:]
+
+
 def test_unique_for_applies_whatever_the_parents(report):
     first = report.using(after=noop.enqueue()).enqueue()
     assert report.enqueue().id == first.id

@@ -71,7 +71,10 @@ WITH found AS MATERIALIZED (
 -- The lock on a unique_for period keeps out enqueues and other redrives. It fails if one has taken the key
 -- since the snapshot.
 free AS MATERIALIZED (
-    SELECT found.id
+    SELECT CASE
+            WHEN @contested_key(found) IS NULL THEN found.id
+            ELSE min(found.id) OVER (PARTITION BY found.tenant_id, found.job_name, @contested_key(found))
+        END AS id
     FROM found
     LEFT JOIN LATERAL @key_period(found.tenant_id, found.job_name, found.idempotency_key) AS held ON true
     WHERE CASE

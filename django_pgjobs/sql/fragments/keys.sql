@@ -17,6 +17,10 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
 -- superseded_gate(): gate_names.SUPERSEDED.
 (@KEY_GATE || 'superseded')
 
+-- indexed_holder(tenant, name, key): the id of the job that has a key in the unique index, or null.
+-- Unless the key is shared, this is its unfinished_holder, and much cheaper to plan.
+(SELECT one.id FROM jobs_active AS one WHERE one.tenant_id = @tenant AND one.job_name = @name AND one.idempotency_key = @key)
+
 -- unfinished_holder(tenant, name, key): the id of the unfinished job that a duplicate enqueue returns, or null.
 -- A job that only shares the key doesn't count while it is uncertain that it will run. Of several, it is the
 -- newest without parents, or else with parents, and last of all one that is superseded.
@@ -26,7 +30,11 @@ coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former
         max(holder.id) FILTER (WHERE holder.meta -> 'former_key' IS NULL),
         max(holder.id)
     ) AS id
-    FROM pgjobs_jobs_with_key(@tenant, @name, @key, @key_gate(@tenant, @name, @key)) AS twin
+    FROM (
+        @indexed_holder(@tenant, @name, @key)
+        UNION ALL
+        SELECT one.job_id FROM job_places AS one WHERE one.gate = @key_gate(@tenant, @name, @key)
+    ) AS twin
     CROSS JOIN LATERAL (
         SELECT one.id, one.idempotency_key, one.held_by, one.meta FROM jobs_active AS one WHERE one.id = twin.id LIMIT 1
     ) AS holder
@@ -85,6 +93,9 @@ END
 
 -- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
 coalesce(@job.idempotency_key, @key_of(@job))
+
+-- contested_key(job): of the jobs in one redrive that have this key in common, only the first comes back.
+CASE WHEN @job.started_at IS NULL THEN @redriven_key(@job) ELSE @key_of(@job) END
 
 -- redrive_conflict(job): the id of the job that keeps a row of jobs_completed from being redriven, or null.
 -- A job with parents that never started only conflicts with one that has the same parents, as in an enqueue.

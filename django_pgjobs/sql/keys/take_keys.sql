@@ -34,7 +34,7 @@ held AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT unfinished.id AS job_id,
             NULL::timestamptz AS taken_at
-        FROM @unfinished_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS unfinished
+        FROM @indexed_holder(wanted.tenant_id, wanted.job_name, wanted.idempotency_key) AS unfinished
         UNION ALL
         SELECT period.job_id,
             period.taken_at
