@@ -101,7 +101,9 @@ def _renamed(
             raise _Refused(OTHER_GROUP)
         if is_trial and files_of(job.payload):
             # Building the row would write its large arguments to the storage.
-            return RenamedJob(job.pk, job.tenant_id, "", None, key or target.unique_key_of(plain))
+            return RenamedJob(
+                JobId(job.pk), job.tenant_id, "", None, key or target.unique_key_of(plain)
+            )
         row = new_job(target, options, bound)
     except (EnqueueError, ImproperlyConfigured):
         raise _Refused(MISFIT) from None

@@ -19,6 +19,7 @@ from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
 from ..store.administer import find_expiring_jobs
+from ..store.execute import JobId
 from .disruptions import find_write_problem
 from .durations import local_time
 from .holds import Hold, explain_job_pause, find_hold, span
@@ -289,7 +290,7 @@ def _explain_waiting(snapshot: Snapshot, job: ActiveJob) -> Iterator[str]:
             yield str(_NO_MAINTENANCE)
         return
     then = _("It is due in %(time)s. To run it now: manage.py pgjobs_reschedule %(job)d")
-    if find_expiring_jobs(snapshot.connection, [job.pk], at=job.scheduled_at):
+    if find_expiring_jobs(snapshot.connection, [JobId(job.pk)], at=job.scheduled_at):
         then = _("It expires before it is due. To run it now: manage.py pgjobs_reschedule %(job)d")
     yield f"{_cause_of_delay(snapshot, job)} {then % {'job': job.pk, 'time': span(left)}}"
 

@@ -15,6 +15,7 @@ from ..models.internal import JobDependency
 from ..models.jobs import BaseJob
 from ..states import JobStatus
 from ..store.administer import check_redrives
+from ..store.execute import JobId
 from ..store.gates.dependencies import find_busy_fallbacks, find_unmet
 from .steps import steps_of
 
@@ -90,13 +91,13 @@ def _is_interrupted_task(job: CompletedJob) -> bool:
 def explain_refusal(job: BaseJob) -> str:
     """Say why a redrive would not run a dead or cancelled job. Otherwise return nothing."""
     connection = connections[get_settings().database]
-    check = next(iter(check_redrives(connection, [job.pk])), None)
+    check = next(iter(check_redrives(connection, [JobId(job.pk)])), None)
     if check is None:
         return ""
     if check.is_erased:
         return _(forecasts.ERASED)
     if unmet := find_unmet(connection, [job.pk], manual=True):
-        failed_id = unmet[job.pk]
+        failed_id = unmet[check.id]
         parents = check_redrives(connection, [failed_id] if failed_id else [])
         if not parents or any(one.is_erased or one.holder_id for one in (check, *parents)):
             then = _("To run it anyway, enqueue it again.")
@@ -112,7 +113,7 @@ def explain_refusal(job: BaseJob) -> str:
             else _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
         )
         return text % {"job": check.holder_id}
-    if fallback := find_busy_fallbacks(connection, [job.pk]).get(job.pk):
+    if fallback := find_busy_fallbacks(connection, [job.pk]).get(check.id):
         text = _("Its fallback, job #%(job)d, is under way, so it can't be redriven now.")
         return text % {"job": fallback}
     return ""

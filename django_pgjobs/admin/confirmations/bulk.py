@@ -165,7 +165,9 @@ class BulkConfirmation(Confirmation[Selection]):
         counts = selection.counts
         if not counts or selection.has_grown(request.POST):
             return None
-        arguments = cast("BulkForm", form).arguments() | {"request_id": uuid4().hex}
+        arguments: dict[str, Any] = cast("BulkForm", form).arguments() | {
+            "request_id": uuid4().hex
+        }
 
         def start() -> int:
             wanted = _restrict(page, request, selection.wanted)

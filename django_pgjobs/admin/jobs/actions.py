@@ -225,21 +225,21 @@ def _clone(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return Result(_("No clone was created because it would duplicate this job."), made.id)
 
 
-REDRIVE: Final = JobAction(
+REDRIVE: Final[JobAction] = JobAction(
     label=gettext_lazy("Redrive"),
     permission=operations.REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),
     run=_redrive,
     is_asking=False,
 )
-RUN: Final = JobAction(
+RUN: Final[JobAction] = JobAction(
     label=gettext_lazy("Run now"),
     permission=RESCHEDULE_JOB,
     statuses=frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}),
     run=_run_now,
     is_asking=False,
 )
-INSPECT: Final = JobAction(
+INSPECT: Final[JobAction] = JobAction(
     label=gettext_lazy("Show stack and log"),
     permission=VIEW_PAYLOAD,
     statuses=frozenset({JobStatus.RUNNING}),
@@ -247,7 +247,7 @@ INSPECT: Final = JobAction(
     form=forms.Form,
     is_asking=False,
 )
-CANCEL: Final = JobAction(
+CANCEL: Final[JobAction] = JobAction(
     label=gettext_lazy("Cancel job"),
     permission=operations.CANCEL_JOB,
     statuses=_UNFINISHED,
@@ -258,7 +258,7 @@ CANCEL: Final = JobAction(
     ),
     is_dangerous=True,
 )
-FORCE_STOP: Final = JobAction(
+FORCE_STOP: Final[JobAction] = JobAction(
     label=gettext_lazy("Force stop"),
     permission=operations.CANCEL_JOB,
     statuses=frozenset({JobStatus.RUNNING}),
@@ -277,7 +277,7 @@ FORCE_STOP: Final = JobAction(
     ),
     is_dangerous=True,
 )
-RESCHEDULE: Final = JobAction(
+RESCHEDULE: Final[JobAction] = JobAction(
     label=gettext_lazy("Reschedule"),
     permission=RESCHEDULE_JOB,
     statuses=_WAITING,
@@ -285,7 +285,7 @@ RESCHEDULE: Final = JobAction(
     form=TimeForm,
     is_minor=True,
 )
-PRIORITY: Final = JobAction(
+PRIORITY: Final[JobAction] = JobAction(
     label=gettext_lazy("Change priority"),
     permission=RESCHEDULE_JOB,
     statuses=_WAITING,
@@ -293,7 +293,7 @@ PRIORITY: Final = JobAction(
     form=PriorityForm,
     is_minor=True,
 )
-CLONE: Final = JobAction(
+CLONE: Final[JobAction] = JobAction(
     label=gettext_lazy("Clone with different arguments"),
     permission=CLONE_JOB,
     statuses=frozenset(JobStatus),

@@ -84,7 +84,7 @@ def _redrive(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     )
 
 
-SEND: Final = StepAction(
+SEND: Final[StepAction] = StepAction(
     label=gettext_lazy("Send message"),
     permission=MESSAGE_JOB,
     statuses=frozenset(JobStatus) - FINAL,
@@ -97,7 +97,7 @@ SEND: Final = StepAction(
     ),
 )
 
-REDRIVE_FROM: Final = StepAction(
+REDRIVE_FROM: Final[StepAction] = StepAction(
     label=gettext_lazy("Redrive from this step"),
     permission=REDRIVE_JOB,
     statuses=frozenset({JobStatus.DEAD, JobStatus.CANCELLED}),

@@ -19,7 +19,7 @@ from ...store.execute import JobId
 from ...store.gates.dependencies import find_busy_fallbacks, find_dependents, find_unmet
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
-from .redrives import _MAX_DEPENDENTS
+from .redrives import MAX_DEPENDENTS
 from .selection import connection
 
 #: Job ids on the current shard, in the batches in which the action gets them.
@@ -67,7 +67,7 @@ def foresee_move(batches: Batches, queue: str | None = None, job: str | None = N
             target = check_destination(queue, job)
             found = list(movable(ids, target))
             moved, _, refused = plan_moves(found, queue, target, taken=taken, is_trial=True)
-            left = (one.pk for one in found if one.pk not in moved)
+            left = (JobId(one.pk) for one in found if one.pk not in moved)
             yield from ((pk, refused.get(pk, ALREADY_THERE)) for pk in left)
 
 
@@ -82,7 +82,7 @@ def foresee_redrive(batches: Batches) -> Skips:
         returned |= parents
         missed: dict[JobId, str] = {}
         while behind := find_dependents(
-            connection(), [*parents], without={*missed, *returned}, limit=_MAX_DEPENDENTS
+            connection(), [*parents], without={*missed, *returned}, limit=MAX_DEPENDENTS
         ):
             dependents, left = _check(behind, returned)
             if not left:

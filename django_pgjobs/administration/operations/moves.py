@@ -141,7 +141,7 @@ def plan_moves(
         renamed = [job for job in jobs if job.job_name != target.name and job.pk not in refused]
         rows, misfits = plan_renames(renamed, target, taken=taken, is_trial=is_trial)
         refused |= misfits
-    requeued = {job.pk for job in jobs if queue and job.queue_name != queue}
+    requeued = {JobId(job.pk) for job in jobs if queue and job.queue_name != queue}
     return (requeued - refused.keys()) | {row.id for row in rows}, rows, refused
 
 
@@ -154,7 +154,9 @@ def _move(
         planned, rows, refused = plan_moves(found, queue, target, taken=set())
         if target and rows:
             refused |= _rename(rows, target)
-        moved = {job.pk: job for job in found if job.pk in planned and job.pk not in refused}
+        moved = {
+            JobId(job.pk): job for job in found if job.pk in planned and job.pk not in refused
+        }
         if queue:
             move_jobs(connection(), [pk for pk in moved if moved[pk].queue_name != queue], queue)
         if moved or refused:
@@ -172,7 +174,8 @@ def _move(
         _offer_again(moved.values())
         # Unblocking skips a row while it is locked.
         unblock_after_commit(gate for job in found if (gate := _gate_of(job)))
-    return [FoundForMove(job.pk, job.pk in moved, refused.get(job.pk, "")) for job in found]
+    locked = [JobId(job.pk) for job in found]
+    return [FoundForMove(pk, pk in moved, refused.get(pk, "")) for pk in locked]
 
 
 def _on_other_shard(jobs: Sequence[ActiveJob], queue: str | None) -> list[JobId]:

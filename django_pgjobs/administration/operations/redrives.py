@@ -38,7 +38,7 @@ from .selection import BATCH, connection, find_batches, wanted_ids, within_reach
 REDRIVE_JOB: Final = "django_pgjobs.redrive_job"
 
 #: The maximum number of dependents that one redrive restores. The rest can be redriven directly.
-_MAX_DEPENDENTS: Final = 10_000
+MAX_DEPENDENTS: Final = 10_000
 
 #: How long a redrive waits for a transaction that is enqueueing a job with the same key.
 _LOCK_TIMEOUT: Final = "250ms"
@@ -190,7 +190,7 @@ def _redrive_dependents(ids: list[JobId]) -> tuple[list[RedrivenJob], list[JobId
     """
     missed: set[JobId] = set()
     conflicting: list[JobId] = []
-    while behind := find_dependents(connection(), ids, without=missed, limit=_MAX_DEPENDENTS):
+    while behind := find_dependents(connection(), ids, without=missed, limit=MAX_DEPENDENTS):
         with transaction.atomic(using=connection().alias):
             # A job may have been cancelled manually since the search.
             found = [job for job in _redrive_unlocked(behind) if job.is_dependent]

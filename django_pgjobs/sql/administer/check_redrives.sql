@@ -7,7 +7,7 @@
 -- Index   jobs_completed_pkey, in every partition
 SELECT job.id,
     job.payload -> '$erased' IS NOT NULL AS is_erased,
-    @key_gate(job.tenant_id, job.job_name, @redriven_key(job)) AS key,
+    @key_gate(job.tenant_id, job.job_name, @contested_key(job)) AS key,
     @redrive_conflict(job) AS holder_id,
     @successor_of(job) IS NOT NULL AS is_superseded
 FROM jobs_completed AS job
