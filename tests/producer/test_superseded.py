@@ -248,7 +248,7 @@ class TestHolders:
     ):
         def request():
             try:
-                pay.using(replace=replaces).enqueue(7, 3200)
+                return pay.using(replace=replaces).enqueue(7, 3200)
             finally:
                 connections.close_all()
 
@@ -260,7 +260,7 @@ class TestHolders:
                 wait_for_a_waiter(connection)
             else:
                 other.result(TIMEOUT)
-        other.result(TIMEOUT)
+        assert other.result(TIMEOUT).outcome == ("replaced" if replaces else "created")
         drain()
 
         assert done == [paid]
