@@ -19,42 +19,9 @@
 -- One branch per status, of which only one runs. A generic plan for both would prefer the primary key to
 -- the index, and read every completed job.
 WITH examined AS MATERIALIZED (
-    (
-        SELECT jobs_completed.id,
-            jobs_completed.job_name,
-            jobs_completed.queue_name,
-            jobs_completed.tenant_id,
-            jobs_completed.batch_id,
-            jobs_completed.fingerprint
-        FROM jobs_completed
-        WHERE %(status)s::text = 'dead'
-            AND jobs_completed.status = 'dead'
-            AND (%(fingerprint)s::text IS NULL OR jobs_completed.fingerprint = %(fingerprint)s::text)
-            AND jobs_completed.id > %(after_id)s::bigint
-            AND jobs_completed.id <= %(until_id)s::bigint
-            AND jobs_completed.completed_at >= coalesce(%(since)s::timestamptz, '-infinity')
-            AND jobs_completed.completed_at < coalesce(%(until)s::timestamptz, 'infinity')
-        ORDER BY jobs_completed.id
-        LIMIT %(limit)s::integer
-    )
+    @next_unsuccessful('dead', (%(fingerprint)s::text IS NULL OR jobs_completed.fingerprint = %(fingerprint)s::text))
     UNION ALL
-    (
-        SELECT jobs_completed.id,
-            jobs_completed.job_name,
-            jobs_completed.queue_name,
-            jobs_completed.tenant_id,
-            jobs_completed.batch_id,
-            jobs_completed.fingerprint
-        FROM jobs_completed
-        WHERE %(status)s::text = 'cancelled'
-            AND jobs_completed.status = 'cancelled'
-            AND jobs_completed.id > %(after_id)s::bigint
-            AND jobs_completed.id <= %(until_id)s::bigint
-            AND jobs_completed.completed_at >= coalesce(%(since)s::timestamptz, '-infinity')
-            AND jobs_completed.completed_at < coalesce(%(until)s::timestamptz, 'infinity')
-        ORDER BY jobs_completed.id
-        LIMIT %(limit)s::integer
-    )
+    @next_unsuccessful('cancelled', true)
 ),
 matching AS MATERIALIZED (
     SELECT examined.id,

@@ -22,13 +22,7 @@ WITH found AS MATERIALIZED (
         @expires_by(job, due.scheduled_at) AS is_expired,
         due.scheduled_at,
         due.scheduled_at <= statement_timestamp() AS is_due
-    FROM (
-        SELECT coalesce(
-            %(scheduled_at)s::timestamptz,
-            statement_timestamp() + %(delay)s::interval,
-            statement_timestamp()
-        ) AS scheduled_at
-    ) AS due
+    FROM (SELECT @start_time(%(scheduled_at)s::timestamptz, %(delay)s::interval) AS scheduled_at) AS due
     CROSS JOIN unnest(%(ids)s::bigint[]) AS wanted (id)
     CROSS JOIN LATERAL (
         SELECT jobs_active.id,

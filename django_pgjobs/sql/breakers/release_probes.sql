@@ -14,7 +14,7 @@ WITH picked AS MATERIALIZED (
     SELECT jobs_active.ctid
     FROM jobs_active
     WHERE jobs_active.held_by = @BREAKER_GATE || %(breaker)s::text
-        AND (jobs_active.expires_at IS NULL OR jobs_active.expires_at > clock_timestamp() OR jobs_active.started_at IS NOT NULL)
+        AND @is_unexpired(jobs_active, clock_timestamp())
         AND jobs_active.queue_name <> ALL (
             ARRAY(SELECT queue_config.queue_name FROM queue_config WHERE queue_config.paused)
         )

@@ -49,9 +49,7 @@ WITH tenants AS MATERIALIZED (
     LIMIT %(walked)s::integer
 ),
 clock AS MATERIALIZED (
-    SELECT now,
-        (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
-    FROM (SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now) AS read
+    @claim_clock(coalesce(%(now)s::timestamptz, clock_timestamp()))
 ),
 -- Running jobs have their own index and epochs. They are counted across all epochs, and start in the newest.
 running_epochs AS MATERIALIZED (
@@ -155,16 +153,13 @@ picked AS MATERIALIZED (
         CROSS JOIN LATERAL (
             SELECT job.ctid
             FROM jobs_active AS job
-            WHERE job.epoch = quotas.epochs[n]
-                AND job.queue_name = %(queue)s::text
-                AND job.tenant_id = quotas.tenant_id
-                AND job.status = 'pending'
+            WHERE @is_pending_in(job, quotas.epochs[n], %(queue)s::text, quotas.tenant_id)
                 AND (job.claim_order, job.id) >= (quotas.claim_orders[n], quotas.ids[n])
                 AND job.claim_order <= coalesce(
                     CASE WHEN NOT %(first_takes_all)s::boolean THEN quotas.claim_orders[n + 1] END,
                     9223372036854775807
                 )
-                AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock) OR job.started_at IS NOT NULL)
+                AND @is_unexpired(job, (SELECT now FROM clock))
             ORDER BY job.claim_order, job.id
             LIMIT quotas.quota
             FOR NO KEY UPDATE SKIP LOCKED

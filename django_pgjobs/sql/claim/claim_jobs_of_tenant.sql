@@ -24,15 +24,10 @@ WITH fronts AS MATERIALIZED (
     FROM tenants_with_jobs(%(queue)s::text, %(tenant_id)s::bigint - 1, 2)
 ),
 clock AS MATERIALIZED (
-    SELECT now,
-        (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
-    FROM (SELECT coalesce(%(now)s::timestamptz, clock_timestamp()) AS now) AS read
+    @claim_clock(coalesce(%(now)s::timestamptz, clock_timestamp()))
 ),
 cap AS MATERIALIZED (
-    SELECT room_under_cap(tenant_id) AS room
-    FROM tenant_config
-    WHERE tenant_id = %(tenant_id)s::bigint
-        AND max_concurrent_jobs IS NOT NULL
+    @tenant_room(%(tenant_id)s::bigint)
 ),
 picked AS MATERIALIZED (
     SELECT urgent.ctid
@@ -40,13 +35,10 @@ picked AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT job.ctid
         FROM jobs_active AS job
-        WHERE job.epoch = fronts.epoch
-            AND job.queue_name = %(queue)s::text
-            AND job.tenant_id = fronts.tenant_id
-            AND job.status = 'pending'
+        WHERE @is_pending_in(job, fronts.epoch, %(queue)s::text, fronts.tenant_id)
             AND (job.claim_order, job.id) >= (fronts.claim_order, fronts.job_id)
             AND job.claim_order <= fronts.last
-            AND (job.expires_at IS NULL OR job.expires_at > (SELECT now FROM clock) OR job.started_at IS NOT NULL)
+            AND @is_unexpired(job, (SELECT now FROM clock))
         ORDER BY job.claim_order, job.id
         LIMIT %(limit)s::integer
         FOR NO KEY UPDATE SKIP LOCKED

@@ -29,10 +29,7 @@ WITH finished AS (
         ) AS unordered (id, fence_token, result, log)
         ORDER BY unordered.id
     ) AS given
-    WHERE jobs_active.id = given.id
-        AND jobs_active.fence_token = given.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
     RETURNING @kept_columns(jobs_active),
         CASE WHEN @ends_cancelled(jobs_active) THEN 'cancelled' ELSE 'completed' END AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,

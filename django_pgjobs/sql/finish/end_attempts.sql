@@ -174,10 +174,7 @@ owned AS MATERIALIZED (
             jobs_active.cancel_requested,
             @is_superseded(jobs_active) AS is_superseded
         FROM jobs_active
-        WHERE jobs_active.id = given.id
-            AND jobs_active.fence_token = given.fence_token
-            AND jobs_active.locked_by = %(worker_id)s::text
-            AND jobs_active.status = 'running'
+        WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
             -- An atomic job that has committed can only be completed.
             AND @receipt(jobs_active.id) IS NULL
         FOR UPDATE
@@ -244,16 +241,9 @@ waiting AS (
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
         max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
         is_probe = false,
-        locked_by = NULL,
-        locked_at = NULL,
-        lease_expires = NULL,
-        fence_token = NULL,
-        progress = NULL
+        @clear_lease()
     FROM owned
-    WHERE jobs_active.id = owned.id
-        AND jobs_active.fence_token = owned.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, owned, %(worker_id)s::text)
         AND owned.status NOT IN ('dead', 'cancelled')
     RETURNING jobs_active.id,
         jobs_active.status
@@ -261,10 +251,7 @@ waiting AS (
 finished AS (
     DELETE FROM jobs_active
     USING owned
-    WHERE jobs_active.id = owned.id
-        AND jobs_active.fence_token = owned.fence_token
-        AND jobs_active.locked_by = %(worker_id)s::text
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, owned, %(worker_id)s::text)
         AND owned.status IN ('dead', 'cancelled')
     RETURNING @kept_columns(jobs_active),
         owned.status,

@@ -10,14 +10,8 @@
 -- Index   jobs_active_pkey
 WITH held AS MATERIALIZED (
     SELECT job.id
-    FROM unnest(%(ids)s::bigint[], %(fence_tokens)s::bigint[]) AS given (id, fence_token)
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = given.id
-            AND jobs_active.fence_token = given.fence_token
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    FROM @given_claims()
+    CROSS JOIN LATERAL @try_lock_if(given.id, jobs_active.fence_token = given.fence_token) AS job
 )
 UPDATE jobs_active
 SET @use_only_attempt()

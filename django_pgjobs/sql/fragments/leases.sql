@@ -6,6 +6,13 @@ AND @job.fence_token = @claim.fence_token
 AND @job.locked_by = @worker
 AND @job.status = 'running'
 
+-- clear_lease(): the assignments that take a job from its worker.
+locked_by = NULL,
+locked_at = NULL,
+lease_expires = NULL,
+fence_token = NULL,
+progress = NULL
+
 -- token_of(job_id): a job's current fencing token; null unless it is running.
 (SELECT jobs_active.fence_token FROM jobs_active WHERE jobs_active.id = @job_id)
 

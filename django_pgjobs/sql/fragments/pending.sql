@@ -46,6 +46,10 @@ SELECT kept_epochs.epoch FROM kept_epochs
 -- is_paused(queue): whether a queue is paused.
 EXISTS (SELECT FROM queue_config WHERE queue_config.queue_name = @queue AND queue_config.paused)
 
+-- claim_clock(time): the body of `clock` for mark_running: `now`, and the same in the `milliseconds` of claim_order.
+SELECT now, (extract(epoch FROM now - '2020-01-01 00:00:00+00'::timestamptz) * 1000)::bigint AS milliseconds
+FROM (SELECT @time AS now) AS read
+
 -- kept_queues(condition): like live_queues, for a query named `kept`: those with a `floor` that meets a condition.
 SELECT 0::bigint AS epoch, '' AS queue_name
 UNION ALL
@@ -64,3 +68,9 @@ CROSS JOIN LATERAL (
 -- record_resumed(action, subject): write an audit entry for each row of `due`, whose pause has ended.
 INSERT INTO admin_audit_log (actor, act, subject, reason)
 SELECT 'maintenance', @action, @subject, 'Its pause has ended.' FROM due
+
+-- tenant_room(tenant): one row with the `room` that a tenant has under its cap; none if it has no cap.
+SELECT room_under_cap(tenant_id) AS room FROM tenant_config WHERE tenant_id = @tenant AND max_concurrent_jobs IS NOT NULL
+
+-- is_unexpired(job, time): whether a job may be claimed at a time. Expiry only applies until its first start.
+(@job.expires_at IS NULL OR @job.expires_at > @time OR @job.started_at IS NOT NULL)

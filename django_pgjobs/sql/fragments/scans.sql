@@ -19,3 +19,19 @@ WHERE job_attempts.fingerprint = @fingerprint
     AND (%(job_name)s::text IS NULL OR job_attempts.job_name = %(job_name)s::text)
     AND @is_of_tenants(job_attempts)
 ORDER BY job_attempts.finished_at DESC
+
+-- next_unsuccessful(status, condition): the next page of jobs that ended with a status, if a filter asks for that one.
+(
+    SELECT jobs_completed.id, jobs_completed.job_name, jobs_completed.queue_name,
+        jobs_completed.tenant_id, jobs_completed.batch_id, jobs_completed.fingerprint
+    FROM jobs_completed
+    WHERE %(status)s::text = @status
+        AND jobs_completed.status = @status
+        AND @condition
+        AND jobs_completed.id > %(after_id)s::bigint
+        AND jobs_completed.id <= %(until_id)s::bigint
+        AND jobs_completed.completed_at >= coalesce(%(since)s::timestamptz, '-infinity')
+        AND jobs_completed.completed_at < coalesce(%(until)s::timestamptz, 'infinity')
+    ORDER BY jobs_completed.id
+    LIMIT %(limit)s::integer
+)

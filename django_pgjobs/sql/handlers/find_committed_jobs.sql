@@ -9,9 +9,7 @@ SELECT jobs_active.id,
     jobs_active.fence_token,
     jobs_active.locked_by
 FROM jobs_active
-WHERE jobs_active.status = 'running'
-    AND jobs_active.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-    AND jobs_active.locked_at IS NOT NULL
+WHERE @is_running(jobs_active)
     AND @receipt(jobs_active.id) IS NOT NULL
 LIMIT %(limit)s::integer
 FOR UPDATE SKIP LOCKED

@@ -120,26 +120,16 @@ waiting AS (
                 extract(epoch FROM %(backoff_base)s::interval) * (power(2, least(expired.attempt, 30) - 1) - 1)
             )
         ),
-        locked_by = NULL,
-        locked_at = NULL,
-        lease_expires = NULL,
-        fence_token = NULL,
-        progress = NULL
+        @clear_lease()
     FROM expired
-    WHERE jobs_active.id = expired.id
-        AND jobs_active.fence_token = expired.fence_token
-        AND jobs_active.locked_by = expired.locked_by
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, expired, expired.locked_by)
         AND expired.status IN ('failed', 'blocked')
     RETURNING jobs_active.id
 ),
 finished AS (
     DELETE FROM jobs_active
     USING expired
-    WHERE jobs_active.id = expired.id
-        AND jobs_active.fence_token = expired.fence_token
-        AND jobs_active.locked_by = expired.locked_by
-        AND jobs_active.status = 'running'
+    WHERE @is_owned_by(jobs_active, expired, expired.locked_by)
         AND expired.status IN ('dead', 'cancelled')
     RETURNING @kept_columns(jobs_active),
         expired.status,
