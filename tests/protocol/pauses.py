@@ -47,9 +47,9 @@ def before(anchor: str, name: str, after: str | None = None) -> tuple[str, str]:
     return anchor, f"{word} {gate(name, after)} AND {condition}"
 
 
-def lateral(name: str, after: str | None = None) -> tuple[str, str]:
-    """Return the replacement that puts a gate in front of the rows locked in ``job``."""
-    return "    ) AS job\n)", f"    ) AS job\n    WHERE {gate(name, after)}\n)"
+def lateral(name: str, after: str | None = None, alias: str = "job") -> tuple[str, str]:
+    """Return the replacement that puts a gate in front of a part that ends with ``alias``."""
+    return f"    ) AS {alias}\n)", f"    ) AS {alias}\n    WHERE {gate(name, after)}\n)"
 
 
 # Of both claims: where what was picked is made running.
@@ -76,8 +76,8 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     ],
     "finish/complete_jobs": [before("WHERE jobs_active.id = given.id", "start")],
     "finish/end_attempts": [
-        lateral("start"),
-        before("AND owned.status IN ('failed', 'pending', 'retryable')", "owned", after="owned"),
+        lateral("start", alias="verdict"),
+        before("AND owned.status NOT IN", "owned", after="owned"),
     ],
     "finish/renew_leases": [
         before("WHERE given.extends", "start"),
@@ -85,7 +85,7 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     ],
     "maintain/reap_leases": [
         before("WHERE jobs_active.status = 'running'\n        AND jobs_active.epoch", "start"),
-        before("AND expired.status = 'failed'", "expired", after="expired"),
+        before("AND expired.status IN ('failed'", "expired", after="expired"),
     ],
     "maintain/expire_jobs": [
         before("WHERE jobs_active.expires_at <=", "start"),
@@ -145,10 +145,7 @@ PAUSES: dict[str, list[tuple[str, str]]] = {
     ],
     "administer/redrive_jobs": [
         lateral("start"),
-        (
-            "    WHERE found.id NOT IN",
-            f"    WHERE {gate('found', 'found')} AND found.id NOT IN",
-        ),
+        before("WHERE found.id IN", "found", after="found"),
     ],
 }
 
