@@ -9,7 +9,7 @@ from typing import TypedDict, Unpack
 
 from ..states import JobStatus
 from .connections.arrays import bigints
-from .execute import Executor, JobId, execute, fetch_rows, fetch_values, run
+from .execute import Executor, JobId, execute, fetch_rows, fetch_value, fetch_values, run
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,8 +78,8 @@ class RescheduledJob:
 
 
 @dataclass(frozen=True, slots=True)
-class PrioritizedJob:
-    """A job whose priority was changed."""
+class AffectedJob:
+    """A job that a statement has changed or deleted."""
 
     id: JobId
     tenant_id: int
@@ -103,14 +103,6 @@ class RenamedJob:
     payload: str
     meta: str | None
     idempotency_key: str | None
-
-
-@dataclass(frozen=True, slots=True)
-class PurgedJob:
-    """A job that was deleted."""
-
-    id: JobId
-    tenant_id: int
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,10 +224,10 @@ def reschedule_jobs(
 
 def prioritize_jobs(
     connection: Executor, ids: Sequence[JobId], *, priority: int
-) -> list[PrioritizedJob]:
+) -> list[AffectedJob]:
     """Change the priority of unfinished jobs. See sql/administer/prioritize_jobs.sql."""
     params = {"ids": list(ids), "priority": priority}
-    return fetch_rows(connection, "administer/prioritize_jobs", params, PrioritizedJob)
+    return fetch_rows(connection, "administer/prioritize_jobs", params, AffectedJob)
 
 
 def move_jobs(connection: Executor, ids: Sequence[JobId], queue: str) -> None:
@@ -277,9 +269,9 @@ def expire_leases(
     return fetch_values(connection, "administer/expire_leases", params)
 
 
-def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[PurgedJob]:
+def purge_jobs(connection: Executor, ids: Sequence[JobId]) -> list[AffectedJob]:
     """Delete jobs that are not running. See sql/administer/purge_jobs.sql."""
-    return fetch_rows(connection, "administer/purge_jobs", {"ids": list(ids)}, PurgedJob)
+    return fetch_rows(connection, "administer/purge_jobs", {"ids": list(ids)}, AffectedJob)
 
 
 def count_redrive_outcomes(connection: Executor, ids: Sequence[int], *, since: datetime) -> Ends:
@@ -358,17 +350,14 @@ def list_payload_files(connection: Executor, *, after_id: int, limit: int) -> Us
 
 def erase_jobs(connection: Executor, ids: Sequence[JobId]) -> int:
     """Remove potentially personal data from finished jobs. See sql/administer/erase_jobs.sql."""
-    (jobs,) = fetch_values(connection, "administer/erase_jobs", {"ids": bigints(ids)})
-    return int(jobs)
+    return int(fetch_value(connection, "administer/erase_jobs", {"ids": bigints(ids)}))
 
 
 def erase_attempts(connection: Executor, ids: Sequence[JobId]) -> int:
     """Remove the errors of jobs' attempts. See sql/administer/erase_attempts.sql."""
-    (attempts,) = fetch_values(connection, "administer/erase_attempts", {"ids": bigints(ids)})
-    return int(attempts)
+    return int(fetch_value(connection, "administer/erase_attempts", {"ids": bigints(ids)}))
 
 
 def erase_text(connection: Executor, text: str) -> int:
     """Remove a string from records outside of jobs. See sql/administer/erase_text.sql."""
-    (entries,) = fetch_values(connection, "administer/erase_text", {"text": text})
-    return int(entries)
+    return int(fetch_value(connection, "administer/erase_text", {"text": text}))

@@ -8,7 +8,16 @@ from datetime import datetime, timedelta
 from operator import attrgetter
 from typing import Any, Final
 
-from .execute import Executor, FenceToken, JobId, WorkerId, fetch_rows, fetch_values, run
+from .execute import (
+    Executor,
+    FenceToken,
+    JobId,
+    WorkerId,
+    fetch_rows,
+    fetch_value,
+    fetch_values,
+    run,
+)
 
 
 @dataclass(slots=True)
@@ -217,8 +226,7 @@ def find_orphaned_claims(
 
 def find_work_left(connection: Executor, queues: list[str] | None) -> bool:
     """Return whether any job could run now. See sql/claim/find_work_left.sql."""
-    (is_left,) = fetch_values(connection, "claim/find_work_left", {"queues": queues})
-    return bool(is_left)
+    return bool(fetch_value(connection, "claim/find_work_left", {"queues": queues}))
 
 
 def list_queues(connection: Executor, *, limit: int | None = None) -> list[str]:

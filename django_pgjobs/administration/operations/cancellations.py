@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from functools import partial
 from time import monotonic, sleep
-from typing import Final, Self
+from typing import Final
 
 from django.db import transaction
 
@@ -20,7 +20,7 @@ from ..all_shards import on_shards_of_jobs
 from ..audit import record
 from ..filters import UnfinishedFilter
 from .reasons import as_reason, attribution
-from .results import IterableResult
+from .results import IterableResult, Result
 from .selection import connection, find_batches, retry_locked, wanted_ids, within_reach
 
 CANCEL_JOB: Final = "django_pgjobs.cancel_job"
@@ -31,7 +31,7 @@ _PAUSE: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True)
-class Cancellation(IterableResult):
+class Cancellation(Result, IterableResult):
     """The result of cancelling jobs, as lists of job ids.
 
     Attributes:
@@ -43,16 +43,6 @@ class Cancellation(IterableResult):
     cancelled: list[JobId]
     requested: list[JobId]
     skipped: list[JobId]
-
-    @classmethod
-    def sum(cls, parts: Iterable[Self]) -> Self:
-        """Combine the results of several batches."""
-        total = cls([], [], [])
-        for part in parts:
-            total.cancelled.extend(part.cancelled)
-            total.requested.extend(part.requested)
-            total.skipped.extend(part.skipped)
-        return total
 
 
 @on_shards_of_jobs

@@ -10,7 +10,7 @@ from django.db import transaction
 from ...definitions.definition import priority_problems
 from ...exceptions import OperationError
 from ...parsing import plain
-from ...store.administer import PrioritizedJob, prioritize_jobs
+from ...store.administer import AffectedJob, prioritize_jobs
 from ...store.execute import JobId
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
@@ -59,9 +59,7 @@ def prioritize(
     )
 
 
-def _prioritize(
-    actor: Actor, ids: list[JobId], priority: int, reason: str
-) -> list[PrioritizedJob]:
+def _prioritize(actor: Actor, ids: list[JobId], priority: int, reason: str) -> list[AffectedJob]:
     """Change the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = prioritize_jobs(connection(), ids, priority=priority)

@@ -8,7 +8,7 @@ from typing import Final
 
 from django.db import transaction
 
-from ...store.administer import PurgedJob, purge_jobs
+from ...store.administer import AffectedJob, purge_jobs
 from ...store.execute import JobId
 from ..actors import Actor, require
 from ..all_shards import on_shards_of_jobs
@@ -66,7 +66,7 @@ def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterato
     return (purge(actor, part, reason=reason) for part in find_batches(actor, wanted))
 
 
-def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[PurgedJob]:
+def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
         found = purge_jobs(connection(), ids)

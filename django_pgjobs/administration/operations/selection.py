@@ -13,10 +13,9 @@ from ...conf import get_settings
 from ...exceptions import OperationError, ShardUnavailable
 from ...shards import noting_outage, shards_in_reach
 from ...store.administer import (
+    AffectedJob,
     CancelledJob,
     FoundForMove,
-    PrioritizedJob,
-    PurgedJob,
     RescheduledJob,
     find_chosen_jobs,
 )
@@ -27,7 +26,7 @@ from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
 Id = TypeVar("Id", bound=int)
-Answer = TypeVar("Answer", CancelledJob, RescheduledJob, PrioritizedJob, PurgedJob, FoundForMove)
+Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, AffectedJob, FoundForMove)
 
 #: The number of jobs per statement.
 BATCH: Final = 1_000
