@@ -465,7 +465,7 @@ MUTANTS = [
     ),
     Mutant(
         "complete without the request to cancel",
-        {"finish/complete_jobs": [("CASE WHEN finished.cancel_requested", "CASE WHEN false")]},
+        {"finish/complete_jobs": [("jobs_active.cancel_requested", "false")]},
         ("cancel and complete",),
     ),
     # Where an attempt is ended and where it is renewed, its row is locked under the fence and
