@@ -14,7 +14,7 @@ from ..gate_names import DEBOUNCE, KEY
 from ..sql import statement
 from ..states import JobStatus
 from .connections.hidden_values import details_hidden
-from .execute import Executor, JobId, cursor_of, fetch_rows, fetch_values, run
+from .execute import Executor, JobId, cursor_of, fetch_rows, fetch_value, run
 from .gates.dependencies import Dependency
 
 # Private columns come last, because an error quotes the first hundred characters of a line.
@@ -278,8 +278,7 @@ def reserve_ids(connection: Executor, *, count: int) -> ReservedIds:
 def wake_workers(connection: Executor, *, queue: str, count: int) -> int:
     """Notify some idle workers at commit, return how many. See sql/enqueue/wake_workers.sql."""
     params = {"queue": queue, "count": count}
-    (notified,) = fetch_values(connection, "enqueue/wake_workers", params)
-    return int(notified)
+    return int(fetch_value(connection, "enqueue/wake_workers", params))
 
 
 def copy_jobs(connection: Executor, jobs: Sequence[NewJob]) -> list[JobId]:

@@ -26,7 +26,7 @@ from ..filters import JobFilter, search
 from ..tenants import tenants_of
 
 Id = TypeVar("Id", bound=int)
-Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, AffectedJob, FoundForMove)
+Answer = TypeVar("Answer", CancelledJob, RescheduledJob, AffectedJob, FoundForMove)
 
 #: The number of jobs per statement.
 BATCH: Final = 1_000

@@ -36,13 +36,7 @@ SELECT (SELECT jobs_epoch.last_value FROM jobs_epoch),
     %(group_key)s::text,
     %(payload)s::jsonb,
     %(meta)s::jsonb
-FROM (
-    SELECT coalesce(
-        %(scheduled_at)s::timestamptz,
-        statement_timestamp() + %(delay)s::interval,
-        statement_timestamp()
-    ) AS scheduled_at
-) AS due
+FROM (SELECT @start_time(%(scheduled_at)s::timestamptz, %(delay)s::interval) AS scheduled_at) AS due
 WHERE %(key_gate)s::text IS NULL
     OR NOT EXISTS (SELECT FROM job_places WHERE job_places.gate = %(key_gate)s::text)
 ON CONFLICT (tenant_id, job_name, idempotency_key) WHERE idempotency_key IS NOT NULL DO NOTHING

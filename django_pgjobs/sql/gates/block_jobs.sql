@@ -26,10 +26,7 @@ WITH held AS MATERIALIZED (
     CROSS JOIN LATERAL (
         SELECT jobs_active.id
         FROM jobs_active
-        WHERE jobs_active.id = given.id
-            AND jobs_active.fence_token = given.fence_token
-            AND jobs_active.locked_by = %(worker_id)s::text
-            AND jobs_active.status = 'running'
+        WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
             AND NOT jobs_active.cancel_requested
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
@@ -49,11 +46,7 @@ SET status = CASE WHEN held.gate IS NULL THEN 'pending' ELSE 'blocked' END::job_
     attempt = greatest(jobs_active.attempt - 1, 0),
     claims = jobs_active.claims - 1,
     started_at = nullif(jobs_active.started_at, jobs_active.locked_at),
-    locked_by = NULL,
-    locked_at = NULL,
-    lease_expires = NULL,
-    fence_token = NULL,
-    progress = NULL,
+    @clear_lease(),
     -- A deliberate no-op: see mark_running.
     priority = jobs_active.priority
 FROM held

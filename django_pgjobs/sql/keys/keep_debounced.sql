@@ -6,7 +6,7 @@
 -- Returns nothing.
 -- Locks   job_keys rows, in the order of their keys, until commit. Only workers write these.
 -- Index   jobs_active_pkey, job_places_pkey, job_keys_pkey
-INSERT INTO job_keys (tenant_id, job_name, idempotency_key, job_id, taken_at, expires_at)
+INSERT INTO job_keys (@key_columns())
 SELECT DISTINCT ON (line.gate) job.tenant_id, job.job_name, line.gate, job.id, job.started_at, job.started_at + %(period)s::interval
 FROM job_places AS line
 CROSS JOIN LATERAL (

@@ -16,7 +16,7 @@ WITH gone AS MATERIALIZED (
         job_places.place
     FROM job_places
     WHERE job_places.gate = ANY (%(key_gates)s::text[])
-        AND (SELECT jobs_active.id FROM jobs_active WHERE jobs_active.id = job_places.job_id) IS NULL
+        AND NOT @is_unfinished(job_places.job_id)
     FOR UPDATE SKIP LOCKED
 ),
 swept AS (

@@ -26,13 +26,7 @@ WITH outdated AS MATERIALIZED (
     ) AS latest
     JOIN job_places AS earlier ON earlier.gate = claimed.gate
         AND earlier.job_id <> latest.job_id
-    CROSS JOIN LATERAL (
-        SELECT jobs_active.id
-        FROM jobs_active
-        WHERE jobs_active.id = earlier.job_id
-            AND NOT @has_started(jobs_active)
-        FOR NO KEY UPDATE SKIP LOCKED
-    ) AS job
+    CROSS JOIN LATERAL @try_lock_if(earlier.job_id, NOT @has_started(jobs_active)) AS job
 )
 SELECT outdated.id,
     latest.job_name,

@@ -44,14 +44,7 @@ held AS MATERIALIZED (
     ) AS holder
 ),
 taken AS (
-    INSERT INTO job_keys AS kept (
-        tenant_id,
-        job_name,
-        idempotency_key,
-        job_id,
-        taken_at,
-        expires_at
-    )
+    INSERT INTO job_keys AS kept (@key_columns())
     SELECT wanted.tenant_id,
         wanted.job_name,
         wanted.idempotency_key,
@@ -60,9 +53,7 @@ taken AS (
         statement_timestamp() + wanted.period
     FROM wanted
     WHERE wanted.position NOT IN (SELECT held.position FROM held)
-    ORDER BY wanted.tenant_id,
-        wanted.job_name COLLATE "C",
-        wanted.idempotency_key COLLATE "C"
+    ORDER BY @key_lock_order(wanted)
     ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE
     SET taken_at = excluded.taken_at,
         expires_at = excluded.expires_at

@@ -33,7 +33,7 @@ FROM (
     FROM jobs_completed
     WHERE jobs_completed.status = 'dead'
         AND jobs_completed.completed_at > %(since)s::timestamptz
-        AND (%(tenants)s::bigint[] IS NULL OR jobs_completed.tenant_id = ANY (%(tenants)s::bigint[]))
+        AND @is_of_tenants(jobs_completed)
     ORDER BY jobs_completed.id DESC
     LIMIT %(most)s::integer
 ) AS dead
