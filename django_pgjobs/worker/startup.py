@@ -1,0 +1,151 @@
+"""Process startup: check the interpreter, and load the project in a child as its parent did.
+
+A ``manage.py`` or ``wsgi.py`` may prepare things that a child doesn't inherit, such as import
+hooks. So the child runs that entry point too, and takes over where it would start a command or the
+embedded worker. Any other script may do work that must not be repeated, and never runs again.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import runpy
+import sys
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from importlib import import_module
+from io import TextIOWrapper
+from pathlib import Path
+from traceback import walk_stack
+from typing import Any, Final, NoReturn
+
+import django
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management import ManagementUtility
+
+#: Describes the entry point to a child, and is set only while that runs.
+_CHILD: Final = "DJANGO_PGJOBS_CHILD"
+
+_CONFIGURATIONS: Final = "configurations.importer"
+
+_PATCHERS: Final = {"gevent.monkey": "is_module_patched", "eventlet.patcher": "is_monkey_patched"}
+
+#: This process's entry point, if it isn't to be found on the stack.
+_entry_point: Final[dict[str, Any]] = {}
+
+
+def explain_monkey_patches() -> str | None:
+    """Return why a worker can't run in this interpreter, or None if it can."""
+    for module, function in _PATCHERS.items():
+        is_patched = getattr(sys.modules.get(module), function, None)
+        # Even with real threads, a timeout would be raised in the hub instead of the handler.
+        if is_patched and any(
+            map(is_patched, ("thread", "threading", "time", "socket", "select"))
+        ):
+            return (
+                f"{module} has patched the standard library, so timeouts could not interrupt "
+                "jobs. Run manage.py pgjobs_worker in a process without monkey patching."
+            )
+    return None
+
+
+def flush_each_line() -> None:
+    """Make ``print()`` show up promptly when the output is a file or a pipe."""
+    for stream in (sys.stdout, sys.__stdout__):
+        if isinstance(stream, TextIOWrapper):
+            with suppress(OSError, ValueError):
+                stream.reconfigure(line_buffering=True)
+
+
+def note_embedding(caller: dict[str, Any]) -> None:
+    """Note the globals of the module that embeds a worker. In a child, take over from it."""
+    if _CHILD in os.environ and _entry_point:
+        ManagementUtility().execute()
+    if "application" in caller and "__file__" in caller and caller["__name__"] != "__main__":
+        _entry_point.update(_describe(caller))
+
+
+def child_environment() -> dict[str, str]:
+    """Return the environment for a child that calls ``run_in_project``.
+
+    Raises:
+        ImproperlyConfigured: The child would not be able to find the settings.
+    """
+    entry_point = _find_manage_py() or _entry_point
+    if not entry_point and "DJANGO_SETTINGS_MODULE" not in os.environ:
+        raise ImproperlyConfigured(
+            "The environment variable DJANGO_SETTINGS_MODULE is not set. A worker's child "
+            "processes need it to load the settings."
+        )
+    has_importer = getattr(sys.modules.get(_CONFIGURATIONS), "installed", False)
+    return {**os.environ, _CHILD: json.dumps([entry_point, has_importer])}
+
+
+def run_in_project(work: Callable[[], object]) -> NoReturn:
+    """In a child, load the project, call ``work`` inside the entry point, and exit."""
+    entry_point, has_importer = json.loads(os.environ[_CHILD])
+    _entry_point.update(entry_point)
+    environment, path, execute = dict(os.environ), list(sys.path), ManagementUtility.execute
+
+    def take_over(self: object = None) -> NoReturn:
+        ManagementUtility.execute = execute  # type: ignore[method-assign]
+        # The parent's values include the effects of --settings and --pythonpath.
+        os.environ.update(environment)
+        sys.path[:] = path
+        del os.environ[_CHILD]
+        if has_importer:
+            import_module(_CONFIGURATIONS).install()
+        django.setup()
+        flush_each_line()
+        work()
+        sys.exit(0)
+
+    if entry_point:
+        ManagementUtility.execute = take_over  # type: ignore[method-assign]
+        try:
+            _run(**entry_point)
+        except (Exception, SystemExit) as error:
+            if _CHILD not in os.environ:
+                raise
+            # It may want something that only one process can have, such as a port.
+            sys.stderr.write(f"Skipping the rest of {entry_point['file']} in a child: {error!r}\n")
+    if _CHILD in os.environ:
+        take_over()
+    # The entry point has caught the exception that ended take_over().
+    sys.exit(1)
+
+
+def _find_manage_py() -> dict[str, Any] | None:
+    """Describe the program that is running the Django command named on its command line."""
+    is_command = False
+    for frame, _ in walk_stack(sys._current_frames().get(threading.main_thread().ident or 0)):
+        if frame.f_code.co_qualname == "ManagementUtility.execute":
+            is_command = any(name in sys.orig_argv for name in frame.f_locals["self"].argv[1:2])
+        elif is_command and frame.f_globals.get("__name__") == "__main__":
+            # Stop here: a debugger or profiler may be further out.
+            return _describe(frame.f_globals) if "__file__" in frame.f_globals else None
+    return None
+
+
+def _describe(program: dict[str, Any]) -> dict[str, Any]:
+    module = getattr(program.get("__spec__"), "name", "")
+    # The program may have removed options of its own from sys.argv.
+    names = {sys.argv[0], module.removesuffix(".__main__")} - {""}
+    typed = (sys.orig_argv[index:] for index, word in enumerate(sys.orig_argv) if word in names)
+    argv = next(typed, sys.argv)
+    return {
+        "file": program["__file__"],
+        "module": module,
+        "name": program["__name__"],
+        "argv": argv,
+    }
+
+
+def _run(file: str, module: str, name: str, argv: list[str]) -> None:
+    sys.argv[:] = argv
+    if module in {"", "__main__"}:
+        # The module is __main__ itself if Python was given a directory or a zip file.
+        runpy.run_path(str(Path(file).parent) if module else file, run_name=name)
+    else:
+        runpy.run_module(module, run_name=name, alter_sys=True)
