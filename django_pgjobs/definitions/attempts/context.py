@@ -71,6 +71,9 @@ class JobContext(BaseJobContext):
     _shard: str | None = None
     _meta: str | None = field(default=None, repr=False)
     _deadline: float | None = None
+    # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
+    _expires_at: float | None = field(default=None, repr=False)
+    _keeps_partial_work: bool = field(default=False, repr=False)
     _is_cancelled: bool = False
     # Shared by all attempts of a worker.
     _stopping: threading.Event | None = None
