@@ -13,54 +13,20 @@
 
 -- In id order, so that two redrives of the same jobs wait for each other instead of deadlocking.
 WITH found AS MATERIALIZED (
-    SELECT job.id,
+    SELECT @kept_columns(job),
         job.completed_at,
-        job.tenant_id,
-        job.created_at,
-        job.scheduled_at,
-        job.expires_at,
-        job.started_at,
-        job.max_attempts,
-        job.claims,
-        job.generation,
         job.error_class,
         @is_cancelled_by_parents(job) AS is_dependent,
-        job.started_at IS NULL AND job.scheduled_at > statement_timestamp() AS is_early,
-        job.priority,
-        job.payload_version,
-        job.job_name,
-        job.queue_name,
-        job.idempotency_key,
-        job.group_key,
-        job.batch_id,
-        job.payload,
-        job.meta
+        job.started_at IS NULL AND job.scheduled_at > statement_timestamp() AS is_early
     FROM (
         SELECT DISTINCT unordered.id
         FROM unnest(%(ids)s::bigint[]) AS unordered (id)
         ORDER BY unordered.id
     ) AS wanted
     CROSS JOIN LATERAL (
-        SELECT jobs_completed.id,
+        SELECT @kept_columns(jobs_completed),
             jobs_completed.completed_at,
-            jobs_completed.tenant_id,
-            jobs_completed.created_at,
-            jobs_completed.scheduled_at,
-            jobs_completed.expires_at,
-            jobs_completed.started_at,
-            jobs_completed.max_attempts,
-            jobs_completed.claims,
-            jobs_completed.generation,
-            jobs_completed.error_class,
-            jobs_completed.priority,
-            jobs_completed.payload_version,
-            jobs_completed.job_name,
-            jobs_completed.queue_name,
-            jobs_completed.idempotency_key,
-            jobs_completed.group_key,
-            jobs_completed.batch_id,
-            jobs_completed.payload,
-            jobs_completed.meta
+            jobs_completed.error_class
         FROM jobs_completed
         WHERE jobs_completed.id = wanted.id
             AND jobs_completed.status IN ('dead', 'cancelled')
@@ -95,30 +61,7 @@ free AS MATERIALIZED (
 -- keeps both, and one that its parents cancelled keeps its expiry. hold_jobs blocks a job that has parents.
 -- The job counts as not started, and regains a key that it had given up. A poison pill still runs alone.
 returned AS (
-    INSERT INTO jobs_active (
-        id,
-        epoch,
-        tenant_id,
-        created_at,
-        scheduled_at,
-        expires_at,
-        status,
-        attempt,
-        max_attempts,
-        claims,
-        generation,
-        losses,
-        priority,
-        priority_worth,
-        payload_version,
-        job_name,
-        queue_name,
-        idempotency_key,
-        group_key,
-        batch_id,
-        payload,
-        meta
-    )
+    INSERT INTO jobs_active (id, @new_job_columns(), batch_id, claims, generation, losses)
     SELECT found.id,
         (SELECT jobs_epoch.last_value FROM jobs_epoch),
         found.tenant_id,
@@ -126,11 +69,7 @@ returned AS (
         CASE WHEN found.is_early THEN found.scheduled_at ELSE statement_timestamp() END,
         CASE WHEN found.is_early OR found.is_dependent THEN found.expires_at END,
         CASE WHEN found.is_early THEN 'scheduled' ELSE 'pending' END::job_status,
-        0,
         found.max_attempts,
-        found.claims,
-        found.generation + 1,
-        CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END,
         found.priority,
         @priority_worth(found.queue_name),
         found.payload_version,
@@ -138,9 +77,12 @@ returned AS (
         found.queue_name,
         @redriven_key(found),
         found.group_key,
-        found.batch_id,
         found.payload,
-        found.meta - 'former_key' - 'outages'
+        found.meta - 'former_key' - 'outages',
+        found.batch_id,
+        found.claims,
+        found.generation + 1,
+        CASE WHEN found.error_class = 'django_pgjobs.exceptions.PoisonPill' THEN 2 ELSE 0 END
     FROM found
     WHERE found.id IN (SELECT free.id FROM free)
     ORDER BY found.id
