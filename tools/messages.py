@@ -23,9 +23,11 @@ from django.utils.translation.template import templatize
 # Use the installed package: the wheel's tests have no source tree.
 PACKAGE: Final = Path(str(files("django_pgjobs")))
 
-_KEYWORDS: Final = DEFAULT_KEYWORDS | {
-    f"{name}_lazy": DEFAULT_KEYWORDS[name] for name in ("gettext", "ngettext", "pgettext")
-}
+_KEYWORDS: Final = (
+    DEFAULT_KEYWORDS
+    | {"gettext_noop": None}
+    | {f"{name}_lazy": DEFAULT_KEYWORDS[name] for name in ("gettext", "ngettext", "pgettext")}
+)
 
 
 def main() -> int:
