@@ -18,7 +18,6 @@ from ..compat import (
     TaskResult,
     TaskResultDoesNotExist,
     TaskResultStatus,
-    task_enqueued,
 )
 from ..conf import get_settings
 from ..definitions.definition import JobDefinition, queue_problems
@@ -29,6 +28,7 @@ from ..producer.options import EnqueueOptions, as_stored
 from ..producer.quotas import check_quotas
 from ..producer.routing import on_common_shard
 from ..store.enqueue import InsertedJob, NewJob
+from .backport import send_signal, shared_exceptions
 from .jobs import define_job, run
 from .results import as_json, find_result, new_result
 from .tasks import POLICIES, PgJobsTask, find_task
@@ -47,6 +47,7 @@ class PgJobsBackend(BaseTaskBackend):
     supports_get_result = True
     supports_priority = True
 
+    @shared_exceptions()
     def validate_task(self, task: Task[..., Any]) -> None:
         """Check that a task can run as a job, and register it with this process.
 
@@ -104,7 +105,7 @@ class PgJobsBackend(BaseTaskBackend):
                 as_stored(inserted.created_at),
                 arguments,
             )
-            task_enqueued.send_robust(type(self), task_result=result)
+            send_signal("task_enqueued", type(self), result)
             if connection.connection.info.transaction_status == TransactionStatus.INERROR:
                 # Otherwise PostgreSQL would silently turn the commit into a rollback.
                 raise transaction.TransactionManagementError(
@@ -113,6 +114,7 @@ class PgJobsBackend(BaseTaskBackend):
                 )
         return result
 
+    @shared_exceptions()
     def _row(self, task: Task[..., Any], arguments: dict[str, Any]) -> NewJob:
         definition = self.define(task)
         if find_task(definition.name) is None:
@@ -126,6 +128,7 @@ class PgJobsBackend(BaseTaskBackend):
         run_after = task.run_after and task.run_after.isoformat()
         return new_job(definition, options, arguments, {"run_after": run_after})
 
+    @shared_exceptions()
     def get_result(self, result_id: str) -> TaskResult[..., Any]:
         """Return the result of a task that was enqueued on this backend.
 

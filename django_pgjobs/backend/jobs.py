@@ -13,18 +13,9 @@ from weakref import WeakKeyDictionary
 from asgiref.sync import sync_to_async
 from django.core.signals import setting_changed
 from django.db import close_old_connections
-from django.dispatch import Signal
 
 from .. import signals
-from ..compat import (
-    Task,
-    TaskContext,
-    TaskError,
-    TaskResult,
-    TaskResultStatus,
-    task_finished,
-    task_started,
-)
+from ..compat import Task, TaskContext, TaskError, TaskResult, TaskResultStatus
 from ..conf import get_settings
 from ..definitions.arguments.payloads import encode_result
 from ..definitions.attempts.context import JobContext, mark_final_error
@@ -33,6 +24,7 @@ from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
 from ..states import FINAL
 from ..store.maintenance.upkeep import ReapedAttempt
+from .backport import send_signal
 from .results import as_json, find_result, running_result
 from .tasks import POLICIES, job_name_of
 
@@ -103,7 +95,7 @@ async def arun(
 
 def send_started(*, context: JobContext, **named: Any) -> None:
     """Send ``task_started`` at the start of an attempt."""
-    _send(task_started, _result_of(context))
+    _send("task_started", _result_of(context))
 
 
 def send_finished(
@@ -123,7 +115,7 @@ def send_finished(
         _set(result, finished_at=result.last_attempted_at + timedelta(seconds=duration))
     if error is None:
         _set(result, status=TaskResultStatus.SUCCESSFUL)
-        _send(task_finished, result)
+        _send("task_finished", result)
         return
     _set(result, status=TaskResultStatus.FAILED)
     result.errors.append(
@@ -133,7 +125,7 @@ def send_finished(
         # Receivers read sys.exc_info(), which is empty in the thread that an event loop uses.
         raise error
     except BaseException:
-        _send(task_finished, result)
+        _send("task_finished", result)
 
 
 def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
@@ -141,7 +133,7 @@ def send_lost(*, attempt: ReapedAttempt, **named: Any) -> None:
     definition = registry.load(attempt.job_name) if attempt.status in FINAL else None
     if definition is not None and _is_task(definition):
         try:
-            _send(task_finished, find_result(attempt.id))
+            _send("task_finished", find_result(attempt.id))
         finally:
             # Nothing else closes this thread's connections.
             close_old_connections()
@@ -184,8 +176,8 @@ def _set(result: TaskResult[..., Any], **values: Any) -> None:
         object.__setattr__(result, name, value)
 
 
-def _send(signal: Signal, result: TaskResult[..., Any]) -> None:
-    signal.send_robust(type(result.task.get_backend()), task_result=result)
+def _send(signal: str, result: TaskResult[..., Any]) -> None:
+    send_signal(signal, type(result.task.get_backend()), result)
 
 
 def _unregister_definitions(*, setting: str, **kwargs: Any) -> None:

@@ -15,13 +15,14 @@ from collections.abc import Iterable
 from dataclasses import dataclass, fields
 from datetime import timedelta
 from types import ModuleType
-from typing import Any, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from django.apps import apps
 
-from ..compat import Task, task_backends
+from ..compat import Task, TaskResult, task_backends
 from ..definitions.registry import registry
 from ..definitions.retries import BackoffPolicy
+from .backport import shared_exceptions
 
 logger = logging.getLogger("django_pgjobs.backend")
 
@@ -42,6 +43,15 @@ class PgJobsTask(Task):  # type: ignore[type-arg]
     atomic: bool | None = None
     pool: str | None = None
 
+    if not TYPE_CHECKING:
+        get_backend = shared_exceptions()(Task.get_backend)
+        get_result = shared_exceptions()(Task.get_result)
+
+        async def aget_result(self, result_id: str) -> TaskResult:
+            """Like ``get_result``, for async code."""
+            with shared_exceptions():
+                return await Task.aget_result(self, result_id)
+
 
 #: The options that a task and ``OPTIONS`` accept in addition to Django's.
 POLICIES: Final = tuple(field.name for field in fields(PgJobsTask) if field not in fields(Task))
@@ -61,7 +71,9 @@ def find_task(job_name: str) -> Task[..., Any] | None:
     path, _, alias = job_name.partition("@")
     module, _, name = path.rpartition(".")
     task = getattr(_find_module(module), name, None)
-    if not isinstance(task, Task) or (alias and alias not in task_backends):
+    # A task that was declared for one of the backport's own backends has the backport's class.
+    backported: type[Task[..., Any]] = getattr(sys.modules.get("django_tasks.base"), "Task", Task)
+    if not isinstance(task, (Task, backported)) or (alias and alias not in task_backends):
         return None
     return changed(task, backend=alias) if alias else task
 

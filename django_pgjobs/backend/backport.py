@@ -1,0 +1,38 @@
+"""Exceptions and signals for packages that use the django-tasks backport on Django 6.
+
+Both frameworks share the ``TASKS`` setting and so this backend. The backport is looked up in
+``sys.modules``, because code that hasn't imported it can't be listening to it.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Any
+
+from .. import compat
+
+
+def send_signal(name: str, sender: type, result: compat.TaskResult[..., Any]) -> None:
+    """Send the task signal of this name, once in each framework."""
+    signal = getattr(compat, name)
+    backported = getattr(sys.modules.get("django_tasks.signals"), name, signal)
+    for each in dict.fromkeys([signal, backported]):
+        each.send_robust(sender, task_result=result)
+
+
+@contextmanager
+def shared_exceptions() -> Iterator[None]:
+    """Make an exception of ``django.tasks`` an instance of the backport's counterpart too."""
+    try:
+        yield
+    except Exception as error:
+        kind, backport = type(error), sys.modules.get("django_tasks.exceptions")
+        name = kind.__name__
+        other = getattr(backport, name, None) or getattr(backport, f"{name}Error", None)
+        if kind.__module__ == "django.tasks.exceptions" and other and not isinstance(error, other):
+            # It is still recorded and pickled as Django's class, which can be imported.
+            body = {"__module__": kind.__module__, "__reduce__": lambda self: (kind, self.args)}
+            error.__class__ = type(name, (kind, other), body)
+        raise
