@@ -76,9 +76,15 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     # Only needed when migrating.
     from django.db.migrations.loader import MigrationLoader  # noqa: PLC0415
 
+    from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
     from .migrations._sql import created_names, make_tables  # noqa: PLC0415
 
+    is_outdated = any(migration.app_label == "django_pgjobs" for migration, _ in plan)
+    for alias in get_shards():
+        wrappers = connections[alias].execute_wrappers
+        if (is_outdated or alias != using) and advise_on_error not in wrappers:
+            wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
         return
     is_forwards = any(not backwards for _, backwards in plan)
@@ -97,6 +103,7 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     # These need the app registry.
     from .administration.declared_schedules import synchronize  # noqa: PLC0415
     from .definitions.registry import registry  # noqa: PLC0415
+    from .migrations._dependencies import advise_on_error  # noqa: PLC0415
     from .migrations._names import find_own_schema  # noqa: PLC0415
     from .observability.schema import list_unapplied  # noqa: PLC0415
     from .shards import on_shard  # noqa: PLC0415
@@ -104,6 +111,9 @@ def _after_migrate(*, using: str, verbosity: int = 1, **kwargs: Any) -> None:
     from .store.maintenance.sequences import advance_sequences  # noqa: PLC0415
     from .store.shards.ids import number_shard, read_shard_number  # noqa: PLC0415
 
+    for alias in get_shards():
+        if advise_on_error in (wrappers := connections[alias].execute_wrappers):
+            wrappers.remove(advise_on_error)
     # Not our database, or our migrations are not all applied.
     if using not in get_shards() or ("plan" in kwargs and list_unapplied(connections[using])):
         return

@@ -62,6 +62,8 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
     """
     _require_postgresql(connection)
     _require_utf8(connection)
+    if "jobs_active" in created_names(text) and find_own_schema(connection) is None:
+        _drop_leftovers(connection)
     if clashes := find_clashes(connection, created_names(text)):
         raise clash_error(clashes)
     for lock_timeout in LOCK_TIMEOUTS:
@@ -80,6 +82,40 @@ def run_script(connection: BaseDatabaseWrapper, text: str) -> None:
         "django_pgjobs could not lock its tables to migrate them, because another transaction "
         "keeps using them. This migration changed nothing. End that transaction (see "
         "pg_stat_activity), and run migrate again."
+    )
+
+
+def _drop_leftovers(connection: BaseDatabaseWrapper) -> None:
+    """Drop the functions, sequences and types that remain after a tool has dropped our tables.
+
+    The functions' bodies prove that we were installed here. No data is lost: nothing is dropped
+    while one of the tables remains, and without CASCADE the server keeps whatever is in use.
+    """
+    with transaction.atomic(using=connection.alias), connection.cursor() as cursor:
+        cursor.execute(
+            "SELECT oid::regprocedure::text, pronamespace::regnamespace::text FROM pg_proc "
+            "WHERE pronamespace = to_regnamespace(quote_ident(current_schema())) "
+            "AND proname = ANY (%s::name[]) AND strpos(%s, '$$' || prosrc || '$$') > 0",
+            [list(created_names(kinds=["FUNCTION"])), "".join(read_migrations())],
+        )
+        if not (functions := cursor.fetchall()):
+            return
+        if tables := find_clashes(connection, created_names(kinds=["TABLE"])):
+            raise _leftovers_error("; ".join(tables))
+        schema = functions[0][1]
+        try:
+            cursor.execute(f"DROP FUNCTION {', '.join(name for name, _ in functions)}")
+            for kind in ("SEQUENCE", "TYPE"):
+                for name in created_names(kinds=[kind]):
+                    cursor.execute(f"DROP {kind} IF EXISTS {schema}.{name}")
+        except DatabaseError as error:
+            raise _leftovers_error(str(error).partition("\nHINT")[0]) from error
+
+
+def _leftovers_error(reason: str) -> CommandError:
+    return CommandError(
+        f"The django_pgjobs tables were dropped, but what remains may hold data: {reason}. "
+        "Nothing was changed. Restore the tables, or remove what remains and migrate again."
     )
 
 
