@@ -42,6 +42,7 @@ from .worker.options import WorkerOptions
 from .worker.run.connection_cleanup import QueryMonitor
 from .worker.run.log_capture import LogCapture
 from .worker.run.pool_sizes import warn_of_small_pools
+from .worker.startup import explain_monkey_patches, flush_each_line, note_embedding
 from .worker.watchdog import empty_context
 from .worker.worker import StopReason, Worker
 
@@ -81,6 +82,7 @@ def run_worker_here(
     """
     if type(concurrency) is not int or concurrency < 1:
         raise OperationError(f"concurrency must be a positive integer, not {concurrency!r}.")
+    note_embedding(sys._getframe(1).f_globals)
     settings = get_settings()
     options = WorkerOptions(
         queues=queues,
@@ -117,6 +119,10 @@ class EmbeddedWorker:
             if self._pid == os.getpid():
                 return
             self._pid = os.getpid()
+        if problem := explain_monkey_patches():
+            logger.error("the embedded worker cannot run jobs. %s", problem)
+            return
+        flush_each_line()
         # These import the models, and wsgi.py imports this module before Django is set up.
         from .alerts.watcher import watchers_of  # noqa: PLC0415
         from .maintenance.maintainer import Maintainer  # noqa: PLC0415

@@ -5,8 +5,9 @@ from __future__ import annotations
 import sys
 from typing import NoReturn
 
-import django
 from django.core.management.base import CommandError
+
+from ..worker.startup import run_in_project
 
 
 def run_supervised(number: int, lifeline: int, maintains: int, text: str) -> NoReturn:
@@ -18,7 +19,10 @@ def run_supervised(number: int, lifeline: int, maintains: int, text: str) -> NoR
         maintains: 1 to run maintenance in this process too.
         text: the worker's options, encoded by ``supervise``.
     """
-    django.setup()
+    run_in_project(lambda: _run(number, lifeline, maintains, text))
+
+
+def _run(number: int, lifeline: int, maintains: int, text: str) -> NoReturn:
     # This imports the models, so it has to wait until the apps are ready.
     from .worker_process import options_of, run_worker  # noqa: PLC0415
 

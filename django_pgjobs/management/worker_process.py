@@ -13,6 +13,7 @@ from datetime import timedelta
 from threading import Thread
 from typing import Final, NoReturn
 
+from django.core.management.base import CommandError
 from django.db import connections
 
 from ..alerts.watcher import alert_threads
@@ -25,6 +26,7 @@ from ..worker.pools.process import start_interpreter
 from ..worker.run.connection_cleanup import QueryMonitor
 from ..worker.run.log_capture import LogCapture
 from ..worker.run.pool_sizes import warn_of_small_pools
+from ..worker.startup import explain_monkey_patches, flush_each_line
 from ..worker.supervisor import Supervisor
 from ..worker.watchdog import VitalThread
 from ..worker.worker import StopReason, Worker
@@ -92,6 +94,8 @@ def run_worker(
     """
     QueryMonitor(comments=options.settings.comment_queries).start()
     worker = Worker(options, registry)
+    _refuse_monkey_patches()
+    flush_each_line()
     stopper = Stopper(worker)
     stopper.handle_signals()
     if lifeline is not None:
@@ -107,6 +111,8 @@ def run_worker(
     for settings in reached:
         warn_of_connections(settings, connections_needed(options, registry, maintains=maintains))
     warn_of_small_pools(options, registry)
+    # Again, because the job modules have been imported by now.
+    _refuse_monkey_patches()
     if maintains and options.until_empty:
         # The worker may be gone before the reaper's grace period is over.
         for settings in reached:
@@ -151,6 +157,7 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
     Raises:
         CommandError: the tables are missing or outdated.
     """
+    _refuse_monkey_patches()
     text = _to_text(options)
 
     def start(number: int, lifeline: int) -> subprocess.Popen[bytes]:
@@ -187,6 +194,11 @@ def supervise(count: int, options: WorkerOptions, *, maintains: bool) -> NoRetur
             stop_timeout=options.settings.shutdown_timeout + 2 * SLACK,
         )
     )
+
+
+def _refuse_monkey_patches() -> None:
+    if problem := explain_monkey_patches():
+        raise CommandError(problem)
 
 
 def _to_text(options: WorkerOptions) -> str:

@@ -22,7 +22,7 @@ from typing import Any, Final, NoReturn
 
 import django
 from django.core.exceptions import ImproperlyConfigured
-from django.core.management import ManagementUtility
+from django.core.management import BaseCommand, ManagementUtility
 
 #: Describes the entry point to a child, and is set only while that runs.
 _CHILD: Final = "DJANGO_PGJOBS_CHILD"
@@ -84,9 +84,11 @@ def child_environment() -> dict[str, str]:
 
 def run_in_project(work: Callable[[], object]) -> NoReturn:
     """In a child, load the project, call ``work`` inside the entry point, and exit."""
-    entry_point, has_importer = json.loads(os.environ[_CHILD])
+    # The parent may be of an older release, if the package was upgraded in place.
+    entry_point, has_importer = json.loads(os.environ.setdefault(_CHILD, "[{}, false]"))
     _entry_point.update(entry_point)
-    environment, path, execute = dict(os.environ), list(sys.path), ManagementUtility.execute
+    environment, path = dict(os.environ), list(sys.path)
+    execute, execute_command = ManagementUtility.execute, BaseCommand.execute
 
     def take_over(self: object = None) -> NoReturn:
         ManagementUtility.execute = execute  # type: ignore[method-assign]
@@ -101,8 +103,13 @@ def run_in_project(work: Callable[[], object]) -> NoReturn:
         work()
         sys.exit(0)
 
+    def execute_if_loaded(*args: Any, **options: Any) -> Any:
+        # The parent has run the commands that the entry point calls first, such as migrate.
+        return None if _CHILD in os.environ else execute_command(*args, **options)
+
     if entry_point:
         ManagementUtility.execute = take_over  # type: ignore[method-assign]
+        BaseCommand.execute = execute_if_loaded  # type: ignore[method-assign]
         try:
             _run(**entry_point)
         except (Exception, SystemExit) as error:
