@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import re
+import shutil
+import subprocess
 from collections import Counter
 from io import StringIO
 
 import pytest
 from django.core.management import CommandError, call_command
-from django.db import connection
 
 from django_pgjobs.gate_names import PREFIXES
 from django_pgjobs.sql.expansion import expand, fragments
+from tools.postgres_binaries import find_binaries
 
 from .statements import FILES, PACKAGE, is_comment
 
@@ -55,12 +57,14 @@ def test_no_statement_spells_out_a_shared_rule(rule, exempt):
     assert [name for name, source in SOURCES.items() if rule in source] == exempt
 
 
-def test_a_printed_statement_runs_once_its_variables_are_set(db):
-    call_command("pgjobs_explain", sql="expire_jobs", stdout=(out := StringIO()))
+def test_a_printed_statement_can_be_pasted_into_psql(db, conninfo):
+    call_command("pgjobs_explain", sql="claim_jobs", stdout=(out := StringIO()))
+    script = out.getvalue().replace("queue NULL", "queue $$payroll$$")
+    psql = shutil.which("psql") or find_binaries() / "psql"
 
-    with connection.cursor() as cursor:
-        cursor.execute(out.getvalue().replace(":limit", "5").replace(":now", "NULL"))
-        assert cursor.fetchall() == []
+    plan = subprocess.check_output([psql, "-X", conninfo], input=script, text=True)
+
+    assert "'payroll'" in plan
     assert len(SOURCES) == len(FILES), "Statements are printed by name, so names must be unique."
 
 

@@ -13,7 +13,7 @@ from ...conf import get_settings
 from ...observability.plans import Verdict, judge_statements
 from ...observability.schema import require_schema
 from ...store.connections.sessions import SessionOptions, connect
-from ...store.monitoring.explain import statements_for_psql
+from ...store.monitoring.explain import psql_scripts
 from ...suggestions import suggest
 from ..names import check_queues
 from ..output import add_json_option, as_json
@@ -61,10 +61,10 @@ class Command(ShardCommand):
             )
 
     def _print(self, name: str) -> None:
-        statements = statements_for_psql()
+        statements = psql_scripts()
         if name not in statements:
             raise CommandError(f"There is no statement {name!r}. {suggest(name, statements)}")
-        self.stdout.write(f"{statements[name]};")
+        self.stdout.write(statements[name])
 
     def _lines_of(self, verdicts: Iterable[Verdict]) -> Iterator[str]:
         for verdict in verdicts:

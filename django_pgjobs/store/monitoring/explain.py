@@ -44,11 +44,12 @@ def explain(
     return plan
 
 
-def statements_for_psql() -> dict[str, str]:
-    """Return all statements by their name in ``pg_stat_activity``, with ``:name`` parameters."""
-    return {
-        name.rpartition("/")[2]: PLACEHOLDER.sub(
-            lambda found: f"(:{found[1]})" if found[1] else "%", statement(name)
-        )
-        for name in statement_names()
-    }
+def psql_scripts() -> dict[str, str]:
+    """Return a script that explains each statement, by its name in ``pg_stat_activity``."""
+    return {name.rpartition("/")[2]: _psql_script(statement(name)) for name in statement_names()}
+
+
+def _psql_script(text: str) -> str:
+    variables = [f"\\set {key} NULL\n" for key in dict.fromkeys(PLACEHOLDER.findall(text)) if key]
+    body = PLACEHOLDER.sub(lambda found: f"(:{found[1]})" if found[1] else "%", text)
+    return f"{''.join(variables)}EXPLAIN\n{body};"
