@@ -28,8 +28,6 @@ from time import sleep
 from types import FrameType
 from typing import Any, Final, get_args
 
-import django
-
 from ...conf import PgJobsSettings, get_settings
 from ...definitions.attempts.context import mark_cancelled, reported_progress
 from ...definitions.pools import PROCESSES
@@ -49,6 +47,7 @@ from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
 from ..run.log_capture import LogCapture
 from ..run.snapshots import Snapshot, take_snapshot
+from ..startup import run_in_project
 from ..watchdog import resident_bytes, stack_of_thread
 
 #: Commands from the worker.
@@ -160,12 +159,15 @@ def main(  # noqa: PLR0917 - start_interpreter() passes arguments by position
     os.set_inheritable(dump, False)
     child = Child(_own(jobs), _own(commands), WorkerId(worker_id), crash_stack)
     child.start_commands()
-    django.setup()
-    log_to_stderr()
-    read_statements()
-    child.serve(registry, get_settings())
-    # os._exit() would skip the project's atexit functions.
-    sys.exit(0)
+
+    def serve() -> None:
+        # The project may have installed handlers of its own.
+        _ignore_stop_signals()
+        log_to_stderr()
+        read_statements()
+        child.serve(registry, get_settings())
+
+    run_in_project(serve)
 
 
 class Child:

@@ -24,12 +24,11 @@ from time import sleep
 from typing import Any, Final
 from weakref import WeakSet
 
-from django.core.exceptions import ImproperlyConfigured
-
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
+from ..startup import child_environment
 from .child import (
     CANCEL,
     DUMP_SIGNAL,
@@ -306,11 +305,6 @@ def start_interpreter(
         ImproperlyConfigured: The child would not be able to find the settings.
         OSError: The child could not be started.
     """
-    if "DJANGO_SETTINGS_MODULE" not in os.environ:
-        raise ImproperlyConfigured(
-            "The environment variable DJANGO_SETTINGS_MODULE is not set. A worker's child "
-            "processes need it to load the settings."
-        )
     module, _, name = function.partition(":")
     code = (
         f"{label!r}; import sys; sys.path[:] = {sys.path!r}; "
@@ -322,6 +316,7 @@ def start_interpreter(
         [sys.executable, *flags, "-c", code],
         stdin=subprocess.DEVNULL,
         pass_fds=pass_fds,
+        env=child_environment(),
         # Its own process group, so that its children are killed with it.
         process_group=0,
     )
