@@ -32,6 +32,7 @@ from ..store.monitoring.statistics import (
     CLAIM,
     DEAD,
     LOST,
+    SUSPENDED,
     WAIT,
     Statistic,
     read_statistics,
@@ -300,7 +301,7 @@ def samples_of_statistics(statistics: Iterable[Statistic]) -> Iterator[Sample]:
             histograms["pgjobs_job_wait_seconds", job].append(one)
         elif one.kind == CLAIM:
             histograms["pgjobs_claim_seconds", (one.queue_name,)].append(one)
-        elif one.kind in Outcome:
+        elif one.kind in Outcome or one.kind == SUSPENDED:
             histograms["pgjobs_job_run_seconds", (*job, one.kind)].append(one)
     for (name, labels), buckets in histograms.items():
         yield name, labels, _histogram_of(buckets)

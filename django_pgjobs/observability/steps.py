@@ -13,6 +13,7 @@ from django.utils.translation import gettext_lazy
 from ..models import ActiveJob
 from ..models.jobs import BaseJob
 from ..models.steps import JobMessage, JobStep
+from ..models.waits import current_waits
 from ..states import JobStatus
 from .holds import Hold, span
 
@@ -30,11 +31,9 @@ def steps_of(job: BaseJob) -> QuerySet[JobStep]:
 
 
 def find_waits(jobs: Iterable[BaseJob]) -> dict[int, JobStep]:
-    """Return the step that each suspended job is waiting in, by job id."""
-    claims = {job.pk: job.claims for job in jobs if job.status == JobStatus.RETRYABLE}
-    unfinished = JobStep.objects.filter(job_id__in=claims, finished_at=None)
-    # An earlier attempt may have left a wait that the code no longer has.
-    return {step.job_id: step for step in unfinished if step.claim == claims[step.job_id]}
+    """Return the first step that each suspended job is waiting in, by job id."""
+    ids = [job.pk for job in jobs if job.status == JobStatus.RETRYABLE]
+    return {step.job_id: step for step in current_waits(job_id__in=ids).order_by("-position")}
 
 
 def find_wait(job: BaseJob) -> JobStep | None:

@@ -23,6 +23,7 @@ from ..store.gates.dependencies import (
     resolve_dependents,
     watch_jobs,
 )
+from ..store.waits import resume_waiters
 
 #: Rounds per call, so that a long chain doesn't delay the caller. Maintenance does the rest.
 _ROUNDS: Final = 10
@@ -34,7 +35,7 @@ _ERROR_CLASS: Final = f"{DependencyNotMet.__module__}.{DependencyNotMet.__qualna
 
 
 def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
-    """Unblock the dependents of finished jobs and batches; return the queue of each.
+    """Unblock the dependents and waiters of finished jobs and batches; return the queue of each.
 
     Args:
         connection: in autocommit mode, because each round must see the previous one committed.
@@ -45,6 +46,7 @@ def unblock_dependents(connection: Executor, gates: Iterable[str]) -> list[str]:
     for _ in range(_ROUNDS):
         if not left:
             break
+        queues += resume_waiters(connection, map(id_of, left))
         sent = resolve_dependents(connection, left)
         cancelled: set[str] = set()
         if any(job.needs_lock for job in sent):

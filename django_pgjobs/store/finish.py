@@ -40,6 +40,10 @@ class Ending:
         outages: JSON text that counts the job's excused attempts. See worker/run/excuses.py.
         payload: Replaces the payload of a job that runs again, like ``max_attempts``.
         runs_hook: False if the job's ``on_failure`` hook must not run.
+        is_suspension: A workflow has paused, which is stored as a snooze. Unlike a snoozed job, it
+            continues the same work, so its rate limits don't charge it again.
+        finished_steps: How many steps succeeded in this attempt.
+        retries_step: A step has failed, and the snooze is its backoff. That is no suspension.
     """
 
     id: JobId
@@ -61,6 +65,9 @@ class Ending:
     payload: str | None = None
     max_attempts: int | None = None
     runs_hook: bool = True
+    is_suspension: bool = False
+    finished_steps: int = 0
+    retries_step: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,6 +197,7 @@ def end_attempts(
         "outages": [ending.outages for ending in endings],
         "payloads": [ending.payload for ending in endings],
         "max_attempts": [ending.max_attempts for ending in endings],
+        "suspended": [ending.fence_token for ending in endings if ending.is_suspension],
         "without_hook": [ending.fence_token for ending in endings if not ending.runs_hook],
         "worker_id": worker_id,
         "now": now,

@@ -13,6 +13,7 @@ from typing import Final, TypeAlias
 from django.utils.translation import gettext_noop
 
 from ...models import ActiveJob
+from ...models.waits import current_waits
 from ...states import JobStatus
 from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId
@@ -31,6 +32,7 @@ Skips: TypeAlias = Iterator[tuple[JobId, str]]
 RUNNING: Final = gettext_noop("The job is running.")
 FINISHED: Final = gettext_noop("The job has finished.")
 EXPIRING: Final = gettext_noop("The job expires before that time.")
+SUSPENDED: Final = gettext_noop("The workflow continues when its wait is over.")
 ALREADY_THERE: Final = gettext_noop("The job is already there.")
 NOT_FAILED: Final = gettext_noop("The job is neither dead nor cancelled.")
 ERASED: Final = gettext_noop("Its arguments were erased, so it can't be redriven.")
@@ -55,7 +57,8 @@ def foresee_reschedule(batches: Batches, at: datetime | str | None = None) -> Sk
     """Yield the jobs that ``reschedule`` would skip. As text, ``at`` is in ISO 8601 format."""
     for ids in batches:
         expiring = dict.fromkeys(find_expiring_jobs(connection(), ids, at=at), EXPIRING)
-        yield from (expiring | dict(_not_waiting(ids))).items()
+        waiting = {JobId(wait.job_id): SUSPENDED for wait in current_waits(job_id__in=ids)}
+        yield from (expiring | waiting | dict(_not_waiting(ids))).items()
 
 
 def foresee_move(batches: Batches, queue: str | None = None, job: str | None = None) -> Skips:

@@ -35,7 +35,8 @@ class Rescheduling(Result):
     Attributes:
         rescheduled: jobs that have the new time.
         expiring: jobs left unchanged because they would expire before the new time.
-        skipped: jobs that are running, had finished, don't exist, or were locked on every try.
+        skipped: jobs that are running, are suspended at a wait, had finished, don't exist, or were
+            locked on every try.
     """
 
     rescheduled: list[JobId]

@@ -37,7 +37,7 @@ class Command(MatchingCommand[Rescheduling]):
         lines = [f"rescheduled: {len(done.rescheduled)}"]
         for label, ids in (
             ("would have expired by then", done.expiring),
-            ("skipped (running, finished, not found or locked)", done.skipped),
+            ("skipped (running, suspended, finished, not found or locked)", done.skipped),
         ):
             if ids:
                 lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")

@@ -8,6 +8,8 @@
 -- A blocked job that is due stays blocked. The caller must check its gate after the commit, because
 -- unblocking skips a row while it is locked.
 --
+-- A suspended workflow is left out: its wait has its own deadline, and may end earlier.
+--
 -- A postponed job loses its turn in its group, so that others can run until it is due.
 --
 -- Returns `id` and `tenant_id` of each job found; `is_rescheduled` (false, and the job is unchanged, if it would
@@ -34,6 +36,7 @@ WITH found AS MATERIALIZED (
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
+            AND NOT @is_waiting(jobs_active)
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 ),

@@ -7,7 +7,7 @@
 -- delays          interval[]  null to use the backoff
 -- backoff_bases   interval[]  the maximum delay after the first failure
 -- backoff_caps    interval[]  the maximum delay after any failure
--- spreads         interval[]  the maximum random extra delay after a counted failure
+-- spreads         interval[]  the maximum random extra delay after a counted failure, or a failed step
 -- error_classes   text[]
 -- error_messages  text[]
 -- tracebacks      text[]
@@ -18,6 +18,7 @@
 -- outages         text[]      the job's new counts of excused attempts, as JSON; null keeps them until a snooze
 -- payloads        text[]      the new payload of a job that runs again; null keeps it
 -- max_attempts    integer[]   its new max_attempts; null keeps it
+-- suspended       bigint[]    the fencing tokens of the snoozed attempts that are suspensions: see is_prepaid
 -- without_hook    bigint[]    the fencing tokens of the attempts after which no on_failure hook runs
 -- worker_id       text
 -- now             timestamptz null for the server's clock; only tests pass a value
@@ -222,7 +223,7 @@ waiting AS (
                         extract(epoch FROM owned.backoff_base) * power(2, least(jobs_active.attempt, 30) - 1)
                     )
                 )
-            ) + CASE owned.status WHEN 'failed' THEN random() * owned.spread ELSE interval '0' END
+            ) + CASE WHEN owned.status = 'failed' OR owned.outcome = 'snoozed' THEN random() * owned.spread ELSE interval '0' END
         END,
         losses = CASE
             WHEN owned.outcome = 'released' THEN jobs_active.losses
@@ -234,8 +235,10 @@ waiting AS (
             ELSE jobs_active.started_at
         END,
         meta = CASE
-            WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages'
-            WHEN owned.outages IS NULL THEN jobs_active.meta
+            WHEN owned.fence_token = ANY (%(suspended)s::bigint[]) THEN coalesce(jobs_active.meta - 'outages', '{}') || '{"prepaid": true}'
+            WHEN owned.outcome = 'snoozed' THEN jobs_active.meta - 'outages' - 'prepaid'
+            WHEN owned.outages IS NULL AND owned.outcome = 'released' THEN jobs_active.meta
+            WHEN owned.outages IS NULL THEN jobs_active.meta - 'prepaid'
             ELSE coalesce(jobs_active.meta, '{}') || jsonb_build_object('outages', owned.outages::jsonb)
         END,
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
@@ -247,6 +250,18 @@ waiting AS (
         AND owned.status NOT IN ('dead', 'cancelled')
     RETURNING jobs_active.id,
         jobs_active.status
+),
+-- Maintenance marks the awaited job (see watch_jobs), or finds that it has finished meanwhile.
+awaited AS (
+    INSERT INTO pgjobs_gate_changes (gate)
+    SELECT unnest(ARRAY(
+        SELECT CASE step.kind WHEN 'batch' THEN @BATCH_GATE ELSE @JOB_GATE END || step.awaited_id
+        FROM pgjobs_steps AS step
+        WHERE @is_current_wait(step, owned)
+            AND step.is_watched
+    ))
+    FROM owned
+    WHERE owned.status = 'retryable'
 ),
 finished AS (
     DELETE FROM jobs_active

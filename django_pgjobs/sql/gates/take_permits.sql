@@ -12,6 +12,8 @@
 -- A job does not overtake earlier blocked jobs of its tenant, unless it has been blocked itself (held_cost
 -- is set). Otherwise, a steady stream of new jobs would starve the oldest.
 --
+-- A resumed workflow needs only concurrency permits, so it passes a line that may be waiting for the rate.
+--
 -- A limit without a row admits nothing: it is declared, but could not be written yet.
 --
 -- Returns `id` of each job that may not start, with the `gate` and `cost` of a limit that lacks capacity
@@ -30,7 +32,8 @@ asked AS MATERIALIZED (
         job.id IS NOT NULL AS is_owned,
         job.tenant_id,
         job.claim_order,
-        job.held_cost
+        job.held_cost,
+        job.is_prepaid
     FROM unnest(
         %(ids)s::bigint[],
         %(fence_tokens)s::bigint[],
@@ -41,7 +44,8 @@ asked AS MATERIALIZED (
         SELECT jobs_active.id,
             jobs_active.tenant_id,
             jobs_active.claim_order,
-            jobs_active.held_cost
+            jobs_active.held_cost,
+            @is_prepaid(jobs_active) AS is_prepaid
         FROM jobs_active
         WHERE jobs_active.id = given.id
             AND jobs_active.fence_token = given.fence_token
@@ -89,19 +93,22 @@ judged AS MATERIALIZED (
         asked.gate,
         least(asked.cost, rooms.most) AS cost,
         rooms.period IS NOT NULL AS has_row,
+        asked.is_prepaid,
         asked.is_owned
-            AND heads.id IS NULL
+            AND (heads.id IS NULL OR asked.is_prepaid AND rooms.uses IS NOT NULL)
             AND rooms.period IS NOT NULL
-            AND sum(least(asked.cost, rooms.most)) OVER (
-                PARTITION BY asked.gate
-                ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position
-            ) <= coalesce(least(rooms.seats, rooms.uses) - rooms.reserved, 9223372036854775807) AS is_open
+            AND (sum(least(asked.cost, rooms.most)) OVER line <= rooms.seats - rooms.reserved) IS NOT FALSE
+            AND (
+                asked.is_prepaid
+                OR sum(least(asked.cost, rooms.most)) FILTER (WHERE NOT asked.is_prepaid) OVER line <= rooms.uses - rooms.reserved
+            ) IS NOT FALSE AS is_open
     FROM asked
     JOIN rooms ON rooms.gate = asked.gate
     LEFT JOIN heads ON heads.gate = asked.gate
         AND heads.tenant_id = asked.tenant_id
         AND asked.held_cost IS NULL
         AND (heads.claim_order, heads.id) < (asked.claim_order, asked.id)
+    WINDOW line AS (PARTITION BY asked.gate ORDER BY asked.id NOT IN (SELECT reserved.job_id FROM reserved), asked.position)
 ),
 closed AS MATERIALIZED (
     SELECT DISTINCT ON (judged.id) judged.id,
@@ -116,7 +123,8 @@ passed AS MATERIALIZED (
     SELECT judged.id,
         judged.fence_token,
         judged.gate,
-        judged.cost
+        judged.cost,
+        judged.is_prepaid
     FROM judged
     WHERE judged.id NOT IN (SELECT closed.id FROM closed)
 ),
@@ -141,6 +149,7 @@ used AS (
     FROM passed
     JOIN rooms ON rooms.gate = passed.gate
     WHERE rooms.uses IS NOT NULL
+        AND NOT passed.is_prepaid
     GROUP BY rooms.gate, rooms.now, rooms.total, rooms.period
     HAVING sum(passed.cost) > 0
 )

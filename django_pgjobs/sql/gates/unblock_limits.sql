@@ -31,6 +31,7 @@ rooms AS MATERIALIZED (
     SELECT named.gate,
         named.after_tenant,
         coalesce(least(room.seats, room.uses) - coalesce(reserved.cost, 0), 9223372036854775807) AS size,
+        CASE WHEN room.uses < coalesce(room.seats, room.most) THEN coalesce(room.seats - coalesce(reserved.cost, 0), room.most) END AS prepaid_size,
         -- How many jobs to examine. Each may need more than one permit.
         least(room.seats, room.uses, 1000) AS reach,
         coalesce(room.most, 2147483647) AS most,
@@ -125,19 +126,42 @@ next AS MATERIALIZED (
         sum(line.cost) OVER (PARTITION BY line.gate ORDER BY line.position, line.step) AS upto
     FROM line
 ),
+-- Resumed workflows don't wait for the rate. The conditions on max_attempts and claims find them in jobs_active_held_by.
+resumed AS MATERIALIZED (
+    SELECT rooms.gate,
+        job.id,
+        sum(least(coalesce(job.held_cost, 1), rooms.most)) OVER (PARTITION BY rooms.gate ORDER BY job.id) <= rooms.prepaid_size AS fits
+    FROM rooms
+    CROSS JOIN (VALUES (false), (true)) AS kind (runs_once)
+    CROSS JOIN LATERAL (
+        SELECT jobs_active.id, jobs_active.held_cost
+        FROM jobs_active
+        WHERE jobs_active.held_by = rooms.gate
+            AND @runs_once(jobs_active) = kind.runs_once
+            AND jobs_active.claims > 0
+            AND @is_prepaid(jobs_active)
+        ORDER BY jobs_active.claims, jobs_active.id
+        LIMIT least(greatest(rooms.prepaid_size, 0), 1000)
+        FOR NO KEY UPDATE SKIP LOCKED
+    ) AS job
+),
+chosen AS MATERIALIZED (
+    SELECT next.gate, next.id FROM next WHERE next.upto <= next.size
+    UNION
+    SELECT resumed.gate, resumed.id FROM resumed WHERE resumed.fits
+),
 unblocked AS (
     UPDATE jobs_active
     SET @unblock(),
         -- A deliberate no-op: see mark_running.
         priority = jobs_active.priority
-    FROM next
+    FROM chosen
     -- Redundant, but without it the planner would scan the whole table to join many rows.
-    WHERE jobs_active.id = ANY (ARRAY(SELECT next.id FROM next))
-        AND jobs_active.id = next.id
+    WHERE jobs_active.id = ANY (ARRAY(SELECT chosen.id FROM chosen))
+        AND jobs_active.id = chosen.id
         AND jobs_active.status = 'blocked'
-        AND next.upto <= next.size
-    RETURNING next.gate,
-        next.id,
+    RETURNING chosen.gate,
+        chosen.id,
         jobs_active.queue_name
 ),
 gone AS MATERIALIZED (

@@ -19,7 +19,7 @@ SELECT asked.gate,
         statement_timestamp() - greatest(job.started_at, steps.finished_at)
             > coalesce(queue_config.target, %(target)s::interval) / 2,
         false
-    ) AND NOT (job.status = 'retryable' AND steps.is_waiting) AS has_lingered
+    ) AND NOT @is_waiting(job) AS has_lingered
 FROM unnest(%(gates)s::text[]) AS asked (gate)
 CROSS JOIN LATERAL (
     SELECT CASE WHEN @is_parent_gate(asked.gate) THEN @parent_of_gate(asked.gate) END AS id
@@ -63,8 +63,7 @@ CROSS JOIN LATERAL (
     LIMIT 1
 ) AS job
 CROSS JOIN LATERAL (
-    SELECT max(step.finished_at) AS finished_at,
-        coalesce(bool_or(step.finished_at IS NULL AND step.claim = job.claims), false) AS is_waiting
+    SELECT max(step.finished_at) AS finished_at
     FROM pgjobs_steps AS step
     WHERE step.job_id = job.id
 ) AS steps

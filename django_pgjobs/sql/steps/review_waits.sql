@@ -11,7 +11,6 @@
 WITH found AS MATERIALIZED (
     SELECT step.job_id,
         step.name,
-        step.kind,
         step.claim,
         step.awaited_id,
         step.claim = (SELECT job.claims FROM jobs_active AS job WHERE job.id = step.job_id) AS is_current
@@ -41,19 +40,6 @@ dropped AS (
 )
 SELECT found.job_id,
     found.name,
-    CASE found.kind
-        WHEN 'job' THEN (SELECT job.id FROM jobs_active AS job WHERE job.id = found.awaited_id)
-        ELSE coalesce(
-            (SELECT job.id FROM jobs_active AS job WHERE job.batch_id = found.awaited_id LIMIT 1),
-            (
-                SELECT job.id
-                FROM job_batches AS batch
-                CROSS JOIN jsonb_array_elements_text(batch.outsiders) AS outsider (id)
-                JOIN jobs_active AS job ON job.id = outsider.id::bigint
-                WHERE batch.id = found.awaited_id
-                LIMIT 1
-            )
-        )
-    END IS NULL AS is_awaited
+    @has_finished(found.awaited_id) AS is_awaited
 FROM found
 ORDER BY found.job_id

@@ -17,6 +17,9 @@ BOUNDS: Final = (
     *(60.0, 300.0, 900.0, 3600.0, inf),
 )
 
+#: Takes the place of the outcome for a suspension, which is stored as a snooze.
+SUSPENDED: Final = "suspended"
+
 #: Kinds of statistics other than attempt outcomes. The last two are plain counters.
 WAIT: Final = "wait"
 CLAIM: Final = "claim"

@@ -32,6 +32,7 @@ from ...store.finish import (
     find_row_locked_jobs,
 )
 from ...store.gates.dependencies import gates_of
+from ...store.monitoring.statistics import SUSPENDED
 from ...store.outages import is_transient
 from ..attempts import Attempt, AttemptsInFlight
 from ..outages import describe
@@ -237,7 +238,7 @@ class Finisher(ServiceThread):
                 rejected.append(attempt)
                 continue
             recorded.append((attempt.job, outcome))
-            how = outcome.outcome if isinstance(outcome, Ending) else Outcome.COMPLETED
+            how = _measured_as(outcome) if isinstance(outcome, Ending) else Outcome.COMPLETED
             noted.append((attempt, how, job.status))
             if job.batch_id is not None:
                 attempt.job.gates = [*attempt.job.gates, *gates_of(job.id, job.batch_id)]
@@ -315,6 +316,12 @@ def _escaped(outcome: AttemptOutcome) -> AttemptOutcome:
         if (text := getattr(outcome, name, None))
     }
     return replace(outcome, **texts)
+
+
+def _measured_as(ending: Ending) -> str:
+    if ending.retries_step:
+        return Outcome.FAILED
+    return SUSPENDED if ending.is_suspension else ending.outcome
 
 
 def _is_requeue(outcome: AttemptOutcome) -> bool:

@@ -84,15 +84,15 @@ class Measurements:
                 self._times[WAIT, queue, job_name].add(times)
             self._minutes[queue, "started"] += started
 
-    def note_endings(self, ended: Iterable[tuple[Attempt, Outcome, str]]) -> None:
+    def note_endings(self, ended: Iterable[tuple[Attempt, str, str]]) -> None:
         """Note recorded attempts, each with its outcome and its job's new status."""
-        groups: defaultdict[tuple[str, str, Outcome, str], list[float | None]] = defaultdict(list)
+        groups: defaultdict[tuple[str, str, str, str], list[float | None]] = defaultdict(list)
         for attempt, outcome, status in ended:
             job = attempt.job
             groups[job.queue_name, job.job_name, outcome, status].append(attempt.seconds)
         with self._lock:
             for (queue, job_name, outcome, status), seconds in groups.items():
-                if outcome is Outcome.LOST:
+                if outcome == Outcome.LOST:
                     self._counts[LOST, queue, job_name] += len(seconds)
                 elif times := [one for one in seconds if one is not None]:
                     self._times[outcome, queue, job_name].add(times)

@@ -106,7 +106,7 @@ class Tally:
         with self._lock:
             here = self._counts[subject]
             known = self._totals.get(subject, Outcomes(subject, 0, 0))
-            successes = known.successes + here.successes
+            successes = known.successes + here.successes + ending.finished_steps
             retries = known.failures + here.failures + 1
         return replace(ending, spread=budget.spread(successes=successes, retries=retries))
 
@@ -115,12 +115,10 @@ class Tally:
         definitions = self._counted()
         for job, outcome in recorded:
             if job.job_name in definitions:
-                self._note(definitions[job.job_name], job, outcome)
+                for has_failed in _calls_of(outcome):
+                    self._note(definitions[job.job_name], job, has_failed=has_failed)
 
-    def _note(self, definition: JobDefinition, job: ClaimedJob, outcome: AttemptOutcome) -> None:
-        has_failed = isinstance(outcome, Ending)
-        if isinstance(outcome, Ending) and not _is_failure(outcome):
-            return
+    def _note(self, definition: JobDefinition, job: ClaimedJob, *, has_failed: bool) -> None:
         with self._lock:
             if definition.retry_budget is not None:
                 self._count(f"job {definition.name}", has_failed=has_failed)
@@ -227,9 +225,16 @@ def _open_breakers(connection: psycopg.Connection[Any]) -> None:
             logger.warning("breaker opened: name=%r reason=%r", breaker.name, change.reason)
 
 
+def _calls_of(outcome: AttemptOutcome) -> list[bool]:
+    """Return whether each call that an attempt stands for has failed. A wait is not a call."""
+    if not isinstance(outcome, Ending):
+        return [False]
+    return [False] * outcome.finished_steps + [True] * _is_failure(outcome)
+
+
 def _is_failure(ending: Ending) -> bool:
     # A bug in the job, or a snooze, does not indicate an outage of the service it calls.
-    return ending.outcome in _FAILURES and ending.may_retry
+    return (ending.outcome in _FAILURES and ending.may_retry) or ending.retries_step
 
 
 def _subjects(definition: JobDefinition) -> list[str]:
