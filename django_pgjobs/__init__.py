@@ -20,6 +20,7 @@ from .producer.decorator import job, schedule
 from .producer.enqueued import Batch, EnqueuedJob, aget_job, get_job
 from .producer.jobs import Job, JobRequest, PreparedJob, enqueue, enqueue_batch, enqueue_many
 from .producer.options import EnqueueOptions
+from .producer.step_states import StepState
 from .states import JobStatus
 from .store.gates.dependencies import BatchProgress, EndedParent
 
@@ -47,6 +48,7 @@ __all__ = [
     "ScheduleOptions",
     "ScheduledSlot",
     "Snooze",
+    "StepState",
     "UpcomingSlot",
     "aget_job",
     "enqueue",

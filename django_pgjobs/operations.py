@@ -49,6 +49,7 @@ from .administration.operations import (
     steps,
     workers,
 )
+from .administration.operations.children import cancel_with_children
 from .administration.operations.erasure import Erasure, Person
 from .administration.operations.moves import JobMove
 from .administration.operations.priorities import Prioritization
@@ -127,9 +128,15 @@ OneJob: TypeAlias = int | str | EnqueuedJob | ActiveJob | CompletedJob
 Jobs: TypeAlias = OneJob | Iterable[OneJob]
 
 
-def cancel(jobs: Jobs, *, reason: str = "", user: Actor = None) -> Cancellation:
-    """Cancel unfinished jobs. Those that are running are asked to stop."""
-    return operations.cancel(user, read_ids(jobs), reason=reason)
+def cancel(
+    jobs: Jobs, *, reason: str = "", user: Actor = None, children: bool = False
+) -> Cancellation:
+    """Cancel unfinished jobs. Those that are running are asked to stop.
+
+    With ``children``, also cancel the jobs that these workflows have enqueued.
+    """
+    action = cancel_with_children if children else operations.cancel
+    return action(user, read_ids(jobs), reason=reason)
 
 
 def force_stop(job: OneJob, *, reason: str = "", user: Actor = None) -> bool:

@@ -28,6 +28,7 @@ from ..store.execute import JobId
 from ..store.gates.dependencies import BatchProgress, count_batch
 from .messages import send_message
 from .privileges import may_read_details
+from .step_states import StepState, read_step_states
 
 if TYPE_CHECKING:
     from ..operations import Actor
@@ -148,6 +149,22 @@ class EnqueuedJob(_StateCache):
         """Reload the job from async code, so that its attributes can be read there."""
         await sync_to_async(self.refresh, thread_sensitive=True)()
 
+    def steps(self) -> dict[str, StepState]:
+        """Read a workflow's steps and waits by name, in the order in which it reached them."""
+        return {step.name: step for step in read_step_states(self.id)}
+
+    def current_wait(self) -> StepState | None:
+        """Read the wait that a workflow is suspended at, if any; of several, the first."""
+        return next(iter(read_step_states(self.id, status="waiting")), None)
+
+    async def asteps(self) -> dict[str, StepState]:
+        """Call ``steps`` from async code."""
+        return await sync_to_async(self.steps)()
+
+    async def acurrent_wait(self) -> StepState | None:
+        """Call ``current_wait`` from async code."""
+        return await sync_to_async(self.current_wait)()
+
     def wait(self, timeout: Duration) -> bool:
         """Wait until the job is finished, and return whether it is.
 
@@ -175,7 +192,7 @@ class EnqueuedJob(_StateCache):
             await sleep(pause)
         return await poll()
 
-    def cancel(self, *, reason: str = "", user: Actor = None) -> bool:
+    def cancel(self, *, reason: str = "", user: Actor = None, children: bool = False) -> bool:
         """Cancel the job, or ask it to stop if it is running. See ``operations.cancel``.
 
         Returns:
@@ -184,7 +201,8 @@ class EnqueuedJob(_StateCache):
         from ..operations import cancel  # noqa: PLC0415
 
         self._invalidate()
-        return not cancel(self.id, reason=reason, user=user).skipped
+        done = cancel(self.id, reason=reason, user=user, children=children)
+        return bool(done.cancelled or done.requested)
 
     def redrive(self, *, reason: str = "", user: Actor = None) -> bool:
         """Retry a dead or cancelled job. See ``operations.redrive``.
@@ -221,9 +239,11 @@ class EnqueuedJob(_StateCache):
         """Call ``send`` from async code."""
         return await sync_to_async(self.send)(name, value)
 
-    async def acancel(self, *, reason: str = "", user: Actor = None) -> bool:
+    async def acancel(
+        self, *, reason: str = "", user: Actor = None, children: bool = False
+    ) -> bool:
         """Call ``cancel`` from async code."""
-        return await sync_to_async(self.cancel)(reason=reason, user=user)
+        return await sync_to_async(self.cancel)(reason=reason, user=user, children=children)
 
     async def aredrive(self, *, reason: str = "", user: Actor = None) -> bool:
         """Call ``redrive`` from async code."""

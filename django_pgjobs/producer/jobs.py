@@ -29,6 +29,7 @@ from ..store.enqueue import NewJob
 from ..store.gates.dependencies import Dependency, insert_batch, keep_outsiders
 from .enqueued import Batch, EnqueuedJob
 from .enqueueing import enqueue_all, enqueue_one, enqueue_or_find, new_job
+from .lookup import find_unique
 from .options import EnqueueOptions, EnqueueValues
 from .routing import on_common_shard
 from .unique import as_callback
@@ -89,6 +90,21 @@ class JobRequest(Generic[P]):
     async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> EnqueuedJob:
         """Enqueue from async code, in the transaction of the thread that Django's ORM uses."""
         return await sync_to_async(self.enqueue, thread_sensitive=True)(*args, **kwargs)
+
+    def find(self, /, **key: Any) -> EnqueuedJob | None:
+        """Return the job with these ``unique_by`` arguments or this ``idempotency_key``, or None.
+
+        A finished job is found only during its ``unique_for`` period.
+
+        Raises:
+            InvalidOption: the job has no key.
+            InvalidPayload: the arguments are not exactly those of ``unique_by``.
+        """
+        return find_unique(self.definition, self.options, key)
+
+    async def afind(self, /, **key: Any) -> EnqueuedJob | None:
+        """Call ``find`` from async code."""
+        return await sync_to_async(find_unique)(self.definition, self.options, key)
 
 
 class Job(JobRequest[P], Generic[P, R]):

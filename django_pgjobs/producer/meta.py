@@ -4,15 +4,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from ..conf import PgJobsSettings, find_function
 from ..definitions.arguments.dict_order import with_order
 from ..definitions.arguments.payloads import encode, encode_payload
+from ..definitions.attempts.context import JobContext, claimed_meta, running_job
 from ..definitions.attempts.languages import current_language
 from ..exceptions import InvalidOption, InvalidPayload
 from ..sentry import TRACE_KEY, find_reporter
 from .options import EnqueueOptions
+
+#: How many nested workflows a job is a child of. Each may enqueue its own successor forever.
+_ANCESTORS_AT_MOST: Final = 20
 
 
 def encode_meta(
@@ -25,6 +29,8 @@ def encode_meta(
     """
     if (reporter := find_reporter()) and (headers := reporter.trace_headers()):
         own = {**own, TRACE_KEY: headers}
+    if (parent := running_job()) is not None and (workflows := _workflows_of(parent)):
+        own = {**own, "workflows": workflows}
     if not (own or options.tags or options.meta or conf.meta_processors or conf.keep_language):
         # The common case, which allows the cheaper INSERT.
         return None
@@ -44,6 +50,12 @@ def meta_with_order(meta: str | None, order: str | None) -> str | None:
     """Return a job's JSON meta with ``order`` as the order of its payload's keys."""
     changed = with_order(None if meta is None else json.loads(meta), order)
     return None if changed is None else encode(changed)
+
+
+def _workflows_of(parent: JobContext) -> list[str]:
+    """Return the ids of the workflows whose children include the jobs that ``parent`` enqueues."""
+    own = [] if parent._journal is None else [str(parent.id)]
+    return [*claimed_meta(parent).get("workflows", ()), *own][-_ANCESTORS_AT_MOST:]
 
 
 def _collect(options: EnqueueOptions, conf: PgJobsSettings) -> dict[str, Any]:

@@ -212,6 +212,13 @@ def find_successes(connection: Executor, ids: Sequence[JobId], *, since: datetim
     return fetch_values(connection, "keys/find_successes", params)
 
 
+def find_by_key(connection: Executor, job: NewJob) -> JobId | None:
+    """Return the id of the job with this one's key, if any. See sql/keys/find_by_key.sql."""
+    params = {name: getattr(job, name) for name in ("tenant_id", "job_name", "idempotency_key")}
+    (found,) = fetch_values(connection, "keys/find_by_key", params | {"key_gate": key_gate(job)})
+    return None if found is None else JobId(found)
+
+
 def prune_keys(connection: Executor, *, limit: int) -> int:
     """Delete keys whose period is over. See sql/keys/prune_keys.sql."""
     return len(fetch_values(connection, "keys/prune_keys", {"limit": limit}))

@@ -8,6 +8,7 @@ from typing import Any
 from django.core.management.base import CommandError
 
 from ...administration.operations import Cancellation, force_stop
+from ...administration.operations.children import cancel_with_children
 from ...exceptions import OperationError
 from ...models import ActiveJob
 from ...states import FINAL, JobStatus
@@ -32,10 +33,17 @@ class Command(MatchingCommand[Cancellation]):
             action="store_true",
             help="Force stop running jobs: cancel them now, without waiting for their handlers.",
         )
+        parser.add_argument(
+            "--children",
+            action="store_true",
+            help="Also cancel the jobs that these workflows have enqueued. Needs job ids.",
+        )
 
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if options["force"] and options["background"]:
             raise CommandError("--force can't be combined with --background.")
+        if options["children"] and not options["id"]:
+            raise CommandError("--children works with job ids, not with filters or --all.")
         return super().prepare(options)
 
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
@@ -49,7 +57,10 @@ class Command(MatchingCommand[Cancellation]):
             raise CommandError(" ".join(self._errors))
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Cancellation:
-        done = super().apply(ids, options)
+        if options["children"]:
+            done = cancel_with_children(self.actor, ids, reason=options["reason"])
+        else:
+            done = super().apply(ids, options)
         # A job is also skipped if its own handler has locked its row.
         for left in (done.requested, done.skipped) if options["force"] else ():
             for job_id in left.copy():

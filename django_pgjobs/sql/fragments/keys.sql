@@ -4,8 +4,11 @@
 -- has_progress(job): whether a job would resume from a checkpoint or steps, which belong to its arguments.
 ((SELECT saved.job_id FROM job_cursors AS saved WHERE saved.job_id = @job.id) IS NOT NULL)
 
+-- has_message(job): whether a job was sent a message, such as an approval, which was meant for its arguments.
+((SELECT sent.job_id FROM pgjobs_messages AS sent WHERE sent.job_id = @job.id LIMIT 1) IS NOT NULL)
+
 -- has_started(job): whether it is too late to change a job's arguments. A redrive clears started_at.
-(@job.started_at IS NOT NULL OR @has_progress(@job))
+(@job.started_at IS NOT NULL OR @has_progress(@job) OR @has_message(@job))
 
 -- key_of(job): the key that a job was enqueued with, whether or not it has it in the unique index.
 coalesce(@job.meta ->> 'shared_key', @job.idempotency_key, @job.meta ->> 'former_key')
@@ -76,20 +79,16 @@ coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
     WHERE latest.job_id <> @job.id
         AND CASE
             WHEN @job.meta ? 'former_key' THEN true
-            -- Its arguments can change until it starts.
+            -- Its arguments can change until it starts or gets a message.
             WHEN @is_debounced(@job) AND @job.generation = 0
                 THEN (latest.taken_at, latest.job_id) > (coalesce(@job.started_at, @job.scheduled_at), @job.id)
+                    OR latest.job_id > @job.id AND @has_message(@job)
             ELSE (latest.taken_at, latest.job_id) > (@job.created_at, @job.id)
         END
 )
 
--- is_superseded(job): whether a claimed job must not start another attempt.
-CASE
-    WHEN @job.meta ? 'former_key' THEN true
-    -- Until its first start, a debounced job gets the latest arguments instead: see lock_outdated.
-    WHEN @is_debounced(@job) AND @job.generation = 0 AND @job.started_at = @job.locked_at THEN false
-    ELSE @successor_of(@job) IS NOT NULL
-END
+-- is_superseded(job): whether a job must not start another attempt.
+((@job.meta ? 'former_key') IS TRUE OR @successor_of(@job) IS NOT NULL)
 
 -- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
 coalesce(@job.idempotency_key, @key_of(@job))
