@@ -87,8 +87,8 @@ def test_each_state_has_a_tab_with_a_count_and_a_list(viewer):
     jobs = one_of_each()
     tabs = viewer.get(JOBS).context["tabs"]
 
-    assert [tab.count for tab in tabs] == [None, *"1" * 9]
-    for tab in tabs[1:]:
+    assert [tab.count for tab in tabs] == [None, *"1111110111"]
+    for tab in (tab for tab in tabs if tab.count == "1"):
         response = viewer.get(JOBS + tab.url)
         assert ids(response) == [jobs[tab.url.removeprefix("?status=")].pk]
         assert [one.label for one in response.context["tabs"] if one.is_current] == [tab.label]

@@ -12,13 +12,16 @@ from datetime import UTC, datetime, timedelta
 from typing import Any, Final, Self
 
 from django.db import connections
-from django.db.models import Count, Min, QuerySet, Sum
+from django.db.models import Case, Count, Min, Q, QuerySet, Sum, TextField, Value, When
+from django.db.models.functions import Cast
 
 from ...conf import get_settings
 from ...models.job_names import JobPeriod
+from ...models.waits import is_waiting
 from ...observability.problems import COUNT_AT_MOST
 from ...states import JobStatus
 from ...store.monitoring.transactions import read_now
+from ..jobs.lists import Suspension
 
 #: As in sql/finish/add_statistics.sql.
 PERIOD: Final = timedelta(minutes=30)
@@ -114,8 +117,10 @@ def count_unfinished(
     too_old = next(iter(ids[_UNFINISHED_AT_MOST : _UNFINISHED_AT_MOST + 1]), 0)
     newest = jobs.filter(pk__gt=too_old, **({} if name is None else {"job_name": name}))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    waiting = When(Q(status=JobStatus.RETRYABLE) & is_waiting(), Value(Suspension.WAITING.value))
+    state = Case(waiting, default=Cast("status", TextField()), output_field=TextField())
     for job_name, status, count in (
-        newest.order_by().values_list("job_name", "status").annotate(Count("pk"))
+        newest.order_by().values_list("job_name", state).annotate(Count("pk"))
     ):
         counts[job_name][status] = count
     return dict(counts), bool(too_old)

@@ -27,6 +27,7 @@ from ..common.charts import sparkline
 from ..common.links import admin_url
 from ..common.timeouts import cached, with_timeout
 from ..confirmations.bulk_moves import MOVE
+from ..jobs.lists import Suspension
 from ..jobs.tables import is_narrowed, visible_jobs
 from .actions import ENQUEUE, PAUSE_JOB, RESUME_JOB
 from .figures import (
@@ -137,7 +138,7 @@ def show_name(page: LinkedAdmin, request: HttpRequest) -> HttpResponse:
         buttons=list(_buttons(request, name, is_paused=pause is not None)),
         states=[
             (status.label, counts[status], _url(request, "changelist", name, status=status.value))
-            for status in JobStatus
+            for status in (*JobStatus, *Suspension)
             if status not in FINAL
         ],
         completed=_url(request, "changelist", name, status=JobStatus.COMPLETED.value),

@@ -14,6 +14,7 @@ from django.utils.translation import gettext_lazy
 
 from ...administration import operations
 from ...administration.actors import User
+from ...administration.operations.children import cancel_with_children
 from ...administration.operations.cloning import CLONE_JOB, clone
 from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
 from ...administration.operations.priorities import prioritize
@@ -23,6 +24,7 @@ from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
 from ...models.jobs import BaseJob
 from ...observability.redrives import explain_refusal
+from ...observability.steps import steps_of
 from ...producer.enqueued import get_job
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads, reason_field
@@ -113,7 +115,11 @@ class JobAction(Confirmation[BaseJob]):
     def make_form(self, job: BaseJob, data: QueryDict | None) -> forms.Form:
         if self.form is CloneForm:
             return CloneForm(job, data)
-        return self.form(data, initial={"priority": job.priority})
+        form = self.form(data, initial={"priority": job.priority})
+        if self.run is _cancel and steps_of(job).exists():
+            label = _("Also cancel the jobs that it has enqueued")
+            form.fields["children"] = forms.BooleanField(label=label, required=False)
+        return form
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
@@ -193,8 +199,9 @@ def _reschedule(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
 
 
 def _cancel(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
-    done = operations.cancel(user, [job.pk], reason=data["reason"])
-    if done.requested:
+    cancel = cancel_with_children if data.get("children") else operations.cancel
+    done = cancel(user, [job.pk], reason=data["reason"])
+    if job.pk in done.requested:
         return Result(_("The worker has been asked to stop the job."), job.pk)
     return Result(_("The job was cancelled.") if done.cancelled else "", job.pk)
 

@@ -21,6 +21,7 @@ from ..confirmations.bulk import (
 )
 from ..confirmations.bulk_moves import MOVE
 from .filters import JobFilter
+from .lists import BY_STATUS, State, Suspension
 
 #: Keyed by name, because the hash of a confirmation's lazy label depends on the language.
 _LABELS: Final = {
@@ -47,13 +48,13 @@ class BulkButtons:
 
 
 def bulk_buttons_for(
-    request: HttpRequest, status: JobStatus, wanted: JobFilter, count: str | None
+    request: HttpRequest, status: State, wanted: JobFilter, count: str | None
 ) -> Iterator[BulkButtons]:
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
 
     ``count`` is the formatted number of matching jobs, or None if they were not counted.
     """
-    values = wanted.values()
+    values, stored = wanted.values(), str(BY_STATUS[status].status)
     model = "completedjob" if status in FINAL else "activejob"
     for action in _actions_for(status):
         if action.is_allowed(request):
@@ -64,16 +65,18 @@ def bulk_buttons_for(
                 label_of_all % {"count": count or ""},
                 None
                 if values is None
-                else admin_url(request, model, action.name, status=status.value, **values),
+                else admin_url(request, model, action.name, status=stored, **values),
                 is_primary=action is REDRIVE,
             )
 
 
-def _actions_for(status: JobStatus) -> tuple[BulkConfirmation, ...]:
+def _actions_for(status: State) -> tuple[BulkConfirmation, ...]:
     if status == JobStatus.COMPLETED:
         return ()
     if status in FINAL:
         return REDRIVE, PURGE_FINISHED
     if status == JobStatus.RUNNING:
         return (CANCEL,)
+    if status == Suspension.WAITING:
+        return CANCEL, MOVE, PURGE_UNFINISHED
     return CANCEL, RESCHEDULE, MOVE, PURGE_UNFINISHED

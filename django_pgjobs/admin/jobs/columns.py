@@ -29,6 +29,7 @@ from ...observability.steps import describe_wait
 from ...states import JobStatus
 from ..common.markup import NONE, distance, error_location, moment, short_class, shorten
 from .facts import Facts, is_unusual
+from .lists import State, Suspension
 
 #: The number of characters of a job's arguments that the list shows.
 _PREVIEW: Final = 100
@@ -176,6 +177,10 @@ def _starts_in(job: ActiveJob, facts: Facts) -> str:
     return distance(start) if start else "–"
 
 
+def _waiting_since(job: ActiveJob, facts: Facts) -> str:
+    return _ago(facts.waits[job.pk].started_at) if job.pk in facts.waits else NONE
+
+
 def _delay(job: ActiveJob, facts: Facts) -> str:
     if wait := facts.waits.get(job.pk):
         return shorten(describe_wait(wait))
@@ -217,15 +222,15 @@ def _state_detail(job: ActiveJob | CompletedJob, facts: Facts) -> str:
     return describe_wait(wait) if wait else text % {"time": duration(job.scheduled_at - facts.now)}
 
 
-def state_badge(status: str) -> SafeString:
+def state_badge(status: str, *, is_waiting: bool = False) -> SafeString:
     """Return a state's label in its color."""
-    return format_html('<span class="pg-state pg-{}">{}</span>', status, JobStatus(status).label)
+    state = Suspension.WAITING if is_waiting else JobStatus(status)
+    return format_html('<span class="pg-state pg-{}">{}</span>', status, state.label)
 
 
 def _state(job: ActiveJob | CompletedJob, facts: Facts) -> SafeString:
-    return format_html(
-        "{}<small>{}</small>", state_badge(job.status), shorten(_state_detail(job, facts))
-    )
+    badge = state_badge(job.status, is_waiting=job.pk in facts.waits)
+    return format_html("{}<small>{}</small>", badge, shorten(_state_detail(job, facts)))
 
 
 _ERROR: Final = Column(gettext_lazy("Error"), _error)
@@ -237,7 +242,7 @@ _ENQUEUED: Final = Column(
 )
 
 #: The columns of each state, in addition to job, tenant and queue. None is the "All" tab.
-COLUMNS: Final[Mapping[JobStatus | None, tuple[Column, ...]]] = {
+COLUMNS: Final[Mapping[State | None, tuple[Column, ...]]] = {
     None: (Column(gettext_lazy("State"), _state), _ENQUEUED),
     JobStatus.RUNNING: (
         Column(gettext_lazy("Running for"), _run_time, _RIGHT),
@@ -252,6 +257,11 @@ COLUMNS: Final[Mapping[JobStatus | None, tuple[Column, ...]]] = {
     ),
     JobStatus.SCHEDULED: (_STARTS_IN, _WHY),
     JobStatus.RETRYABLE: (_STARTS_IN, _WHY),
+    Suspension.WAITING: (
+        _WHY,
+        Column(gettext_lazy("Since"), _waiting_since, _RIGHT),
+        Column(gettext_lazy("Deadline in"), _starts_in, _RIGHT_2),
+    ),
     JobStatus.FAILED: (
         _ERROR,
         _ATTEMPTS,

@@ -43,8 +43,8 @@ def count_jobs(
         rows = rows.values("pk")
     if condition:
         examined, found = (
-            rows[:limit]
-            .aggregate(examined=models.Count("*"), found=models.Count("status", filter=condition))
+            rows.annotate(is_counted=models.Case(models.When(condition, then=True)))[:limit]
+            .aggregate(examined=models.Count("*"), found=models.Count("is_counted"))
             .values()
         )
     else:

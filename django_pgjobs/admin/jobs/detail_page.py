@@ -42,7 +42,7 @@ from ..common.usual_times import find_usual_times
 from ..confirmations.bulk import REDRIVE
 from ..overview.fixes import fix_for_job
 from ..overview.hosts import workers_with_liveness
-from ..steps.timeline import read_timeline, send_url
+from ..steps.timeline import Row, read_timeline, send_url
 from .actions import actions_for_job
 from .clone_form import CloneForm
 from .columns import error_text, progress_bar
@@ -50,6 +50,7 @@ from .counts import Count, count_jobs
 from .handler_state import read_handler_state
 from .headlines import headline_of, headline_of_wait, is_task_retry
 from .list_page import TITLES
+from .lists import Suspension
 from .relatives import link_jobs, read_relatives
 from .tables import find_visible_job, visible_jobs
 
@@ -130,7 +131,7 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
         newest = list(_newest_attempts(job, shows_payloads=shows))
         saved = JobCursor.objects.filter(pk=job.pk).first() if shows else None
         wait = find_wait(job)
-        steps = read_timeline(request, job, wait)
+        steps = read_timeline(request, job)
     attempts = newest[:ATTEMPTS_SHOWN][::-1]
     status, tenants = JobStatus(job.status), tenants_of(request.user)
     is_running = status == JobStatus.RUNNING
@@ -153,14 +154,15 @@ def show_job(page: LinkedAdmin, request: HttpRequest, object_id: str) -> HttpRes
     reasons = [linked(reason) for reason in reasons]
     # Typical run times are based on the jobs of all tenants.
     usual = _read_usual(job) if tenants is None else None
-    events = list(_events_of(job, attempts, shows_payloads=shows))
+    state = Suspension.WAITING if wait else status
+    events = list(_events_of(job, attempts, steps, shows_payloads=shows))
     events += [] if wait else _last_events(job, shows_payloads=shows)
     return page.render(
         request,
         "pgjobs/job.html",
         title=str(job),
         crumb=str(job.pk),
-        parents=[(TITLES[status], _list_of(request, job, status=status.value))],
+        parents=[(TITLES[state], _list_of(request, job, status=state.value))],
         job=job,
         tenant_name=names_of([job.tenant_id]).get(job.tenant_id, ""),
         headline=headline_of_wait(job, wait)
@@ -236,7 +238,11 @@ def _read_failure(
 
 
 def _events_of(
-    job: ActiveJob | CompletedJob, attempts: Sequence[JobAttempt], *, shows_payloads: bool
+    job: ActiveJob | CompletedJob,
+    attempts: Sequence[JobAttempt],
+    steps: Sequence[Row],
+    *,
+    shows_payloads: bool,
 ) -> Iterator[Event]:
     yield Event(job.created_at, _("Enqueued"))
     generation = 0
@@ -245,6 +251,10 @@ def _events_of(
             generation = attempt.generation
             yield Event(attempt.started_at, _("Redriven"))
         known = {"attempt": attempt.attempt, "outcome": attempt.get_outcome_display()}
+        if attempt.outcome == "snoozed" and any(
+            row.waits_at(attempt.finished_at) for row in steps
+        ):
+            known["outcome"] = _("suspended")
         is_end = job.status == JobStatus.DEAD and attempt is attempts[-1]
         color = "dead" if is_end else _COLORS.get(attempt.outcome, "failed")
         yield Event(

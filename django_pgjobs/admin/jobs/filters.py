@@ -20,6 +20,7 @@ from ...models import CompletedJob
 from ...states import JobStatus
 from ..common.base import BIGINT
 from ..common.integer_field import IntegerField
+from .lists import BY_STATUS, State, Suspension
 from .search import Search, SearchError, parse, read_status
 
 PERIODS: Final = {
@@ -65,10 +66,12 @@ class StatusField(forms.ChoiceField):
     """An optional status. As in a search, it may be a label, such as ``retrying``."""
 
     def __init__(self) -> None:
-        choices = [("", ""), *JobStatus.choices]
+        choices = [("", ""), *JobStatus.choices, *Suspension.choices]
         super().__init__(required=False, widget=forms.HiddenInput, choices=choices)
 
     def to_python(self, value: Any) -> str:
+        if value == Suspension.WAITING:
+            return Suspension.WAITING.value
         try:
             return read_status(value) if value else ""
         except SearchError as error:
@@ -186,10 +189,9 @@ class JobFilterForm(forms.Form):
             raise forms.ValidationError(_("The filter has two different values for one field."))
 
     @property
-    def state(self) -> JobStatus | None:
+    def state(self) -> State | None:
         """The state whose list a valid form asks for, or None for all jobs."""
-        given = self.cleaned_data["status"]
-        return JobStatus(given) if given else None
+        return next((state for state in BY_STATUS if state == self.cleaned_data["status"]), None)
 
     @cached_property
     def wanted(self) -> JobFilter:

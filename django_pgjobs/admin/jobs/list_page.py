@@ -17,18 +17,19 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.tenants import tenants_of
+from ...observability.steps import find_waits
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
 from ..common.csv_export import export_jobs
 from ..common.links import admin_url
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
-from .bulk_buttons import bulk_buttons_for
+from .bulk_buttons import BulkButtons, bulk_buttons_for
 from .columns import COLUMNS, preview
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
 from .filters import JobFilter, JobFilterForm
-from .lists import ALL, BY_STATUS, JobList
+from .lists import ALL, BY_STATUS, JobList, State, Suspension
 from .paging import Page, read_page
 from .search_notes import explain_empty
 from .tables import visible_jobs
@@ -38,13 +39,14 @@ PAGE: Final = 100
 
 _FILTERS: Final = ("q", "queue", "job", "tenant", "since")
 
-TITLES: Final = {
+TITLES: Final[dict[State | None, Any]] = {
     None: gettext_lazy("All jobs"),
     JobStatus.RUNNING: gettext_lazy("Running jobs"),
     JobStatus.PENDING: gettext_lazy("Pending jobs"),
     JobStatus.SCHEDULED: gettext_lazy("Scheduled jobs"),
     JobStatus.FAILED: gettext_lazy("Retrying jobs"),
     JobStatus.RETRYABLE: gettext_lazy("Snoozed jobs"),
+    Suspension.WAITING: gettext_lazy("Waiting workflows"),
     JobStatus.BLOCKED: gettext_lazy("Blocked jobs"),
     JobStatus.COMPLETED: gettext_lazy("Completed jobs"),
     JobStatus.DEAD: gettext_lazy("Dead jobs"),
@@ -108,16 +110,34 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         tabs=tabs,
         state=status and status.label,
         order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
-        acts=list(bulk_buttons_for(request, status, wanted, count))
-        if status and wanted and wanted.allows(status) and count != "0"
-        else [],
+        acts=_buttons(request, jobs, status, wanted, count) if status and wanted else [],
+        is_filter_inexact=wanted and wanted.values() is None,
         **_context_of(request, shown, status, facts),
     )
 
 
+def _buttons(
+    request: HttpRequest,
+    jobs: dict[Any, models.QuerySet[Any]],
+    state: State,
+    wanted: JobFilter,
+    count: str | None,
+) -> list[BulkButtons]:
+    one = BY_STATUS[state]
+    if one.model not in jobs or not wanted.allows(one.status) or count == "0":
+        return []
+    buttons = list(bulk_buttons_for(request, state, wanted, count))
+    if one.part and buttons and buttons[0].address_of_all:
+        # An action on all jobs selects by status, so it would reach those of the other list too.
+        others = wanted.narrow(replace(one, part=~one.part).of(jobs[one.model]))
+        if with_timeout(others.exists) is not False:
+            return [replace(button, address_of_all=None) for button in buttons]
+    return buttons
+
+
 def _read_in_time(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: JobStatus | None,
+    status: State | None,
     wanted: JobFilter,
     position: str | None,
 ) -> Page | None:
@@ -132,7 +152,7 @@ def _find_some(jobs: dict[Any, models.QuerySet[Any]], wanted: JobFilter) -> list
 
 
 def _pages(
-    jobs: dict[Any, models.QuerySet[Any]], status: JobStatus | None, wanted: JobFilter
+    jobs: dict[Any, models.QuerySet[Any]], status: State | None, wanted: JobFilter
 ) -> Iterator[list[Any]]:
     """Yield the jobs of each page."""
     position: str | None = None
@@ -157,7 +177,7 @@ def _count(
     is_all: bool,
 ) -> dict[str, Count]:
     """Return the number of jobs in each state, or {} if counting would be too expensive."""
-    lists = {str(one.status): one for one in BY_STATUS.values() if one.model in jobs}
+    lists = {str(state): one for state, one in BY_STATUS.items() if one.model in jobs}
 
     def count_tabs() -> dict[str, Count]:
         return {name: _count_tab(one, jobs[one.model], wanted) for name, one in lists.items()}
@@ -169,7 +189,10 @@ def _count(
     if not (is_all and found):
         return {}
     # The page already holds every job that matches the search.
-    states = Counter(str(job.status) for job in found.jobs)
+    waits = find_waits(found.jobs)
+    states = Counter(
+        str(Suspension.WAITING if job.pk in waits else job.status) for job in found.jobs
+    )
     return {name: Count(states[name]) for name in lists}
 
 
@@ -188,14 +211,14 @@ def _count_tab(one: JobList, jobs: models.QuerySet[Any], wanted: JobFilter) -> C
         return count_jobs(matching.order_by())
     # Order by the first column only. Breaking ties would sort all jobs that are due at one time.
     first = replace(one.keyset, columns=one.keyset.columns[:1])
-    return count_jobs(first.order(examined), Q(**exact | {"status": one.status}))
+    return count_jobs(first.order(examined), Q(**exact | {"status": one.status}) & one.part)
 
 
 def _tabs(
     request: HttpRequest,
     jobs: dict[Any, models.QuerySet[Any]],
     counts: dict[str, Count],
-    current: JobStatus | None,
+    current: State | None,
 ) -> Iterator[Tab]:
     yield Tab(_("All"), _query(request, status=None), None, current is None, is_final=False)
     for status, one in BY_STATUS.items():
@@ -220,7 +243,7 @@ def _query(request: HttpRequest, **changes: str | None) -> str:
     return f"?{query.urlencode()}"
 
 
-def _title(form: JobFilterForm, status: JobStatus | None, found: Page | None) -> str:
+def _title(form: JobFilterForm, status: State | None, found: Page | None) -> str:
     typed = Truncator(str(form.data.get("q", "")).strip()).chars(80)
     if status is not None or not typed:
         return str(TITLES[status])
@@ -232,7 +255,7 @@ def _title(form: JobFilterForm, status: JobStatus | None, found: Page | None) ->
 
 
 def _context_of(
-    request: HttpRequest, found: Page, status: JobStatus | None, facts: Facts | None
+    request: HttpRequest, found: Page, status: State | None, facts: Facts | None
 ) -> dict[str, Any]:
     """Return the template context for the rows and the pagination links."""
     shows = may_see_payloads(request)

@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
-from typing import Any, Final
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeAlias
 
 from django.db import models
 from django.db.models.expressions import RawSQL
 from django.utils.translation import gettext_lazy as _
 
 from ...models import ActiveJob, CompletedJob
+from ...models.waits import is_waiting
 from ...states import WAITING, JobStatus
 from ..common.keysets import Keyset
 from .search import IDS
@@ -33,6 +34,16 @@ _INDEXED: Final = ("batch_id", "fingerprint", "status", "tenant_id", "job_name",
 _NOT_INDEXED: Final = {"status": JobStatus.COMPLETED.value, "tenant_id": 0}
 
 
+class Suspension(models.TextChoices):
+    """The state of workflows that are suspended at a wait. They are stored as snoozed."""
+
+    WAITING = "waiting", _("waiting")
+
+
+#: What a tab lists.
+State: TypeAlias = JobStatus | Suspension
+
+
 @dataclass(frozen=True, slots=True)
 class JobList:
     """The jobs in one state, or all jobs in one table.
@@ -46,6 +57,7 @@ class JobList:
         finds: The columns that this index can filter by.
         is_implied: The condition also implies the state, so an index-only scan can count the jobs.
         is_short: The number of rows is limited by the number of worker slots.
+        part: Selects this list's jobs, if two lists share a status.
     """
 
     model: type[models.Model]
@@ -56,10 +68,13 @@ class JobList:
     finds: frozenset[str] = frozenset()
     is_implied: bool = False
     is_short: bool = False
+    part: models.Q = field(default_factory=models.Q)
 
     def of(self, jobs: models.QuerySet[Any]) -> models.QuerySet[Any]:
         """Return those of ``jobs`` that belong in this list."""
-        return jobs.filter(**({} if self.is_implied else self._status), **self.condition)
+        return jobs.filter(
+            self.part, **({} if self.is_implied else self._status), **self.condition
+        )
 
     def examined(
         self, jobs: models.QuerySet[Any], exact: Mapping[str, Any], *, is_all: bool
@@ -118,6 +133,7 @@ UNFINISHED: Final = (
             _("soonest first"),
             status,
             {"status__in": sorted(WAITING)},
+            part=~is_waiting() if status == JobStatus.RETRYABLE else models.Q(),
         )
         for status in (JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE)
     ),
@@ -137,7 +153,9 @@ FINISHED: Final = tuple(
     for status in (JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED)
 )
 
-BY_STATUS: Final = {one.status: one for one in (*UNFINISHED, *FINISHED)}
+BY_STATUS: Final[dict[State | None, JobList]] = {one.status: one for one in UNFINISHED}
+BY_STATUS[Suspension.WAITING] = replace(BY_STATUS[JobStatus.RETRYABLE], part=is_waiting())
+BY_STATUS.update({one.status: one for one in FINISHED})
 
 #: Both tables, for a search.
 ALL: Final = (

@@ -10,10 +10,9 @@ from django.db import models
 from django.db.models import Case, F, Func, IntegerField, When
 
 from ...models import ActiveJob, CompletedJob
-from ...states import JobStatus
 from ..common.keysets import Key, Scan, ScanResult, read_position, write_position
 from .filters import JobFilter
-from .lists import ALL, BY_STATUS, JobList
+from .lists import ALL, BY_STATUS, JobList, State
 
 #: The list doesn't read payloads of this many bytes or more.
 _LARGE: Final = 8_000
@@ -36,7 +35,7 @@ class Page:
 
 def read_page(
     jobs: dict[Any, models.QuerySet[Any]],
-    status: JobStatus | None,
+    status: State | None,
     wanted: JobFilter,
     *,
     position: str | None,
@@ -63,7 +62,7 @@ def read_page(
         }
     lists = {_name(one): one for one in ([BY_STATUS[status]] if status else ALL)}
     lists = {
-        name: one for name, one in lists.items() if one.model in jobs and wanted.allows(status)
+        name: one for name, one in lists.items() if one.model in jobs and wanted.allows(one.status)
     }
     tables = [(name, one.model, one.keyset) for name, one in lists.items()]
     starts = (read_position(position, tables) if position else None) or {}

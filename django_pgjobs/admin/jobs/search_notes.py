@@ -15,9 +15,12 @@ from ...administration.tenants import tenants_of
 from ...conf import get_settings, get_shards
 from ...definitions.registry import registry
 from ...models import ActiveJob, CompletedJob
+from ...observability.steps import find_wait
+from ...states import JobStatus
 from ...suggestions import nearest
 from ..common.shards import with_shard
 from .filters import PERIODS, JobFilter, JobFilterForm, known_queues
+from .lists import Suspension
 from .search import IDS, Search
 from .search_terms import Text
 
@@ -54,7 +57,8 @@ def explain_empty(
         notes.append(Note(_("Searched only in: %(filters)s.") % {"filters": "; ".join(filters)}))
         if parts and (jobs := find(replace(form.wanted, columns={}, period=None))):
             text = _("Job #%(id)d (%(state)s) matches, but is outside this list.")
-            text %= {"id": jobs[0].pk, "state": jobs[0].get_status_display()}
+            state = Suspension.WAITING if find_wait(jobs[0]) else JobStatus(jobs[0].status)
+            text %= {"id": jobs[0].pk, "state": state.label}
             return [*notes, Note(text, _("Search all jobs"), _url_of(typed))]
     elif len(tables) > 1:
         notes.append(Note(_("Searched in unfinished and finished jobs.")))

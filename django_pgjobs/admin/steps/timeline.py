@@ -18,7 +18,7 @@ from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
 from ...models.steps import JobMessage, JobStep
-from ...observability.steps import steps_of
+from ...models.waits import steps_with_status
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
 from .actions import REDRIVE_FROM, SEND, StepAction
@@ -28,6 +28,15 @@ _BYTES_READ: Final = 10_000
 _CHARACTERS_SHOWN: Final = 300
 
 _MESSAGES_SHOWN: Final = 100
+
+#: The label of each status, and the state whose color it has.
+_STATES: Final = {
+    "finished": (gettext_lazy("finished"), "completed"),
+    "failed": (gettext_lazy("failed"), "dead"),
+    "timed_out": (gettext_lazy("timed out"), "failed"),
+    "waiting": (gettext_lazy("waiting"), "retryable"),
+    "unfinished": (gettext_lazy("unfinished"), "cancelled"),
+}
 
 _KINDS: Final = {
     "step": "",
@@ -56,19 +65,30 @@ class Row:
     value: str
     took: timedelta | None = None
     redrive_url: str = ""
+    is_step: bool = False
+
+    def waits_at(self, instant: datetime) -> bool:
+        """Return whether this step had begun by then, and had not finished."""
+        is_open = self.took is None or instant < self.at + self.took
+        return self.is_step and self.at <= instant and is_open
 
 
-def read_timeline(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> list[Row]:
-    """Return a job's steps in order, then its unread messages. ``wait`` is the current one."""
+def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
+    """Return a job's steps in order, then its unread messages."""
     shows = may_see_payloads(request)
     rows, received = [], []
-    for step in steps_of(job).defer("result").annotate(stored=_stored("result", shows=shows)):
-        state, color = _state_of(step, wait)
+    steps = steps_with_status(job.pk).defer("result")
+    for step in steps.annotate(stored=_stored("result", shows=shows)):
+        state, color = _STATES[step.status]
         kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
         value = _text_of(job, step.name, step.stored)
         took = step.finished_at - step.started_at if step.finished_at else None
         url = action_url(request, job, REDRIVE_FROM, step.name)
-        rows.append(Row(step.started_at, step.name, kind, state, color, value, took, url))
+        rows.append(
+            Row(
+                step.started_at, step.name, kind, str(state), color, value, took, url, is_step=True
+            )
+        )
         received += [step.name] if step.kind == "receive" and step.finished_at else []
     unread = (
         JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
@@ -103,16 +123,6 @@ def _stored(column: str, *, shows: bool) -> Any:
     size = Func(column, function="octet_length", output_field=IntegerField())
     is_large = When(GreaterThan(size, _BYTES_READ), then=Value(""))
     return Case(is_large, default=F(column), output_field=TextField())
-
-
-def _state_of(step: JobStep, wait: JobStep | None) -> tuple[str, str]:
-    if step.timed_out:
-        return _("timed out"), "failed"
-    if step.finished_at:
-        return _("finished"), "completed"
-    if wait and wait.name == step.name:
-        return _("waiting"), "retryable"
-    return _("unfinished"), "cancelled"
 
 
 def _text_of(job: BaseJob, name: str, stored: str | None) -> str:
