@@ -16,6 +16,7 @@ from typing import Any, Final
 from celery import signals
 from celery.exceptions import SoftTimeLimitExceeded
 
+from ..definitions.attempts.context import running_job
 from ..definitions.pools import PROCESSES
 from ..definitions.registry import Registry
 from ..worker.extensions import LimitTime, installed
@@ -160,4 +161,6 @@ class _TimeLimits:
         # The signal for a task that has just returned must not hit the next one.
         if monotonic() >= self._soft_limit_at:
             self._soft_limit_at = inf
+            if (context := running_job()) is not None:
+                context._is_cut_short = True
             raise SoftTimeLimitExceeded

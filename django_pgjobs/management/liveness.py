@@ -2,7 +2,8 @@
 
 A worker exits by itself when one of its own threads dies or hangs. It can't notice when none of
 its threads run at all, because C code never releases the GIL or the process is suspended. This
-module also detects a maintenance loop that hangs, for example in one of the project's receivers.
+module also detects a hang in a maintenance loop or in the worker's watchdog, which stands still
+once it has found a hung thread.
 """
 
 from __future__ import annotations
@@ -23,15 +24,12 @@ from django.core.management.base import CommandError
 from ..conf import PgJobsSettings
 from ..maintenance.maintainer import Maintainer
 from ..store.connections.sessions import RESPONSE_FACTOR
-from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread
+from ..worker.watchdog import CHECK_EVERY, StallDetector, stack_of_thread, vital_loops
 
 logger = logging.getLogger("django_pgjobs.maintenance")
 
 #: A maintenance step runs several statements. Allow this many of them to reach their timeout.
 _SLOW_STATEMENTS: Final = 10
-
-#: The loops that must make progress for the process to count as alive.
-_loops: Final[list[StallDetector]] = []
 
 
 def add_alive_file_option(parser: ArgumentParser) -> None:
@@ -65,7 +63,7 @@ def start_liveness(file: Path | None = None) -> None:
 def run_maintenance(maintainer: Maintainer, settings: PgJobsSettings) -> None:
     """Run maintenance in this thread. While it hangs, the process stops reporting liveness."""
     limit = _SLOW_STATEMENTS * settings.statement_timeout * RESPONSE_FACTOR
-    _loops.append(StallDetector(current_thread(), lambda: maintainer.progress, limit))
+    vital_loops.append(StallDetector(current_thread(), lambda: maintainer.progress, limit))
     maintainer.run()
 
 
@@ -90,7 +88,7 @@ class LivenessReporter:
 
     def give(self) -> None:
         """Report liveness once, unless a loop has stalled."""
-        stalled = [loop.thread for loop in _loops if loop.has_stalled()]
+        stalled = [loop.thread for loop in vital_loops.copy() if loop.has_stalled()]
         if stalled and self._is_alive:
             logger.critical(
                 "a thread is hung, so this process should be restarted: thread=%s. Its stack:\n%s",

@@ -116,6 +116,9 @@ def run_in_thread(
 
 def exit_process(code: int, *, at_once: bool = False) -> NoReturn:
     """Exit even if the project's threads or atexit functions hang. ``at_once`` skips atexit."""
+    # First, because a handler may hold the lock of a stream.
+    with suppress(RuntimeError):
+        Thread(target=_exit_after_timeout, args=[code], name="pgjobs-exit", daemon=True).start()
     for stream in (sys.stdout, sys.stderr):
         # A stream may be closed, or None.
         with suppress(AttributeError, OSError, ValueError):
@@ -123,7 +126,6 @@ def exit_process(code: int, *, at_once: bool = False) -> NoReturn:
     if at_once:
         terminate_children()
         os._exit(code)
-    Thread(target=_exit_after_timeout, args=[code], name="pgjobs-exit", daemon=True).start()
     sys.exit(code)
 
 

@@ -27,7 +27,7 @@ class Attempt:
         chunk: The attempts that share one handler call, including this one, or empty if it runs
             alone. The first one represents all of them in the pool.
         is_lost: The lease is lost, so the database will reject the outcome.
-        is_force_stopped: An operator has force stopped it, or another job of its chunk.
+        is_force_stopped: It was ended without waiting for its handler. See pools/force_stops.py.
         has_begun: The handler may have been called.
         has_ended: An outcome has been submitted. Only the first one counts.
         has_result: That outcome is more than a requeue.
@@ -65,6 +65,17 @@ class Attempt:
     def together(self) -> Sequence[Attempt]:
         """The attempts whose outcome this handler call decides."""
         return self.chunk or (self,)
+
+    @property
+    def is_cut_short(self) -> bool:
+        """Whether the handler has timed out or was told to stop."""
+        if not self.chunk:
+            return self.context._is_cut_short or self.context.is_cancelled or self.is_force_stopped
+        return (
+            self.is_force_stopped
+            or any(one.context._is_cut_short for one in self.chunk)
+            or all(one.context.is_cancelled for one in self.chunk)
+        )
 
     @property
     def takes_slot(self) -> bool:

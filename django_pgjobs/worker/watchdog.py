@@ -11,16 +11,19 @@ The module also reports on the process's own health: thread stacks and memory us
 
 from __future__ import annotations
 
+import gc
 import logging
 import os
 import sys
 import threading
 import traceback
 from collections.abc import Callable, Iterable, Iterator
+from concurrent.futures import Future, wait
 from contextlib import contextmanager
 from contextvars import Context
 from datetime import timedelta
 from pathlib import Path
+from types import FrameType
 from typing import Any, Final
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -30,6 +33,12 @@ CHECK_EVERY: Final = 1.0
 
 #: Callbacks for a thread's death. Only the last one is called. Empty while no worker is running.
 _on_death: Final[list[Callable[[], None]]] = []
+
+#: The calls of ``run_aside`` that have not returned.
+running_aside: Final[set[Future[None]]] = set()
+
+#: The loops that must make progress for the process to pass its liveness probe.
+vital_loops: Final[list[StallDetector]] = []
 
 
 def empty_context() -> dict[str, Any]:
@@ -65,6 +74,28 @@ class VitalThread(threading.Thread):
             logger.critical(
                 "a thread died, stopping the worker: thread=%s", self.name, exc_info=True
             )
+
+
+def run_aside(function: Callable[..., object], *args: Any, within: float = 0.0) -> Future[None]:
+    """Call a function that may hang in a new thread, and wait up to ``within`` seconds for it."""
+    done: Future[None] = Future()
+    done.set_running_or_notify_cancel()
+    running_aside.add(done)
+
+    def run() -> None:
+        try:
+            function(*args)
+        finally:
+            running_aside.discard(done)
+            done.set_result(None)
+
+    try:
+        VitalThread(run, name="pgjobs-aside").start()
+    except RuntimeError:
+        # The process is out of threads, or is exiting.
+        run()
+    wait([done], within)
+    return done
 
 
 @contextmanager
@@ -104,9 +135,21 @@ class StallDetector:
         return self._checks > self._limit
 
 
+def frame_of_thread(ident: int | None) -> FrameType | None:
+    """Return a thread's innermost frame, or None if the thread is not running."""
+    # Python 3.11 can deadlock if it collects garbage during this call.
+    if pauses := sys.version_info < (3, 12) and gc.isenabled():
+        gc.disable()
+    try:
+        return sys._current_frames().get(ident or 0)
+    finally:
+        if pauses:
+            gc.enable()
+
+
 def stack_of_thread(ident: int | None) -> str:
     """Return a thread's current stack as text, or "" if the thread is not running."""
-    frame = sys._current_frames().get(ident or 0)
+    frame = frame_of_thread(ident)
     return "".join(traceback.format_stack(frame)) if frame is not None else ""
 
 

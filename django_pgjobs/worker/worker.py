@@ -37,8 +37,9 @@ from .options import WorkerOptions
 from .pools.factory import PoolDependencies, build_pools
 from .pools.pool import PoolGroup, Routing, pools_wanted
 from .run.endings import released
+from .run.reporting import log_aside
 from .run.steps import Steps
-from .watchdog import CHECK_EVERY, stack_of_thread, thread_deaths
+from .watchdog import CHECK_EVERY, StallDetector, stack_of_thread, thread_deaths, vital_loops
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -176,7 +177,7 @@ class Worker:
             reason = self._wait_for_reason()
             self._stopping.set()
             self._wake_claimers()
-            _log_in_thread(
+            log_aside(
                 logging.INFO,
                 "worker stopping: worker=%s reason=%s",
                 self.worker_id,
@@ -185,7 +186,7 @@ class Worker:
             self._drain(reason)
         if self._extension:
             self._extension.worker_stopped()
-        logger.info("worker stopped: worker=%s", self.worker_id)
+        log_aside(logging.INFO, "worker stopped: worker=%s", self.worker_id)
         if self._options.until_empty and reason is StopReason.ASKED and self._deaths:
             return StopReason.JOBS_DIED
         return reason
@@ -200,15 +201,22 @@ class Worker:
             one for feed in self._feeds for one in (feed.claimer, feed.heartbeat, feed.finisher)
         ]
         detectors = [thread.stall_detector(limit) for thread in threads]
+        detectors.append(self._pools.stall_detector(limit))
+        checks = 0
+        # After a hang this stays, so that the liveness probe fails even if the exit hangs too.
+        vital_loops.append(own := StallDetector(threading.current_thread(), lambda: checks, limit))
         while True:
             with suppress(Empty):
-                return self._stops.get(timeout=CHECK_EVERY)
+                reason = self._stops.get(timeout=CHECK_EVERY)
+                vital_loops.remove(own)
+                return reason
+            checks += 1
             if len(self._feeds) > 1:
                 for feed in self._feeds:
                     feed.set_aside_unwritten()
             for detector in detectors:
                 if detector.has_stalled():
-                    _log_in_thread(
+                    log_aside(
                         logging.CRITICAL,
                         "a thread is hung, stopping the worker: thread=%s. Its stack:\n%s",
                         detector.thread.name,
@@ -284,15 +292,19 @@ class Worker:
         in_flight = (attempt for feed in self._feeds for attempt in feed.in_flight.all())
         if running := [attempt for attempt in in_flight if not attempt.has_ended]:
             message = "waiting up to %.0f s for running jobs: jobs=%s %s"
-            _log_in_thread(logging.INFO, message, _until(deadline), len(running), _named(running))
+            log_aside(logging.INFO, message, _until(deadline), len(running), _named(running))
         for feed in self._feeds:
             feed.stop_listening()
             feed.in_flight.wait_until_none(timeout=_until(deadline))
         # Kill the handlers that can be killed before another worker can claim their jobs.
-        self._pools.stop()
         left = [attempt for feed in self._feeds for attempt in feed.in_flight.all()]
+        self._pools.stop(left)
         self._finisher.submit_all(
-            [(one, self._steps.own_outcome(one) or released(one)) for one in left]
+            [
+                (one, self._steps.own_outcome(one) or released(one))
+                for one in left
+                if not one.has_ended
+            ]
         )
         if reason is StopReason.ISOLATED:
             self._wait_for_database()
@@ -304,7 +316,7 @@ class Worker:
         # Last, because a blocked log must not keep the jobs from being requeued.
         if left:
             message = "jobs were unfinished at the shutdown timeout: jobs=%s %s"
-            logger.info(message, len(left), _named(left))
+            log_aside(logging.INFO, message, len(left), _named(left))
 
     def _wait_for_database(self) -> None:
         """Put off the exit while it would lose the outcomes of jobs that have run."""
@@ -312,7 +324,7 @@ class Worker:
         in_flight = self._feeds[0].in_flight
         if unrecorded := [attempt for attempt in in_flight.all() if attempt.has_result]:
             message = "waiting for the database, to record outcomes: jobs=%s %s"
-            _log_in_thread(logging.WARNING, message, len(unrecorded), _named(unrecorded))
+            log_aside(logging.WARNING, message, len(unrecorded), _named(unrecorded))
         while _until(deadline) and set(unrecorded).intersection(in_flight.all()):
             with suppress(Empty):
                 if self._stops.get(timeout=CHECK_EVERY) is StopReason.ASKED:
@@ -354,11 +366,3 @@ def _named(attempts: list[Attempt]) -> str:
 
 def _until(deadline: float) -> float:
     return max(0.0, deadline - monotonic())
-
-
-def _log_in_thread(level: int, message: str, *args: object) -> None:
-    """Log from a new thread: a log handler can raise, or hang when its reader is gone."""
-    with suppress(RuntimeError):
-        threading.Thread(
-            target=logger.log, args=[level, message, *args], name="pgjobs-log", daemon=True
-        ).start()

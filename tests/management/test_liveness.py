@@ -37,7 +37,7 @@ class Gated:
 @pytest.fixture
 def service(tables, monkeypatch):
     """Return a service in which maintenance hangs."""
-    monkeypatch.setattr(liveness, "_loops", [])
+    monkeypatch.setattr(liveness, "vital_loops", [])
     service = Gated()
     maintainer = Maintainer(Session("default", "test"), [service])
     thread = threading.Thread(target=run_maintenance, args=[maintainer, PgJobsSettings()])

@@ -92,7 +92,6 @@ def test_a_deadline_that_passes_at_the_last_moment_raises_inside_the_block(watch
     raised_inside = False
     try:
         with Deadline(watch, 60.0) as deadline:
-            # Set for this very thread, and delivered by the time the block has been left.
             deadline.expire()
     except JobTimeout:
         raised_inside = True
@@ -109,7 +108,7 @@ def test_finished_blocks_are_not_kept_in_memory_until_their_deadline(watch):
     for _ in range(5_000):
         argument = Argument()
         kept.append(weakref.ref(argument))
-        with Deadline(watch, 3600.0, on_overdue=partial(print, argument)):
+        with Deadline(watch, 3600.0, is_wanted=partial(print, argument)):
             pass
     del argument
 

@@ -19,7 +19,7 @@ from django.utils import timezone, translation
 
 from django_pgjobs import Cancel, JobContext, Retry, signals
 from django_pgjobs.definitions.arguments.payloads import encode_unkept
-from django_pgjobs.definitions.attempts.context import mark_cancelled
+from django_pgjobs.definitions.attempts.context import keep_partial_work, mark_cancelled
 from django_pgjobs.definitions.definition import JobDefinition
 from django_pgjobs.definitions.pools import ASYNC
 from django_pgjobs.definitions.registry import Registry
@@ -264,11 +264,12 @@ def test_subtasks_are_cancelled_at_the_timeout_too(loop):
     assert (ending.outcome, ended) == (Outcome.TIMEOUT, [True, True])
 
 
-def test_a_handler_that_handles_its_timeout_succeeds(loop):
+def test_a_handler_that_keeps_its_partial_work_succeeds(loop):
     async def handler():
         try:
             await asyncio.sleep(PATIENCE)
         except asyncio.CancelledError:
+            keep_partial_work()
             return "as far as I came"
 
     assert loop.run(handler, timeout=timedelta(milliseconds=20))[0].result == '"as far as I came"'

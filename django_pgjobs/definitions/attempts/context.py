@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import threading
-from contextvars import ContextVar
+from contextvars import Context, ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
 from time import monotonic
@@ -73,6 +73,7 @@ class JobContext(BaseJobContext):
     _deadline: float | None = None
     # Unlike _deadline, this counts from the call of the handler, and ignores a frozen clock.
     _expires_at: float | None = field(default=None, repr=False)
+    _is_cut_short: bool = field(default=False, repr=False)
     _keeps_partial_work: bool = field(default=False, repr=False)
     _is_cancelled: bool = False
     # Shared by all attempts of a worker.
@@ -297,6 +298,16 @@ def set_running_job(context: JobContext | None) -> None:
     _running.set(context)
 
 
-def running_job() -> JobContext | None:
-    """Return the job that is running in this thread or task, if any."""
-    return _running.get()
+def running_job(variables: Context | None = None) -> JobContext | None:
+    """Return the job that is running in this thread or task, or with ``variables``, if any."""
+    return _running.get() if variables is None else variables.get(_running)
+
+
+def keep_partial_work() -> None:
+    """Let the running handler's own result or exception count, although its timeout has passed.
+
+    Call it where you catch ``JobTimeout``, or ``CancelledError`` in an async handler, and return
+    within ``PGJOBS["TIMEOUT_GRACE"]``. Outside a job, it does nothing.
+    """
+    if (context := running_job()) is not None:
+        context._keeps_partial_work = True

@@ -14,6 +14,7 @@ job". End of file on that pipe means that the worker has died.
 
 from __future__ import annotations
 
+import _thread
 import ctypes
 import dataclasses
 import faulthandler
@@ -22,8 +23,10 @@ import os
 import signal
 import sys
 import threading
+from contextlib import suppress
 from datetime import timedelta
 from multiprocessing.connection import Connection
+from pathlib import Path
 from time import sleep
 from types import FrameType
 from typing import Any, Final, get_args
@@ -41,10 +44,11 @@ from ..attempts import Attempt, context_of
 from ..capacity import RunTime
 from ..extensions import find_extension
 from ..forks import isolate_forks
-from ..run.connection_cleanup import QueryMonitor, cut_off
+from ..run.connection_cleanup import QueryMonitor
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
+from ..run.leftovers import end_leftovers
 from ..run.log_capture import LogCapture
 from ..run.snapshots import Snapshot, take_snapshot
 from ..startup import run_in_project
@@ -64,6 +68,8 @@ _PR_SET_PDEATHSIG: Final = 1
 #: Seconds between checks for new progress from the handler.
 _REPORT_EVERY: Final = 0.2
 
+_dying: Final = threading.Event()
+
 
 @dataclasses.dataclass(frozen=True, slots=True)
 class Ready:
@@ -77,11 +83,13 @@ class Done:
     Attributes:
         memory: The resident size of the process, in bytes.
         is_out_of_memory: The handler raised MemoryError.
+        has_leftovers: The attempt ended early, and left what only the end of the process can stop.
     """
 
     outcome: AttemptOutcome
     memory: int
     is_out_of_memory: bool
+    has_leftovers: bool = False
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -219,12 +227,14 @@ class Child:
                 faulthandler.dump_traceback_later(seconds, file=self._crash_stack)
             is_chunked = definition is not None and definition.chunk is not None
             attempt = self._start(job, is_chunked=is_chunked)
+            threads = threading.enumerate()
             outcome = execution.run(attempt)
             faulthandler.cancel_dump_traceback_later()
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
-            self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory))
+            has_leftovers = attempt.is_cut_short and _has_leftovers(threads)
+            self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory, has_leftovers))
         stop_reusing()
         if extension:
             extension.child_stopping()
@@ -290,10 +300,33 @@ class Child:
         """Kill this process and its children, but don't leave a query running on the server."""
         try:
             if (attempt := self._attempt) is not None:
-                attempt.is_force_stopped = attempt.is_lost = True
-                cut_off([attempt.context])
+                # The worker reports this attempt. Its handler must not see its query fail.
+                self._sending.acquire()
+                _dying.set()
+                _thread.interrupt_main(signal.SIGTERM)
+                end_leftovers(attempt)
         finally:
             os.killpg(os.getpid(), signal.SIGKILL)
+
+
+def _has_leftovers(threads: list[threading.Thread]) -> bool:
+    """Return whether there are new threads, or may be other processes in this one's group."""
+    for _ in range(10):
+        new = [one for one in threading.enumerate() if one not in threads]
+        if all(one.name.startswith("pgjobs-") for one in new) and _is_alone_in_group():
+            return False
+        # A killed process takes a moment to go.
+        sleep(0.01)
+    return True
+
+
+def _is_alone_in_group() -> bool:
+    for path in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            is_member = os.getpgid(pid := int(path.name)) == os.getpid() != pid
+            if is_member and b") Z " not in (path / "stat").read_bytes():
+                return False
+    return sys.platform == "linux"
 
 
 def _progress_of(attempt: Attempt) -> ProgressMessage | None:
@@ -317,7 +350,9 @@ def _ignore_stop_signals() -> None:
 
 
 def _ignore(number: int, frame: FrameType | None) -> None:
-    """Do nothing."""
+    """Do nothing, except to halt the main thread of a process that is about to kill itself."""
+    while _dying.is_set():
+        sleep(1)
 
 
 def _die_with(parent: int) -> None:

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from random import Random
 
 from ...conf import PgJobsSettings
+from ...definitions.attempts.timeouts import monotonic
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.execute import WorkerId
@@ -16,7 +17,7 @@ from ..attempts import Attempt
 from ..capacity import Load
 from ..feed import Finishers
 from ..finish.finisher import Finisher
-from ..run.deadlines import Alarm, DeadlineWatch, monotonic
+from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import released
 from ..run.execution import AsyncExecution, Execution
 from ..run.handler_call import async_chain
@@ -74,7 +75,8 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
         at = monotonic() + needs.settings.timeout_grace.total_seconds()
         watch.add(at, Alarm(lambda: stuck.check(attempt.pool)))
 
-    return PoolGroup(pools, watch, ForceStops(pools, stuck.finish, check_after_grace).stop)
+    stops = ForceStops(pools, stuck.finish, check_after_grace)
+    return PoolGroup(pools, watch, stops.stop, needs.settings.timeout_grace)
 
 
 def new_execution(

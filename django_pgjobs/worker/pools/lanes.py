@@ -28,10 +28,11 @@ from ..attempts import Attempt
 from ..run.connection_cleanup import (
     clean_connections,
     close_connections,
+    is_cut_off,
     needs_cleaning,
     share_connections,
 )
-from ..run.reporting import errors_logged, log
+from ..run.reporting import errors_logged, log_aside
 from ..watchdog import VitalThread, stack_of_thread
 
 #: With more abandoned threads than this, the worker has to restart. Each may hold connections.
@@ -105,7 +106,7 @@ class Lane(Executor):
                 return
             stack = stack_of_thread(self._threads[-1].ident)
             self._add_thread()
-            log(
+            log_aside(
                 logging.WARNING,
                 "thread abandoned because a sync_to_async call outlived its job: id=%s name=%s. "
                 "Stack:\n%s",
@@ -143,14 +144,14 @@ class Lane(Executor):
         thread = threading.current_thread()
         with self._replacing:
             # Keep references to the thread's connections, so that the loop can check their state.
-            self._connections = share_connections()
+            self._connections = own = share_connections()
         while self._threads[-1] is thread:
-            if not self._run_next(thread):
+            if not self._run_next(thread, own):
                 return
         close_connections()
         self._threads.remove(thread)
 
-    def _run_next(self, thread: threading.Thread) -> bool:
+    def _run_next(self, thread: threading.Thread, own: list[BaseDatabaseWrapper]) -> bool:
         """Wait for a call and run it. Return False if the lane is closed."""
         if (call := self._calls.get()) is None:
             return False
@@ -162,12 +163,22 @@ class Lane(Executor):
             settle = partial(future.set_result, function())
         except BaseException as error:
             settle = partial(future.set_exception, error)
+        if attempt is not None:
+            _hand_over(attempt, own)
         # Before the handler goes on, so that its ending can't make an idle thread look stuck.
         with self._replacing:
             if self._threads[-1] is thread:
                 self._current = None
         settle()
         return True
+
+
+def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
+    """Keep the end of one attempt from breaking the connections under another one's call."""
+    for connection in connections:
+        connection.pgjobs_attempt = None
+    if is_cut_off(attempt.context):
+        close_connections()
 
 
 class ClosingExecutor(ThreadPoolExecutor):

@@ -15,11 +15,12 @@ from typing import Any, Final
 
 from ...store.finish import AttemptOutcome
 from ..attempts import Attempt
-from ..run.connection_cleanup import cut_off
 from ..run.endings import released
+from ..run.leftovers import create_task
+from ..run.reporting import log_aside
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import stack_of_task
-from ..watchdog import VitalThread, stack_of_thread
+from ..watchdog import VitalThread, run_aside, stack_of_thread
 from .lanes import MAX_ABANDONED, ClosingExecutor, Lane
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -106,6 +107,7 @@ class LoopPool:
     def start(self) -> None:
         """Start the threads."""
         self._loop = asyncio.new_event_loop()
+        self._loop.set_task_factory(create_task)
         self._thread.start()
         self._watch.start()
 
@@ -163,7 +165,6 @@ class LoopPool:
         self.abandon(attempt)
         if task is not None:
             self.call(task.cancel)
-        cut_off([one.context for one in attempt.together])
 
     def stop(self) -> None:
         """Cancel running handlers and stop the loop. Waits briefly for them to clean up."""
@@ -202,8 +203,8 @@ class LoopPool:
             lane.replace_if_stuck(self._is_over)
         if not self._is_stuck and sum(lane.abandoned for lane in self._lanes) > MAX_ABANDONED:
             self._is_stuck = True
-            logger.error("too many sync_to_async calls are stuck, stopping the worker")
             self._on_stuck(None)
+            log_aside(logging.ERROR, "too many sync_to_async calls are stuck, stopping the worker")
         for attempt, (task, _) in list(self._running.items()):
             if task.done():
                 self._note(attempt, released(attempt))
@@ -295,6 +296,7 @@ class LoopPool:
         task, _ = self._running.get(attempt, (None, None))
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
+            attempt.context._is_cut_short = True
             # Defer the cancellation, because a task that is cancelled before its first step never
             # runs ``work``. A new task's first step is already scheduled ahead of this callback.
             self._loop.call_soon(task.cancel)
@@ -346,16 +348,15 @@ class LoopWatch:
     def check(self) -> None:
         """Check that the loop answered the last ping, and look for overdue handlers."""
         pinged_at = self._pinged_at
-        running = self._loop.running()
         if pinged_at is not None:
             self._note_block(monotonic() - pinged_at)
-        elif running:
+        else:
             self._pinged_at = monotonic()
             self._loop.call(self._note_response)
-        for attempt in running:
+        for attempt in self._loop.running():
             left = attempt.context.time_left
             if left is not None and left < -self._grace:
-                self._on_overdue(attempt)
+                run_aside(self._on_overdue, attempt)
 
     def _run(self) -> None:
         while not self._stopped.wait(_CHECK_EVERY):
@@ -371,9 +372,13 @@ class LoopWatch:
         if self._has_warned and not is_stuck:
             return
         attempt, stack = self._loop.current()
+        if is_stuck:
+            self._is_stuck = True
+            self._on_stuck(attempt)
         if not self._has_warned:
             self._has_warned = True
-            logger.warning(
+            log_aside(
+                logging.WARNING,
                 "The event loop is blocked: id=%s name=%s for_s=%.1f. All other async jobs are "
                 "waiting. Await slow calls, or declare the job with pool='threads'. Stack:\n%s",
                 attempt and attempt.job.id,
@@ -381,6 +386,3 @@ class LoopWatch:
                 seconds,
                 stack,
             )
-        if is_stuck:
-            self._is_stuck = True
-            self._on_stuck(attempt)

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from concurrent.futures import wait
+from datetime import timedelta
 from itertools import groupby
 from operator import attrgetter
 from typing import Final, Protocol
 
+from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.pools import ASYNC, PROCESSES, THREADS
 from ...definitions.registry import Registry
 from ...store.finish import AttemptOutcome
 from ..attempts import SUSPECT_AFTER, Attempt
 from ..run.connection_reuse import start_reusing, stop_reusing
-from ..run.deadlines import DeadlineWatch
+from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.snapshots import Snapshot
+from ..watchdog import StallDetector, run_aside, running_aside
 
 _pool_of: Final = attrgetter("pool")
+
+#: Seconds that a stopping worker waits for the programs and queries of its handlers to end.
+_FORCE_STOP_WITHIN: Final = 3.0
 
 #: Receives an attempt's outcome, in any thread. Only an attempt's first outcome counts.
 Finish = Callable[[Attempt, AttemptOutcome], None]
@@ -86,7 +93,9 @@ class PoolGroup:
         pools: Mapping[str, Pool],
         watch: DeadlineWatch,
         force_stop: Callable[[Attempt], None] = lambda attempt: None,
+        grace: timedelta = timedelta(0),
     ) -> None:
+        self._grace = grace.total_seconds()
         self._pools = pools
         self._force_stop = force_stop
         self._watch = watch
@@ -124,18 +133,35 @@ class PoolGroup:
         is force stopped.
         """
         if attempt.is_force_stopped:
-            self._force_stop(attempt)
+            # Cancelling a query needs the network, and the caller has leases to renew.
+            run_aside(self._force_stop, attempt)
         elif all(one.context.is_cancelled for one in attempt.chunk):
             self._pools[attempt.pool].interrupt(attempt.together[0])
+            if attempt.is_lost and attempt.pool != PROCESSES:
+                self._watch.add(monotonic() + self._grace, Alarm(lambda: self._stop_lost(attempt)))
+
+    def _stop_lost(self, attempt: Attempt) -> None:
+        # A worker that stops in an outage may still record the outcome, so its timeout applies.
+        if not (attempt.has_ended or attempt.context.is_stopping):
+            run_aside(self._force_stop, attempt)
+
+    def stall_detector(self, limit: timedelta) -> StallDetector:
+        """Return a detector of a hang in the timer thread."""
+        return self._watch.stall_detector(limit)
 
     def inspect(self, attempt: Attempt) -> Snapshot:
         """Return the stack and log of an attempt's handler."""
         return self._pools[attempt.pool].inspect(attempt.together[0])
 
-    def stop(self) -> None:
-        """Stop all pools, and the timer thread that enforces their timeouts."""
+    def stop(self, attempts: Sequence[Attempt] = ()) -> None:
+        """Stop all pools, the handlers of ``attempts`` that outlast them, and the timer thread."""
         for pool in self:
             pool.stop()
+        for attempt in attempts:
+            if attempt.takes_slot and not attempt.has_ended:
+                run_aside(self._force_stop, attempt)
+        # This includes the cleanup of attempts that have just been abandoned.
+        wait(running_aside.copy(), _FORCE_STOP_WITHIN)
         stop_reusing()
         self._watch.stop()
 

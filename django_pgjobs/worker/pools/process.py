@@ -213,9 +213,9 @@ class PoolProcess:
                 return os.read(self._dump, _MAX_STACK_BYTES).decode(errors="replace")
         return ""
 
-    def force_stop(self) -> None:
+    def force_stop(self, reason: Killed) -> None:
         """Tell the process to cancel its queries and kill itself. It can't be used again."""
-        self.killed = self.killed or Killed.FORCED
+        self.killed = self.killed or reason
         self._command(FORCE_STOP)
 
     def signal_soft_limit(self) -> None:
@@ -243,8 +243,12 @@ class PoolProcess:
 
     def _kill(self) -> None:
         if self._popen.poll() is None:
-            with suppress(ProcessLookupError):
-                os.killpg(self._popen.pid, signal.SIGKILL)
+            self.kill_group()
+
+    def kill_group(self) -> None:
+        """Kill the process's group. It must be running or have just exited: ids are reused."""
+        with suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._popen.pid, signal.SIGKILL)
 
     def _receive(self) -> Any:
         try:
@@ -264,6 +268,7 @@ class PoolProcess:
             # It closed its socket but is still running.
             self._kill()
             exit_code = self._popen.wait()
+        self.kill_group()
         crash_stack = b""
         with suppress(OSError):
             crash_stack = os.read(self._crash_stack, _MAX_STACK_BYTES)

@@ -21,15 +21,14 @@ from ...exceptions import JobTimeout, ProcessDied
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending
 from ..attempts import Attempt
-from ..run.connection_cleanup import clean_connections
+from ..run.connection_cleanup import close_connections
 from ..run.deadlines import Alarm, DeadlineWatch
 from ..run.endings import classify, killed_after_cancel, killed_at_timeout, process_died, released
-from ..run.reporting import AttemptEnd, report
+from ..run.reporting import AttemptEnd, log_aside, report
 from ..run.snapshots import Snapshot
+from ..watchdog import run_aside
 from .child import ProgressMessage, TimeLimits
 from .process import Killed, PoolProcess, ProcessEnded
-
-logger = logging.getLogger("django_pgjobs.worker")
 
 #: Seconds that a process gets to load the project.
 _START_WITHIN: Final = 120.0
@@ -37,11 +36,14 @@ _START_WITHIN: Final = 120.0
 #: Seconds that a replaced process gets to exit.
 _END_WITHIN: Final = 5.0
 
+#: The same for one whose leftovers run meanwhile. It may have error reports to send.
+_LEAVE_WITHIN: Final = 1.0
+
 #: Seconds after the grace period that a hung process gets to write its stack.
 _STACK_DUMP_SECONDS: Final = 0.5
 
-#: Seconds that a force-stopped process gets to cancel its queries and kill itself.
-_CANCEL_QUERIES_WITHIN: Final = 2.0
+#: Seconds that a process gets to cancel its queries and kill itself.
+_CANCEL_QUERIES_WITHIN: Final = 1.0
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -92,13 +94,13 @@ class ProcessRunner:
         if self._process is not None and self._process.is_alive:
             return self._process
         if self._process is not None:
-            logger.warning("An idle child process exited and will be replaced.")
+            log_aside(logging.WARNING, "An idle child process exited and will be replaced.")
             self.close()
         try:
             with _signals_blocked():
                 process = PoolProcess(self._options.worker_id)
         except (OSError, ImproperlyConfigured) as error:
-            logger.error("Could not start a child process, will retry: %s", error)
+            log_aside(logging.ERROR, "Could not start a child process, will retry: %s", error)
             return None
         with self._lock:
             self._process = process
@@ -110,7 +112,8 @@ class ProcessRunner:
         except ProcessEnded as end:
             self._process = None
             if end.killed is not Killed.STOPPED:
-                logger.error(
+                log_aside(
+                    logging.ERROR,
                     "A child process exited before it was ready, will retry. See its output on "
                     "stderr for the cause. %s",
                     end,
@@ -147,11 +150,12 @@ class ProcessRunner:
         if self._needs_recycling(attempt):
             self.close()
 
-    def close(self) -> None:
+    def close(self, *, within: float = _END_WITHIN) -> None:
         """Ask the process to exit, and wait for it."""
-        process, self._process = self._process, None
+        with self._lock:
+            process, self._process = self._process, None
         if process is not None:
-            process.end(within=_END_WITHIN)
+            process.end(within=within)
 
     def interrupt(self, attempt: Attempt) -> None:
         """Cancel ``attempt`` if it is running here, and kill it after the grace period."""
@@ -172,11 +176,7 @@ class ProcessRunner:
 
     def force_stop(self, attempt: Attempt) -> None:
         """Kill the process if ``attempt`` is running here."""
-        with self._lock:
-            if self._attempt is not attempt or self._process is None:
-                return
-            self._process.force_stop()
-        self._kill_after(_CANCEL_QUERIES_WITHIN, attempt, Killed.FORCED)
+        self._kill_if_running(attempt, Killed.FORCED)
 
     def notify_stopping(self) -> None:
         """Tell the handler that the worker is stopping."""
@@ -188,9 +188,10 @@ class ProcessRunner:
         """Kill the process if it is running a handler or still starting."""
         with self._lock:
             self._is_stopped = True
-            process = self._process
-            if process is not None and (self._attempt is not None or not process.is_ready):
-                process.kill(Killed.STOPPED)
+            if self._process is not None and not self._process.is_ready:
+                self._process.kill(Killed.STOPPED)
+        if (attempt := self._attempt) is not None:
+            self._kill_if_running(attempt, Killed.STOPPED)
 
     def _run_in(self, process: PoolProcess, attempt: Attempt) -> AttemptOutcome:
         definition = self._registry.find(attempt.job.job_name)
@@ -205,7 +206,7 @@ class ProcessRunner:
                 attempt.context.max_attempts = 1
         started, is_first = monotonic(), not process.jobs_run
         try:
-            return process.run(attempt.job, lambda message: self._note(attempt, message)).outcome
+            done = process.run(attempt.job, lambda message: self._note(attempt, message))
         except ProcessEnded as end:
             with self._lock:
                 self._process = None
@@ -215,6 +216,11 @@ class ProcessRunner:
         finally:
             while self._alarms:
                 self._watch.drop(self._alarms.pop())
+        if done.has_leftovers:
+            # Before the outcome is recorded, so that nothing runs beside the retry.
+            self.close(within=_LEAVE_WITHIN)
+            process.kill_group()
+        return done.outcome
 
     def _note(self, attempt: Attempt, message: ProgressMessage | TimeLimits) -> None:
         if isinstance(message, ProgressMessage):
@@ -262,9 +268,8 @@ class ProcessRunner:
                 ending = killed_after_cancel(attempt, error)
         if definition is not None:
             # The child would normally report the attempt, but it is dead.
-            report(AttemptEnd(definition, attempt.context, ending, error, duration))
-            # Signal receivers may have used the ORM, and nothing else cleans up in this thread.
-            clean_connections()
+            ended = AttemptEnd(definition, attempt.context, ending, error, duration)
+            run_aside(_report_and_close, ended, within=_END_WITHIN)
         return ending
 
     def _needs_recycling(self, attempt: Attempt) -> bool:
@@ -272,13 +277,17 @@ class ProcessRunner:
         if process is None:
             return False
         if options.max_jobs is not None and process.jobs_run >= options.max_jobs:
-            logger.info("process replaced: pid=%s jobs=%s", process.pid, process.jobs_run)
+            log_aside(
+                logging.INFO, "process replaced: pid=%s jobs=%s", process.pid, process.jobs_run
+            )
             return True
         if options.max_memory is not None and process.memory >= options.max_memory:
-            logger.info("process replaced: pid=%s bytes=%s", process.pid, process.memory)
+            log_aside(
+                logging.INFO, "process replaced: pid=%s bytes=%s", process.pid, process.memory
+            )
             return True
         if process.is_out_of_memory:
-            logger.warning("process replaced after a MemoryError: pid=%s", process.pid)
+            log_aside(logging.WARNING, "process replaced after a MemoryError: pid=%s", process.pid)
             return True
         # A suspected poison pill failed, or the process was killed just after its handler ended.
         return (attempt.is_suspect and not self._last_was_innocent) or process.killed is not None
@@ -288,8 +297,9 @@ class ProcessRunner:
 
     def _kill_if_running(self, attempt: Attempt, reason: Killed) -> None:
         with self._lock:
-            if self._attempt is attempt and self._process is not None:
-                self._process.kill(reason)
+            if self._attempt is attempt and (process := self._process) is not None:
+                process.force_stop(reason)
+                self._after(_CANCEL_QUERIES_WITHIN, lambda: process.kill(reason))
 
     def _kill_unless_ready(self, process: PoolProcess) -> None:
         with self._lock:
@@ -300,6 +310,12 @@ class ProcessRunner:
         alarm = Alarm(callback)
         self._watch.add(monotonic() + seconds, alarm)
         return alarm
+
+
+def _report_and_close(end: AttemptEnd) -> None:
+    report(end)
+    # Signal receivers may have used the ORM.
+    close_connections()
 
 
 @contextmanager

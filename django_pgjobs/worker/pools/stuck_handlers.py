@@ -15,9 +15,9 @@ from ...definitions.registry import Registry
 from ...store.finish import Ending
 from ..attempts import Attempt
 from ..run.endings import abandoned
-from ..run.reporting import report_abandoned
-
-logger = logging.getLogger("django_pgjobs.worker")
+from ..run.leftovers import leftovers_ended
+from ..run.reporting import log, report_abandoned
+from ..watchdog import run_aside
 
 
 class Unkillable(Protocol):
@@ -53,16 +53,20 @@ class StuckHandlers:
         stack = pool.abandon(attempt)
         if stack is None:
             return
-        message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
-        logger.error(message, reason, job.id, job.job_name, pool.stuck)
         definition = self.registry.get(job.job_name)
         if (timeout := definition.effective_timeout) is not None:
             attempt.seconds = timeout.total_seconds()
-        for one in attempt.together:
-            ending = abandoned(definition, one, stack, reason)
-            self.finish(one, ending)
-            report_abandoned(one, ending)
+        attempt.context._is_cut_short = True
+        endings = [(one, abandoned(definition, one, stack, reason)) for one in attempt.together]
+        with leftovers_ended(attempt):
+            for one, ending in endings:
+                self.finish(one, ending)
         self.check(attempt.pool)
+        # Last, because the handler may hold one of logging's locks.
+        message = "handler abandoned because it %s: id=%s name=%s stuck=%s"
+        log(logging.ERROR, message, reason, job.id, job.job_name, pool.stuck)
+        for one, ending in endings:
+            report_abandoned(one, ending)
 
     def check(self, name: str) -> None:
         """Report a pool if more than half of it is stuck."""
@@ -73,5 +77,6 @@ class StuckHandlers:
     def note_stuck_loop(self, attempt: Attempt | None) -> None:
         """Report an event loop that has died or stays blocked, by ``attempt`` if that is known."""
         if attempt is not None:
-            self.abandon(attempt, "blocked the event loop for a full lease duration")
+            reason = "blocked the event loop for a full lease duration"
+            run_aside(self.abandon, attempt, reason, within=5.0)
         self.on_stuck()

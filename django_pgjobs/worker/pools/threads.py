@@ -11,12 +11,12 @@ from time import monotonic
 
 from ...exceptions import JobTimeout
 from ..attempts import Attempt
-from ..run.connection_cleanup import close_connections, cut_off
-from ..run.deadlines import raise_timeout_in
+from ..run.connection_cleanup import close_connections
 from ..run.handler_call import call
+from ..run.interrupts import Interrupt
 from ..run.snapshots import Snapshot, take_snapshot
 from ..run.stacks import cancel_noted_task, is_inside
-from ..watchdog import VitalThread, stack_of_thread
+from ..watchdog import VitalThread, run_aside, stack_of_thread
 
 
 class ThreadPool:
@@ -109,15 +109,16 @@ class ThreadPool:
     def force_stop(self, attempt: Attempt) -> None:
         """Abandon the attempt's thread, and interrupt its handler as a timeout would."""
         self.abandon(attempt)
-        contexts = [one.context for one in attempt.together]
-        # First, because an interrupted handler drops its connection but leaves its query running.
-        cut_off(contexts)
-        if any(map(cancel_noted_task, contexts)):
+        ident = self._thread_of(attempt)
+        if ident is None or any(cancel_noted_task(one.context) for one in attempt.together):
             return
-        with self._leaving:
-            ident = self._thread_of(attempt)
-            if ident is not None and is_inside(ident, call.__code__):
-                raise_timeout_in(ident)
+        # A handler must not take a shutdown for a failure, and report it as one.
+        kind = SystemExit if attempt.context.is_stopping and not attempt.is_lost else JobTimeout
+
+        def is_wanted() -> bool:
+            return self._running.get(ident) is attempt and is_inside(ident, call.__code__)
+
+        run_aside(Interrupt(ident, kind, threading.Lock(), is_wanted).send, within=0.5)
 
     def _thread_of(self, attempt: Attempt) -> int | None:
         running = self._running.copy()
@@ -136,7 +137,7 @@ class ThreadPool:
         ident = threading.get_ident()
         try:
             self._take_attempts(ident)
-        except JobTimeout:
+        except (JobTimeout, SystemExit):
             # force_stop() raised it just as the handler returned.
             if ident not in self._abandoned:
                 raise

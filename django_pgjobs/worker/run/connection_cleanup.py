@@ -7,7 +7,7 @@ job's id, which shows up in ``pg_stat_activity`` and the server log.
 
 With ``CONN_MAX_AGE = 0`` every connection is closed, but connection_reuse.py may keep its session.
 
-When a job is force stopped, the monitor also knows which connections to cut off.
+When an attempt ends early, the monitor also knows which connections to cut off.
 
 The monitor only sees queries made through Django's cursors, not those inside database functions or
 on connections that the handler opens itself.
@@ -20,7 +20,7 @@ import os
 import re
 import socket
 import threading
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from time import monotonic
@@ -57,7 +57,7 @@ _SPOILED: Final = 0.0
 #: The connections of all threads that a ``QueryMonitor`` watches, by their ``id()``.
 _watched: Final = WeakValueDictionary[int, BaseDatabaseWrapper]()
 
-#: The contexts of handlers that were force stopped and may still run, by their ``id()``.
+#: The contexts of attempts that have ended early, whose code may still run, by their ``id()``.
 _fenced: Final = WeakValueDictionary[int, JobContext]()
 
 #: Seconds to wait for the server to accept the cancellation of a query.
@@ -215,23 +215,50 @@ def cut_off(contexts: Sequence[JobContext]) -> None:
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
             with suppress(psycopg.Error, OSError):
-                _cut_off(wrapper, connection)
+                _cut_off(wrapper, connection, tokens)
 
 
-def _cut_off(wrapper: BaseDatabaseWrapper, connection: psycopg.Connection[Any]) -> None:
+def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], tokens: Container[object]) -> None:
     # First, so that the cancellation can't reach the session's next job.
     forbid_reuse(wrapper)
-    status = connection.info.transaction_status
-    if status == TransactionStatus.IDLE:
-        return
-    wrapper.close_at = _SPOILED
-    is_in_transaction = status != TransactionStatus.ACTIVE or not connection.autocommit
-    # psycopg's own methods would wait for the lock that the handler's thread holds.
-    with socket.socket(fileno=os.dup(connection.fileno())) as link:
+    is_busy = (
+        wrapper.pgjobs_is_querying or connection.info.transaction_status != TransactionStatus.IDLE
+    )
+    # A spoiled session may hold an advisory lock.
+    if is_busy or wrapper.close_at == _SPOILED:
+        wrapper.close_at = _SPOILED
+        # psycopg's own methods would wait for the lock that the handler's thread holds.
+        with socket.socket(fileno=os.dup(connection.fileno())) as link:
+            if wrapper.pgjobs_attempt in tokens:
+                _cancel_query(connection)
+                link.shutdown(socket.SHUT_RDWR)
+
+
+def _cancel_query(connection: Any) -> bool:
+    """Cancel a connection's query. Return whether it had one."""
+    is_active = (
+        isinstance(connection, psycopg.Connection)
+        and connection.info.transaction_status == TransactionStatus.ACTIVE
+    )
+    if is_active:
         with suppress(psycopg.Error):
             connection.cancel_safe(timeout=_CANCEL_WITHIN)
-        if is_in_transaction:
-            link.shutdown(socket.SHUT_RDWR)
+    return is_active
+
+
+def is_cut_off(job: JobContext) -> bool:
+    """Return whether ``cut_off`` was called for an attempt."""
+    return id(job) in _fenced
+
+
+def check_not_cut_off(job: JobContext) -> None:
+    """Raise LeaseLost if ``cut_off`` was called for an attempt."""
+    if _fenced and is_cut_off(job):
+        raise LeaseLost(
+            f"This attempt of job {job.id} has ended, so it cannot run queries or programs.",
+            job_id=job.id,
+            fence_token=job._fence_token,
+        )
 
 
 _SETS_STATE: Final = re.compile(
@@ -293,14 +320,7 @@ class QueryMonitor:
         job = running_job()
         if job is None:
             return execute(sql, params, many, context)
-        if _fenced and id(job) in _fenced:
-            raise LeaseLost(
-                f"Job {job.id} was force stopped, so its handler can no longer run queries.",
-                job_id=job.id,
-                fence_token=job._fence_token,
-            )
-        connection: BaseDatabaseWrapper = context["connection"]
-        connection.pgjobs_attempt = job.id, job._fence_token  # type: ignore[attr-defined]
+        connection = context["connection"]
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
@@ -313,11 +333,21 @@ class QueryMonitor:
         is_ours = isinstance(getattr(context.get("cursor"), "cursor", None), NumberedCursor)
         token = may_use_replica.set(connection.autocommit and not is_ours)
         try:
+            connection.pgjobs_is_querying = True
+            connection.pgjobs_attempt = job.id, job._fence_token
+            # Last, so that cut_off() either sees this query or prevents it.
+            check_not_cut_off(job)
             return execute(sql, params, many, context)
         except Error as error:
             _note_error(connection, error)
             raise
+        except BaseException:
+            # After a timeout, the server would go on, and the connection can't be used again.
+            if _cancel_query(connection.connection):
+                connection.close()
+            raise
         finally:
+            connection.pgjobs_is_querying = False
             may_use_replica.reset(token)
 
 

@@ -25,11 +25,12 @@ from psycopg.errors import FinishedPGconn
 from psycopg.pq import ExecStatus, TransactionStatus
 
 from ...conf import get_settings, get_shards
+from ...definitions.attempts.timeouts import monotonic
 from ...store.connections.inherited import track
 from ...store.connections.sessions import CONNECT_TIMEOUT
 from ...store.monitoring.server import can_reset_session
 from .connection_watch import watch_connection
-from .deadlines import Alarm, DeadlineWatch, monotonic
+from .deadlines import Alarm, DeadlineWatch
 
 #: Seconds between checks for idle sessions. A session is closed after one to two of them.
 _SWEEP_EVERY: Final = 0.5

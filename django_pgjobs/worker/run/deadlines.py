@@ -1,9 +1,8 @@
 """Timeouts for sync handlers: a timer thread raises JobTimeout in the handler's thread.
 
-``PyThreadState_SetAsyncExc`` delivers the exception at the thread's next bytecode, so a handler
-that is inside a C call sees it only when the call returns. A handler that is still running after
-the grace period is reported as overdue, and pools/stuck_handlers.py abandons it.
-See https://docs.python.org/3/c-api/threads.html
+The exception arrives at the thread's next safe bytecode (interrupts.py), so a handler that is
+inside a C call sees it only when the call returns. A handler that is still running after the grace
+period is reported as overdue, and pools/stuck_handlers.py abandons it.
 
 The next bytecode may belong to a destructor, or to a weakref or garbage collector callback. Python
 swallows their exceptions after passing them to ``sys.unraisablehook``, so a hook there detects the
@@ -16,23 +15,21 @@ thread never gets its timeout.
 
 from __future__ import annotations
 
-import ctypes
 import heapq
 import itertools
 import sys
 import threading
-import time
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from dataclasses import dataclass
-from functools import cache, partial
-from types import TracebackType
+from datetime import timedelta
+from functools import cache
 from typing import Final, Protocol, Self
 
+from ...definitions.attempts.timeouts import monotonic, uninterruptible
 from ...exceptions import JobTimeout
-from ..watchdog import VitalThread
-
-#: Hidden from freezegun, which would freeze it for a test's handler but not for the timer.
-monotonic: Final = partial(time.monotonic)
+from ..watchdog import StallDetector, VitalThread, run_aside
+from .interrupts import Interrupt
 
 #: Rebuild the heap only when it has more stale entries than this.
 _MIN_STALE_ENTRIES: Final = 1_000
@@ -50,9 +47,8 @@ class Deadline:
 
     Args:
         seconds: The time limit, or None for no limit.
-        grace: Further seconds after which a block that is still running is overdue.
-        on_overdue: Called once, in the timer thread, when the block is overdue.
-        interrupts: Whether to raise JobTimeout. If False, the deadline only calls ``on_overdue``.
+        is_wanted: Returns False if the block has noticed the timeout by itself.
+        around: Returns a context manager in which to interrupt the thread with this id.
     """
 
     def __init__(
@@ -60,71 +56,60 @@ class Deadline:
         watch: DeadlineWatch,
         seconds: float | None,
         *,
-        grace: float = 0.0,
-        on_overdue: Callable[[], None] | None = None,
-        interrupts: bool = True,
+        is_wanted: Callable[[], bool] = lambda: True,
+        around: Callable[[int], AbstractContextManager[object]] = nullcontext,
     ) -> None:
         self._watch = watch
         self._seconds = seconds
-        self._grace = grace
-        self._on_overdue = on_overdue
-        self._interrupts = interrupts
+        self._is_wanted = is_wanted
+        self._around = around
         self._lock = threading.Lock()
         self._thread_id: int | None = None
         self.has_passed = False
 
+    @uninterruptible
     def __enter__(self) -> Self:
         if self._seconds is not None:
             self._thread_id = threading.get_ident()
             self._watch.add(monotonic() + self._seconds, self)
         return self
 
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
+    @uninterruptible
+    def __exit__(self, *error: object) -> None:
         if self._seconds is None:
             return
         with self._lock:
             self._thread_id = None
-            if self.has_passed and self._interrupts:
-                _interrupted.pop(threading.get_ident(), None)
-                if not isinstance(error, JobTimeout):
-                    # The exception may be pending but not yet delivered, so clear it.
-                    _set_async_exception(threading.get_ident(), None)
+        if self.has_passed:
+            _interrupted.pop(threading.get_ident(), None)
         self._watch.drop(self)
 
     def expire(self) -> None:
-        """Raise JobTimeout if the block is still running. On the second call, report it."""
+        """Raise JobTimeout if the block is still running."""
         with self._lock:
-            if self._thread_id is None:
+            if (thread_id := self._thread_id) is None:
                 return
-            is_overdue, self.has_passed = self.has_passed, True
-            if not is_overdue and self._interrupts:
-                _interrupted[self._thread_id] = self
-                _set_async_exception(self._thread_id, JobTimeout)
-        if is_overdue and self._on_overdue is not None:
-            self._on_overdue()
-        elif self._on_overdue is not None:
-            self._watch.add(monotonic() + self._grace, self)
+            self.has_passed = True
+            _interrupted[thread_id] = self
+        run_aside(self._interrupt, thread_id)
 
     def raise_again(self) -> None:
         """Raise JobTimeout again shortly, unless the block has finished by then."""
-        self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, Alarm(self._raise))
+        self._watch.add(monotonic() + _RAISE_AGAIN_AFTER, Alarm(self.expire))
 
-    def _raise(self) -> None:
-        with self._lock:
-            if self._thread_id is not None:
-                _set_async_exception(self._thread_id, JobTimeout)
+    def _interrupt(self, thread_id: int) -> None:
+        def is_wanted() -> bool:
+            return self._thread_id is not None and self._is_wanted()
+
+        with self._around(thread_id):
+            Interrupt(thread_id, JobTimeout, self._lock, is_wanted).send()
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True, eq=False)
 class Alarm:
     """Calls a function in the timer thread when it expires. It must not block or raise."""
 
-    callback: Callable[[], None]
+    callback: Callable[[], object]
 
     def expire(self) -> None:
         """Call the function."""
@@ -145,17 +130,27 @@ class DeadlineWatch:
         self._changed = threading.Condition()
         self._heap: list[tuple[float, int, Expirable]] = []
         self._dropped: set[Expirable] = set()
-        self._numbers = itertools.count()
+        self._numbers = itertools.count(1)
         self._is_stopped = False
-        self._thread: threading.Thread | None = None
+        self._thread = VitalThread(self._run, name="pgjobs-deadlines")
+        # The number of the deadline that is being expired.
+        self._expiring: int | None = None
+
+    def stall_detector(self, limit: timedelta) -> StallDetector:
+        """Return a detector of a deadline that stays due for longer than ``limit``."""
+        return StallDetector(self._thread, self._progress, limit)
+
+    def _progress(self) -> int | None:
+        # Without the lock, which may be what the thread is waiting for.
+        due = (number for at, number, _ in self._heap[:1] if at <= monotonic())
+        return self._expiring or next(due, None)
 
     def add(self, at: float, deadline: Expirable) -> None:
         """Expire ``deadline`` when the monotonic clock reaches ``at``."""
         with self._changed:
             heapq.heappush(self._heap, (at, next(self._numbers), deadline))
-            if self._thread is None:
+            if self._thread.ident is None:
                 _catch_lost_timeouts()
-                self._thread = VitalThread(self._run, name="pgjobs-deadlines")
                 self._thread.start()
             elif self._heap[0][2] is deadline:
                 self._changed.notify()
@@ -187,11 +182,12 @@ class DeadlineWatch:
                     self._changed.wait(wait)
                 if self._is_stopped:
                     return
-                _, _, deadline = heapq.heappop(self._heap)
+                _, self._expiring, deadline = heapq.heappop(self._heap)
                 is_dropped = deadline in self._dropped
                 self._dropped.discard(deadline)
             if not is_dropped:
                 deadline.expire()
+            self._expiring = None
 
     def _is_due(self) -> bool:
         return bool(self._heap) and self._heap[0][0] <= monotonic()
@@ -210,13 +206,3 @@ def _catch_lost_timeouts() -> None:
             previous(lost)
 
     sys.unraisablehook = hook
-
-
-def raise_timeout_in(thread_id: int) -> None:
-    """Raise JobTimeout in a thread that has been abandoned, wherever it is."""
-    _set_async_exception(thread_id, JobTimeout)
-
-
-def _set_async_exception(thread_id: int, kind: type[BaseException] | None) -> None:
-    argument = ctypes.py_object(kind) if kind is not None else None
-    ctypes.pythonapi.PyThreadState_SetAsyncExc(ctypes.c_ulong(thread_id), argument)

@@ -60,7 +60,7 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
         was_requeued = attempt.has_ended and isinstance(error, JobInterrupted)
         if attempt.is_force_stopped:
             # Whatever the handler raised is our own doing. The rest of a chunk was requeued.
-            was_requeued, error = not attempt.is_lost, Cancel("The job was force stopped.")
+            was_requeued, error = not attempt.is_lost, Cancel("The handler was force stopped.")
         ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
     except BaseException as failure:
         ending = _uninspectable(attempt, failure)

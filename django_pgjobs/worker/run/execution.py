@@ -8,8 +8,9 @@ A pool calls ``run`` and passes the outcome to the finisher, which records it. T
     4. call the handler through the middleware          handler_call.py, deadlines.py
     5. turn its result into a Success                   steps.py
        or its exception into an Ending                  endings.py
-    6. log the outcome and send job_finished            reporting.py
-    7. reset the thread's database connections          connection_cleanup.py
+    6. after an early end, end what it has started      leftovers.py
+    7. log the outcome and send job_finished            reporting.py
+    8. reset the thread's database connections          connection_cleanup.py
 
 ``Execution`` does this in a thread and ``AsyncExecution`` in an event loop, whose pool takes care
 of the connections. Both also run chunks: several jobs in one handler call. A job with
@@ -20,9 +21,13 @@ from __future__ import annotations
 
 import asyncio
 import decimal
+import sys
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
 from contextvars import copy_context
 from datetime import timedelta
+from functools import partial
+from subprocess import Popen
 from time import perf_counter
 from typing import Any, Self, TypeVar
 
@@ -31,25 +36,33 @@ from asgiref.sync import sync_to_async
 from ... import signals
 from ...conf import PgJobsSettings
 from ...definitions.arguments.files import FILE_MARK
-from ...definitions.attempts.context import JobContext
+from ...definitions.attempts.context import JobContext, set_running_job
 from ...definitions.attempts.middleware import GetResult
+from ...definitions.attempts.timeouts import monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
+from ...exceptions import JobTimeout
 from ...outcomes import Cancel
 from ...store.execute import WorkerId
 from ...store.finish import AttemptOutcome, Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
+from ..watchdog import run_aside
 from .atomic import run_atomically
 from .connection_cleanup import clean_connections, refresh_connections
-from .deadlines import Deadline, DeadlineWatch
+from .deadlines import Alarm, Deadline, DeadlineWatch
 from .endings import classify, released
 from .handler_call import acall, call, sync_chain
+from .interrupts import release_logging_locks
+from .leftovers import aend_leftovers, end_leftovers, kill_programs, programs_killed
 from .reporting import areport, asend, report, send, sentry_scope
+from .stacks import is_inside
 from .starts import begin, needs_start, record_starts
 from .steps import Chunk, Ended, Steps
 
 T = TypeVar("T")
+
+_WAITS_FOR_PROGRAM = (Popen.wait.__code__, Popen.communicate.__code__)
 
 
 class Execution(Steps):
@@ -143,18 +156,19 @@ class Execution(Steps):
         if (timeout := definition.effective_timeout) is None:
             with sentry_scope(definition, attempt):
                 return execute(definition, attempt)
-        # A timeout takes two deadlines. The inner one, in _call_in_time, raises JobTimeout in the
-        # handler and ends before any commit. This outer one raises nothing: it detects a handler
-        # or signal receiver that is stuck and can't be interrupted.
-        deadline = Deadline(
-            self._watch,
-            timeout.total_seconds(),
-            grace=self._grace,
-            on_overdue=lambda: self._on_overdue(attempt),
-            interrupts=False,
-        )
-        with deadline, sentry_scope(definition, attempt):
-            return execute(definition, attempt)
+        # The deadline in _call_in_time ends before any commit. This alarm raises nothing: it is
+        # for a handler or signal receiver that is stuck and can't be interrupted.
+        overdue = Alarm(lambda: run_aside(self._on_overdue, attempt))
+        self._watch.add(monotonic() + timeout.total_seconds() + self._grace, overdue)
+        # Halfway there, free a handler that only waits for a program.
+        late = Alarm(lambda: run_aside(kill_programs, attempt))
+        self._watch.add(monotonic() + timeout.total_seconds() + self._grace / 2, late)
+        try:
+            with sentry_scope(definition, attempt):
+                return execute(definition, attempt)
+        finally:
+            self._watch.drop(late)
+            self._watch.drop(overdue)
 
     def _execute_chunk(self, definition: JobDefinition, attempt: Attempt) -> list[Ended]:
         chunk = Chunk(self, definition, attempt.together)
@@ -170,9 +184,10 @@ class Execution(Steps):
             started = perf_counter()
             if chunk.jobs:
                 begin(chunk.decoded)
-                result = self._call_in_time(definition, chunk.jobs[0])
+                result = self._call_in_time(definition, attempt, chunk.jobs[0])
         except BaseException as raised:
             error = raised
+        _clean_up(attempt)
         for end in chunk.end(result, error, classify, perf_counter() - started):
             report(end)
         return chunk.outcomes
@@ -191,9 +206,11 @@ class Execution(Steps):
         except BaseException as error:
             # This includes SystemExit and CancelledError. They would kill the pool's thread, and
             # the worker would keep renewing the job's lease forever.
+            _clean_up(attempt)
             ending = classify(definition, attempt, error)
             report(self._measure_failure(definition, attempt, ending, error, started))
             return ending
+        _clean_up(attempt)
         if end := self._measure_success(definition, attempt, started):
             report(end)
         return outcome
@@ -206,14 +223,27 @@ class Execution(Steps):
 
     def _call(self, definition: JobDefinition, attempt: Attempt) -> Success:
         begin([attempt])
-        return self.success(attempt, self._call_in_time(definition, attempt.context))
+        return self.success(attempt, self._call_in_time(definition, attempt, attempt.context))
 
-    def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
+    def _call_in_time(
+        self, definition: JobDefinition, attempt: Attempt, context: JobContext
+    ) -> Any:
         # An async handler's timeout is enforced by its event loop: see acall().
         if (timeout := definition.effective_timeout) is None or definition.is_async:
             return self._get_result(definition, context)
-        with Deadline(self._watch, timeout.total_seconds()):
-            return self._get_result(definition, context)
+        context._expires_at = monotonic() + timeout.total_seconds()
+        deadline = Deadline(
+            self._watch,
+            timeout.total_seconds(),
+            is_wanted=lambda: not context._is_cut_short,
+            around=partial(_wait_ended, attempt),
+        )
+        try:
+            with deadline:
+                return self._get_result(definition, context)
+        except JobTimeout:
+            context._is_cut_short = True
+            raise
 
     def _get_result(self, definition: JobDefinition, context: JobContext) -> Any:
         return call(definition, context) if self._chain is None else self._chain(context)
@@ -256,7 +286,7 @@ class AsyncExecution(Steps):
                 await asend(signals.job_started, definition, context=attempt.context)
             started = perf_counter()
             begin([attempt])
-            result = await self._get_result(definition, attempt.context)
+            result = await self._get_result(definition, attempt, attempt.context)
             success = self.success(attempt, result)
         except GeneratorExit as error:
             # The loop may be closed, so nothing can be awaited.
@@ -290,7 +320,7 @@ class AsyncExecution(Steps):
                     await asend(signals.job_started, definition, context=job)
             if chunk.jobs:
                 begin(chunk.decoded)
-                result = await self._get_result(definition, chunk.jobs[0])
+                result = await self._get_result(definition, attempt, chunk.jobs[0])
         except BaseException as raised:
             error = raised
         ends = chunk.end(result, error, _ending_of, perf_counter() - started)
@@ -300,10 +330,31 @@ class AsyncExecution(Steps):
                 await areport(end)
         return chunk.outcomes
 
-    async def _get_result(self, definition: JobDefinition, context: JobContext) -> Any:
-        if self._chain is None:
-            return await acall(definition, context)
-        return await self._chain(context)
+    async def _get_result(
+        self, definition: JobDefinition, attempt: Attempt, context: JobContext
+    ) -> Any:
+        try:
+            if self._chain is None:
+                return await acall(definition, context)
+            return await self._chain(context)
+        finally:
+            if attempt.is_cut_short and not isinstance(sys.exception(), GeneratorExit):
+                await aend_leftovers(attempt)
+                set_running_job(None)
+
+
+def _wait_ended(attempt: Attempt, thread_id: int) -> AbstractContextManager[None]:
+    """Kill the programs of a thread that waits for one: it can't see an exception until then."""
+    return programs_killed(attempt) if is_inside(thread_id, *_WAITS_FOR_PROGRAM) else nullcontext()
+
+
+def _clean_up(attempt: Attempt) -> None:
+    if attempt.is_cut_short:
+        release_logging_locks()
+        end_leftovers(attempt)
+        # Let signal receivers run queries, which are refused as long as they count as the job's.
+        set_running_job(None)
+        clean_connections()
 
 
 def _ending_of(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:

@@ -27,12 +27,17 @@ from django.core.exceptions import ImproperlyConfigured, MiddlewareNotUsed
 from ...definitions.attempts.chunks import ChunkedJob
 from ...definitions.attempts.context import JobContext
 from ...definitions.attempts.middleware import Factory, GetResult, can_run, find_factory
+from ...definitions.attempts.timeouts import has_timed_out, monotonic
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
+from ...outcomes import Cancel, Retry, Snooze
 from .stacks import task_noted
 
 logger = logging.getLogger("django_pgjobs.worker")
+
+#: What a timeout doesn't replace: a handler's answers to it, and what the worker has to act on.
+_KEPT: Final = (JobTimeout, Snooze, Retry, Cancel, MemoryError, KeyboardInterrupt, GeneratorExit)
 
 
 class _Forks:
@@ -61,6 +66,29 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     """
     if definition.is_async:
         return async_to_sync(_acall_noted)(definition, context)
+    try:
+        result = _call_sync(definition, context)
+    except BaseException as error:
+        _enforce_timeout(context, error)
+        raise
+    _enforce_timeout(context)
+    return result
+
+
+def _enforce_timeout(
+    context: JobContext, error: BaseException | None = None, *, has_expired: bool = False
+) -> None:
+    """Raise JobTimeout if the handler has ended too late. Middleware may still handle that."""
+    if has_expired or has_timed_out(context):
+        context._is_cut_short = True
+        if not (context._keeps_partial_work or issubclass(type(error), _KEPT)):
+            raise JobTimeout(
+                "The handler ended after its timeout. To keep the outcome of a handler that "
+                "catches its timeout, call keep_partial_work()."
+            ) from error
+
+
+def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
     before = _forks.count
     try:
         result = _begin(definition, context)
@@ -97,15 +125,22 @@ async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
 async def _begin_in_time(
     definition: JobDefinition, context: JobContext, timeout: timedelta
 ) -> Any:
+    context._expires_at = monotonic() + timeout.total_seconds()
     limit = asyncio.timeout(timeout.total_seconds())
     try:
         async with limit:
-            return await _begin(definition, context)
-    except TimeoutError as error:
-        if not limit.expired() or error.__cause__ is None:
-            raise
-        # Keep the traceback of the cancellation: it shows where the handler was waiting.
-        raise JobTimeout().with_traceback(error.__cause__.__traceback__) from None
+            result = await _begin(definition, context)
+    except asyncio.CancelledError:
+        raise
+    except BaseException as error:
+        if isinstance(error, TimeoutError) and limit.expired() and error.__cause__ is not None:
+            context._is_cut_short = True
+            # Keep the traceback of the cancellation: it shows where the handler was waiting.
+            raise JobTimeout().with_traceback(error.__cause__.__traceback__) from None
+        _enforce_timeout(context, error, has_expired=limit.expired())
+        raise
+    _enforce_timeout(context, has_expired=limit.expired())
+    return result
 
 
 def _begin(definition: JobDefinition, context: JobContext) -> Any:

@@ -8,7 +8,6 @@ from ...conf import PgJobsSettings
 from ...definitions.attempts.context import captured_log, running_job, set_captured_log
 from ...definitions.attempts.logs import AttemptLog
 from ...definitions.registry import Registry
-from ...exceptions import JobTimeout
 
 
 class LogCapture(logging.Handler):
@@ -55,9 +54,6 @@ class LogCapture(logging.Handler):
         if log.kept != "none":
             try:
                 log.add(self.format(record))
-            except JobTimeout:
-                # The job timed out while it was logging. This is not a logging error.
-                raise
             except Exception:
                 # The arguments don't match the format string. Logging reports that on stderr.
                 self.handleError(record)

@@ -31,6 +31,7 @@ from ...store.execute import WorkerId
 from ...store.finish import Ending
 from ...store.maintenance.upkeep import ReapedAttempt
 from ..attempts import Attempt
+from ..watchdog import run_aside
 
 logger = logging.getLogger("django_pgjobs.worker")
 
@@ -270,3 +271,8 @@ def log(level: int, message: str, *args: object, **options: Any) -> None:
     """Like ``Logger.log``, but never raises, even if a log handler does."""
     with suppress(BaseException):
         logger.log(level, message, *args, stacklevel=2, **options)
+
+
+def log_aside(level: int, message: str, *args: object) -> None:
+    """Like ``log``, but wait only a second: a handler may hold one of logging's locks."""
+    run_aside(log, level, message, *args, within=1.0)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import sys
 import threading
 import traceback
 from collections.abc import Iterator
@@ -13,7 +12,7 @@ from types import CodeType, FrameType
 from typing import Any, Final
 
 from ...definitions.attempts.context import JobContext
-from ..watchdog import stack_of_thread
+from ..watchdog import frame_of_thread, stack_of_thread
 
 #: The attributes for the frame and the awaited object of coroutines, generators, async generators.
 _KINDS: Final = (("cr_frame", "cr_await"), ("gi_frame", "gi_yieldfrom"), ("ag_frame", "ag_await"))
@@ -80,9 +79,9 @@ def stack_of_dump(dump: str) -> str:
     return "".join(traceback.StackSummary.from_list(frames[::-1]).format())
 
 
-def is_inside(thread_id: int, code: CodeType) -> bool:
-    """Return whether a thread is inside a call of the function with this code."""
-    frame = sys._current_frames().get(thread_id)
-    while frame is not None and frame.f_code is not code:
+def is_inside(thread_id: int, *codes: CodeType) -> bool:
+    """Return whether a thread is inside a call of a function with one of these codes."""
+    frame = frame_of_thread(thread_id)
+    while frame is not None and frame.f_code not in codes:
         frame = frame.f_back
     return frame is not None

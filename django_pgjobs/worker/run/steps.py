@@ -28,6 +28,7 @@ from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
 from .endings import classify, for_newer_code
+from .leftovers import track_programs
 from .reporting import AttemptEnd, is_success_observed, log
 
 #: A finished attempt and its outcome.
@@ -55,6 +56,7 @@ class Steps:
         self.run_time = run_time
         self._max_result_bytes = max_result_bytes
         self._chain = chain
+        track_programs()
 
     def _enter(self, attempt: Attempt) -> None:
         """Make this the running job of the thread or task, and activate its language."""
@@ -131,7 +133,6 @@ class Steps:
         attempt.seconds = duration
         if not is_success_observed():
             return None
-        _leave_if_force_stopped(attempt)
         return AttemptEnd(definition, attempt.context, None, None, duration)
 
     def _measure_failure(
@@ -146,7 +147,6 @@ class Steps:
         self.run_time.note(duration := perf_counter() - started)
         attempt.seconds = duration
         attempt.is_out_of_memory = isinstance(error, MemoryError)
-        _leave_if_force_stopped(attempt)
         return AttemptEnd(definition, attempt.context, ending, error, duration)
 
     def _unknown(self, attempt: Attempt) -> Ending:
@@ -235,7 +235,6 @@ class Chunk:
         """
         self._execution.run_time.note(duration)
         self._attempts[0].is_out_of_memory = isinstance(error, MemoryError)
-        _leave_if_force_stopped(self._attempts[0])
         call_outcome = Completion(result) if error is None else error
         ends = []
         for attempt in self._attempts:
@@ -252,12 +251,6 @@ class Chunk:
                 self.outcomes.append((attempt, ending))
             ends.append(AttemptEnd(self._definition, job, ending, raised, duration))
         return ends
-
-
-def _leave_if_force_stopped(attempt: Attempt) -> None:
-    """Let signal receivers run queries, which are refused as long as they count as the job's."""
-    if attempt.is_force_stopped:
-        set_running_job(None)
 
 
 def _job_of(attempt: Attempt) -> ChunkedJob:

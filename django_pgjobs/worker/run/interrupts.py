@@ -1,0 +1,115 @@
+"""Raise an exception in another thread, at a point where that leaves none of our locks held.
+
+``PyThreadState_SetAsyncExc`` delivers an exception at the thread's next bytecode, which may lie
+between an ``acquire()`` and its ``try``. So the sender looks at the thread's stack, and waits
+while it is in such code. See https://docs.python.org/3/c-api/threads.html
+
+A thread that logs in a loop is hardly ever found elsewhere, because it gives up the GIL when it
+writes. It raises the exception itself, as it creates its next log record.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import logging
+import sys
+import threading
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cache
+from subprocess import Popen
+from time import sleep
+from traceback import walk_stack
+from types import FrameType
+from typing import Any, Final
+
+from ...definitions.attempts.timeouts import MAY_INTERRUPT, uninterruptible
+from ..watchdog import frame_of_thread
+
+#: Seconds between looks at a thread's stack.
+_RETRY_EVERY: Final = 0.005
+
+#: Without the GIL, a thread doesn't stand still while we look.
+_HAS_GIL: Final[bool] = getattr(sys, "_is_gil_enabled", lambda: True)()
+
+_set_async_exception: Final = ctypes.pythonapi.PyThreadState_SetAsyncExc
+
+_waiting: Final[dict[int, Interrupt]] = {}
+
+uninterruptible(logging.Logger.handle)
+uninterruptible(logging.Handler.handle)
+uninterruptible(threading.Condition.__enter__)
+uninterruptible(threading.Condition.__exit__)
+uninterruptible(Popen.poll)
+
+
+@dataclass(frozen=True, slots=True)
+class Interrupt:
+    """An exception for a thread. ``is_wanted`` is called, and the exception set, with ``lock``."""
+
+    thread_id: int
+    kind: type[BaseException]
+    lock: threading.Lock
+    is_wanted: Callable[[], bool]
+
+    def send(self) -> None:
+        """Wait until the exception is raised, or no longer wanted."""
+        _hook_log_records()
+        with self.lock:
+            if self.is_wanted():
+                _waiting[self.thread_id] = self
+        while True:
+            with self.lock:
+                if _waiting.get(self.thread_id) is not self:
+                    return
+                if self._try():
+                    _waiting.pop(self.thread_id, None)
+                    return
+            sleep(_RETRY_EVERY)
+
+    def _try(self) -> bool:
+        target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
+        frame = frame_of_thread(self.thread_id)
+        position = frame and frame.f_lasti
+        if frame is None or not self.is_wanted():
+            return True
+        if not _is_safe(frame):
+            return False
+        # The thread may have run meanwhile. It can't between reading f_lasti and the call.
+        if not _HAS_GIL or (
+            frame_of_thread(self.thread_id) is frame and frame.f_lasti == position
+        ):
+            _set_async_exception(target, kind)
+            return True
+        return False
+
+
+def _is_safe(frame: FrameType) -> bool:
+    marks = (MAY_INTERRUPT.get(one.f_code) for one, _ in walk_stack(frame))
+    is_allowed = next((mark for mark in marks if mark is not None), True)
+    return is_allowed and frame.f_globals is not vars(logging)
+
+
+@cache
+def _hook_log_records() -> None:
+    previous = logging.getLogRecordFactory()
+
+    def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
+        if (due := _waiting.get(threading.get_ident())) and _is_safe(sys._getframe()):
+            with due.lock:
+                if _waiting.pop(due.thread_id, None) and due.is_wanted():
+                    raise due.kind
+        return previous(*args, **kwargs)
+
+    logging.setLogRecordFactory(create)
+
+
+def release_logging_locks() -> None:
+    """Release those that this thread holds. An exception from a signal handler can leave them."""
+    module: Any = logging
+    handlers = [reference() for reference in module._handlerList.copy()]
+    for lock in (module._lock, *(getattr(handler, "lock", None) for handler in handlers)):
+        with suppress(AttributeError):
+            while lock._is_owned():
+                lock.release()

@@ -1,0 +1,138 @@
+"""End what an attempt has started: its programs, asyncio tasks, queries and transactions.
+
+Every early end of an attempt goes through ``leftovers_ended``, whether its handler has returned or
+not. Attempts share a process, so programs and tasks are attributed to one when they start.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import signal
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache, wraps
+from multiprocessing.process import BaseProcess
+from pathlib import Path
+from subprocess import Popen
+from typing import Any, Final
+from weakref import WeakKeyDictionary, ref
+
+from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.timeouts import uninterruptible
+from ..attempts import Attempt
+from ..watchdog import run_aside
+from .connection_cleanup import check_not_cut_off, cut_off, is_cut_off
+from .reporting import errors_logged
+
+#: Seconds that cancelled tasks get to clean up before their queries are refused.
+_TASKS_END_WITHIN: Final = 1.0
+
+#: The attempt of each program and task. Python keeps a program's object alive while it runs.
+_owners: Final = WeakKeyDictionary[Any, ref[JobContext]]()
+
+
+@contextmanager
+def leftovers_ended(attempt: Attempt) -> Iterator[None]:
+    """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
+
+    A handler that still runs must get its outcome in the block, before it sees them fail.
+    """
+    with errors_logged("Could not end what an attempt has started"):
+        try:
+            with programs_killed(attempt):
+                yield
+        finally:
+            for task in _started(attempt, asyncio.Task):
+                # Its loop may be closed.
+                with suppress(RuntimeError):
+                    task.get_loop().call_soon_threadsafe(task.cancel)
+            cut_off([one.context for one in attempt.together])
+            kill_programs(attempt)
+
+
+def end_leftovers(attempt: Attempt) -> None:
+    """End the leftovers of a handler that has returned."""
+    with leftovers_ended(attempt):
+        pass
+
+
+async def aend_leftovers(attempt: Attempt) -> None:
+    """Like ``end_leftovers``, in an event loop. The attempt's tasks may clean up first."""
+    if tasks := [task for task in _started(attempt, asyncio.Task) if task.cancel()]:
+        with suppress(asyncio.CancelledError):
+            await asyncio.wait(tasks, timeout=_TASKS_END_WITHIN)
+    # Not in the loop's executor, whose threads may all be waiting for such programs.
+    with suppress(asyncio.CancelledError):
+        await asyncio.wrap_future(run_aside(end_leftovers, attempt))
+
+
+@contextmanager
+def programs_killed(attempt: Attempt) -> Iterator[None]:
+    """Suspend an attempt's programs and their descendants, and kill them after the block."""
+    pids = [one.pid for one in _started(attempt, Popen) if one.returncode is None]
+    for one in _started(attempt, BaseProcess):
+        # A multiprocessing.Pool would replace its workers, and then deadlock in terminate().
+        with suppress(ValueError):  # the process is closed
+            pids += [one.pid] if "PoolWorker" not in one.name and one.exitcode is None else []
+    # A suspended process starts no more children. The loop also visits those that it appends.
+    for pid in pids:
+        _signal(pid, signal.SIGSTOP)
+        with suppress(OSError):
+            for path in Path(f"/proc/{pid}/task").glob("*/children"):
+                pids.extend(map(int, path.read_bytes().split()))
+    try:
+        yield
+    finally:
+        for pid in pids:
+            _signal(pid, signal.SIGKILL)
+
+
+def kill_programs(attempt: Attempt) -> None:
+    """Kill an attempt's programs, which wakes a handler that waits for one."""
+    with programs_killed(attempt):
+        pass
+
+
+def _signal(pid: int, number: int) -> None:
+    with suppress(OSError):
+        os.kill(-pid if os.getpgid(pid) == pid else pid, number)
+
+
+def _started(attempt: Attempt, kind: type) -> list[Any]:
+    contexts = {id(one.context) for one in attempt.together}
+    # keyrefs() is safe while other threads add keys.
+    found = [key() for key in _owners.keyrefs()]
+    return [one for one in found if isinstance(one, kind) and id(_owners[one]()) in contexts]
+
+
+def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
+    """A task factory that notes each task's attempt."""
+    task = asyncio.Task(coro, loop=loop, **options)
+    if (job := running_job(options.get("context"))) is not None:
+        _owners[task] = ref(job)
+    return task
+
+
+@cache
+def track_programs() -> None:
+    """Note the attempt of each program that starts from now on. Python has no hook for that."""
+    if os.name == "posix":
+        for kind, name in ((Popen, "_execute_child"), (BaseProcess, "start")):
+            setattr(kind, name, _tracked(getattr(kind, name)))
+
+
+def _tracked(start: Callable[..., None]) -> Callable[..., None]:
+    @wraps(start)
+    @uninterruptible
+    def tracked(program: Any, *args: Any, **kwargs: Any) -> None:
+        if (job := running_job()) is None:
+            return start(program, *args, **kwargs)
+        check_not_cut_off(job)
+        start(program, *args, **kwargs)
+        _owners[program] = ref(job)
+        if is_cut_off(job):
+            _signal(program.pid, signal.SIGKILL)
+        return None
+
+    return tracked
