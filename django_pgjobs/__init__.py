@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from .definitions.attempts.chunks import ChunkedJob
-from .definitions.attempts.context import JobContext
+from .definitions.attempts.context import JobContext, keep_partial_work
 from .definitions.attempts.progress import JobProgress
 from .definitions.definition import JobDefinition
 from .definitions.gates.breakers import Breaker, RetryBudget
@@ -56,6 +56,7 @@ __all__ = [
     "enqueue_many",
     "get_job",
     "job",
+    "keep_partial_work",
     "preview_schedule",
     "schedule",
     "tenant_number",
