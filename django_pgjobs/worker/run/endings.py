@@ -43,6 +43,7 @@ from ...store.finish import Ending
 from ..attempts import Attempt
 from .excuses import excused
 from .reporting import FAILURES, log
+from .suspensions import with_steps
 
 #: A job that this process can't run, because it lacks the code, a key or the job's files, is
 #: requeued with a delay that grows by this much with each claim.
@@ -62,6 +63,7 @@ def classify(definition: JobDefinition, attempt: Attempt, error: BaseException) 
             # Whatever the handler raised is our own doing. The rest of a chunk was requeued.
             was_requeued, error = not attempt.is_lost, Cancel("The handler was force stopped.")
         ending = released(attempt) if was_requeued else _classify(definition, attempt, error)
+        ending = with_steps(ending, attempt, error)
     except BaseException as failure:
         ending = _uninspectable(attempt, failure)
     if definition.is_foreign and is_final_error(attempt.context, error):
