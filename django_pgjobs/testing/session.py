@@ -36,8 +36,15 @@ class CallersSession(Session):
 
     def count_unfinished(self) -> int:
         """Return the number of unfinished jobs."""
+        return self._count("SELECT count(*) FROM jobs_active")
+
+    def count_blocked(self) -> int:
+        """Return the number of jobs that are blocked at a gate."""
+        return self._count("SELECT count(*) FROM jobs_active WHERE held_by IS NOT NULL")
+
+    def _count(self, query: str) -> int:
         with self._lent.cursor() as cursor:
-            count: int = cursor.execute("SELECT count(*) FROM jobs_active", {}).fetchone()[0]
+            count: int = cursor.execute(query, {}).fetchone()[0]
         return count
 
     def note_error(self, error: psycopg.Error) -> None:

@@ -204,7 +204,9 @@ class InlineWorker(Worker):
     def _release_held(self) -> bool:
         """Unblock jobs as the maintenance process would. Return whether any were unblocked."""
         connection = self._session.connection
-        if self._feed.unblocker.unblock_all(connection):
+        blocked = self._session.count_blocked()
+        # Unblocking also cancels jobs, which may enqueue their hooks or open other gates.
+        if self._feed.unblocker.unblock_all(connection) or self._session.count_blocked() < blocked:
             return True
         if Resumer(listen=False).run_once(connection, batch_size=_ALL).notes:
             return True
