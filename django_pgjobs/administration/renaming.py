@@ -68,9 +68,11 @@ def plan_renames(
             rows.append(_renamed(job, target, shares_key=job.pk in sharing, is_trial=is_trial))
         except _Refused as refusal:
             refused[JobId(job.pk)] = str(refusal)
-    taken.update(find_taken_keys(connections[get_settings().database], rows, name=target.name))
+    held = find_taken_keys(connections[get_settings().database], rows, name=target.name)
     for row in rows:
-        if row.idempotency_key is not None:
+        if row.id in held:
+            refused[row.id] = SUPERSEDED if held[row.id] else DUPLICATE
+        elif row.idempotency_key is not None:
             if (row.tenant_id, row.idempotency_key) in taken:
                 refused[row.id] = DUPLICATE
             taken.add((row.tenant_id, row.idempotency_key))
@@ -81,6 +83,8 @@ def _renamed(
     job: ActiveJob, target: JobDefinition, *, shares_key: bool, is_trial: bool
 ) -> RenamedJob:
     has_parents = (job.held_by or "").startswith((JOB, BATCH))
+    # A debounced job has no row in job_places after a redrive.
+    shares_key |= (job.meta or {}).get("key_gate", "").startswith(DEBOUNCE)
     if shares_key or target.key_policy or (has_parents and target.unique_by is not None):
         raise _Refused(SHARED_KEY)
     source = registry.load(job.job_name)

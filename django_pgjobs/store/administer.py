@@ -207,11 +207,11 @@ def find_expiring_jobs(
 
 def find_taken_keys(
     connection: Executor, jobs: Sequence[RenamedJob], *, name: str
-) -> set[tuple[int, str]]:
-    """Return the tenants and keys that are held. See sql/administer/find_taken_keys.sql."""
-    tenants, keys = [job.tenant_id for job in jobs], [job.idempotency_key for job in jobs]
-    params = {"tenants": tenants, "keys": keys, "job_name": name}
-    return set(run(connection, "administer/find_taken_keys", params))
+) -> dict[JobId, bool]:
+    """Return whether each refused job is superseded. See sql/administer/find_taken_keys.sql."""
+    ids, keys = [job.id for job in jobs], [job.idempotency_key for job in jobs]
+    params = {"ids": ids, "keys": keys, "job_name": name}
+    return dict(run(connection, "administer/find_taken_keys", params))
 
 
 def reschedule_jobs(

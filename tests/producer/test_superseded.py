@@ -326,3 +326,42 @@ class TestDebounce:
 
         row = ActiveJob.objects.get()
         assert (row.priority, row.status, row.payload) == (1, "scheduled", {"version": 2})
+
+
+class TestMove:
+    def test_a_job_that_its_new_name_would_supersede_is_refused(self, connection, declare, pay):
+        @declare()
+        def pay_salary(employee: int, amount: int): ...
+
+        older = pay_salary.using(delay=DAY).enqueue(7, 3000)
+        pay.using(replace=True).enqueue(7, 3100)
+        newer = pay_salary.using(delay=DAY).enqueue(7, 3200)
+        run_jobs()
+
+        result = operations.move([older, newer], job=pay)
+
+        assert ([*dict(result.refused)], result.moved) == ([older.id], [newer.id])
+
+    def test_a_redriven_debounced_job_is_refused(self, connection, declare, pay):
+        @declare(unique_by="employee", debounce=DAY)
+        def index(employee: int): ...
+
+        job = index.enqueue(7)
+        job.cancel()
+        job.redrive()
+
+        assert [*dict(operations.move(job, job=pay).refused)] == [job.id]
+
+
+def test_the_first_attempt_of_a_debounced_job_can_be_superseded(connection, declare):
+    @declare(unique_by="document", debounce=DAY)
+    def index(document: int, version: int):
+        if version == 1:
+            index.using(delay=0).enqueue(document, 2)
+            run_jobs()
+            raise ValueError(version)
+
+    old = index.using(delay=0, max_attempts=1).enqueue(7, 1)
+    run_jobs(raise_errors=False)
+
+    assert CompletedJob.objects.get(pk=old.id).status == "cancelled"
