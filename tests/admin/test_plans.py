@@ -158,9 +158,9 @@ def check(sql, plan):
     [
         # These have the index of another state.
         pytest.param(status, marks=pytest.mark.thorough)
-        if status in {"scheduled", "retryable", "cancelled"}
+        if status in {"scheduled", "retryable", "waiting", "cancelled"}
         else status
-        for status in ["", *JobStatus.values]
+        for status in ["", "waiting", *JobStatus.values]
     ],
 )
 def test_a_list_reads_a_bounded_number_of_rows_through_an_index(status, operator, explain):

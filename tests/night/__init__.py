@@ -79,6 +79,7 @@ class Night:
             "queue": "queueconfig/email/change/",
             "jobs": "activejob/",
             **{f"jobs {status}": f"activejob/?status={status}" for status in self.jobs},
+            "jobs waiting": "activejob/?status=waiting",
             "search id": f"activejob/?q={pending}",
             "search argument": f"activejob/?q=order_id={self.finished - 7}",
             "search queue": "activejob/?status=pending&queue=images",

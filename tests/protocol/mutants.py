@@ -829,7 +829,7 @@ MUTANTS = [
     ),
     Mutant(
         "let the new ones overtake who waits",
-        {"gates/take_permits": [("AND heads.id IS NULL", "")]},
+        {"gates/take_permits": [("heads.id IS NULL", "true")]},
         oracle=new_jobs_do_not_overtake_those_in_line,
     ),
     Mutant(

@@ -143,6 +143,7 @@ def arguments(connection: psycopg.Connection, file: StatementFile) -> dict[str, 
         "now": None,
         "tenant_ids": [7] * 100,
         "job_names": ["tests.noop"] * 100,
+        "idempotency_key": "key 20",
         "idempotency_keys": [f"key {20 * n}" for n in range(1, 101)],
     }
     return {name: values.get(name) for name in file.placeholders}

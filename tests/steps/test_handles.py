@@ -6,12 +6,14 @@ import pytest
 from asgiref.sync import async_to_sync
 from django.core.management import CommandError, call_command
 
-from django_pgjobs import JobContext, enqueue_batch, get_job
+from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.exceptions import InvalidOption, InvalidPayload
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.outbox import publish
 from django_pgjobs.testing import advance, run_jobs
 from tests.app.jobs import noop
+from tests.outbox.test_publishing import SHELF
 
 pytestmark = pytest.mark.django_db
 
@@ -152,3 +154,18 @@ def test_a_handle_and_a_hook_read_the_steps(declare, settings):
     assert [run.result for run in run_jobs()] == [
         ["hotel finished H-1", "upgrade timed_out None", "approval unfinished None"]
     ]
+
+
+def test_an_event_outlives_the_workflow_that_published_it(declare, settings):
+    settings.PGJOBS = {"OUTBOX": {"shelf": {"BACKEND": SHELF}}}
+
+    @declare
+    def handler(context: JobContext) -> int:
+        return context.step("tell", lambda: publish("paid", {}, to="shelf").id, atomic=True)
+
+    job = handler.enqueue()
+    operations.pause_job("django_pgjobs.outbox.send")
+    run_jobs()
+
+    assert not job.cancel(children=True)
+    assert get_job(job.result).status == "blocked"

@@ -48,7 +48,7 @@ class BulkButtons:
 
 
 def bulk_buttons_for(
-    request: HttpRequest, status: State, wanted: JobFilter, count: str | None
+    request: HttpRequest, status: State, wanted: JobFilter, count: str | None, offers_all: bool
 ) -> Iterator[BulkButtons]:
     """Yield the bulk actions that the user may take on jobs in a status, most likely first.
 
@@ -64,7 +64,7 @@ def bulk_buttons_for(
                 admin_url(request, model, action.name),
                 label_of_all % {"count": count or ""},
                 None
-                if values is None
+                if values is None or not offers_all
                 else admin_url(request, model, action.name, status=stored, **values),
                 is_primary=action is REDRIVE,
             )

@@ -17,6 +17,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
 from ...administration.tenants import tenants_of
+from ...models.steps import JobStep
 from ...observability.steps import find_waits
 from ...states import FINAL, JobStatus
 from ..common.base import LinkedAdmin, may_see_payloads
@@ -24,7 +25,7 @@ from ..common.csv_export import export_jobs
 from ..common.links import admin_url
 from ..common.tenant_names import names_of
 from ..common.timeouts import cached, with_timeout
-from .bulk_buttons import BulkButtons, bulk_buttons_for
+from .bulk_buttons import bulk_buttons_for
 from .columns import COLUMNS, preview
 from .counts import Count, count_jobs
 from .facts import Facts, read_facts
@@ -110,29 +111,21 @@ def show_jobs(page: LinkedAdmin, request: HttpRequest) -> HttpResponse | Streami
         tabs=tabs,
         state=status and status.label,
         order_label=(BY_STATUS[status] if status else ALL[0]).order_label,
-        acts=_buttons(request, jobs, status, wanted, count) if status and wanted else [],
+        acts=list(bulk_buttons_for(request, status, wanted, count, _is_alone(status, counts)))
+        if status and wanted and wanted.allows(BY_STATUS[status].status) and count != "0"
+        else [],
         is_filter_inexact=wanted and wanted.values() is None,
         **_context_of(request, shown, status, facts),
     )
 
 
-def _buttons(
-    request: HttpRequest,
-    jobs: dict[Any, models.QuerySet[Any]],
-    state: State,
-    wanted: JobFilter,
-    count: str | None,
-) -> list[BulkButtons]:
-    one = BY_STATUS[state]
-    if one.model not in jobs or not wanted.allows(one.status) or count == "0":
-        return []
-    buttons = list(bulk_buttons_for(request, state, wanted, count))
-    if one.part and buttons and buttons[0].address_of_all:
-        # An action on all jobs selects by status, so it would reach those of the other list too.
-        others = wanted.narrow(replace(one, part=~one.part).of(jobs[one.model]))
-        if with_timeout(others.exists) is not False:
-            return [replace(button, address_of_all=None) for button in buttons]
-    return buttons
+def _is_alone(state: State, counts: dict[str, Count]) -> bool:
+    """Return whether an action on all jobs, which selects by status, stays within this list."""
+    if not BY_STATUS[state].part:
+        return True
+    if state == Suspension.WAITING:
+        return counts.get(JobStatus.RETRYABLE) == Count(0)
+    return counts.get(Suspension.WAITING) == Count(0) or not JobStep.objects.exists()
 
 
 def _read_in_time(

@@ -1,0 +1,78 @@
+"""A suspension is not a snooze: limits, breakers, rescheduling and statistics."""
+
+from __future__ import annotations
+
+from datetime import timedelta
+
+import pytest
+
+from django_pgjobs import JobContext, Limit, Retry, Snooze, operations
+from django_pgjobs.administration.operations.forecasts import foresee_reschedule
+from django_pgjobs.models import ActiveJob
+from django_pgjobs.states import Outcome
+from django_pgjobs.testing import advance, run_jobs
+from tests.app.jobs import noop
+from tests.worker.turns import Turns, registry_of
+
+
+@pytest.fixture
+def payment(db, declare):
+    @declare(limits=Limit("bank", per_day=10, cost="amount"))
+    def payment(context: JobContext, amount: int) -> None:
+        if then := context.receive("approval").value:
+            raise {"retry": Retry, "snooze": Snooze}[then](delay=1)
+
+    return payment
+
+
+def test_a_rate_limit_charges_a_workflow_once(payment):
+    job = payment.enqueue(6)
+    run_jobs()
+    too_large = payment.enqueue(5)
+    run_jobs()
+
+    job.send("approval")
+    run_jobs()
+
+    assert (job.status, too_large.status) == ("completed", "blocked")
+    too_large.cancel()
+    payment.enqueue(4)
+    assert len(run_jobs()) == 1
+
+
+@pytest.mark.parametrize("then", ["retry", "snooze"])
+def test_a_retry_or_a_snooze_is_charged_again(payment, then):
+    job = payment.enqueue(6)
+    run_jobs()
+    job.send("approval", then)
+    assert len(run_jobs(raise_errors=False)) == 1
+
+    advance(2)
+    run_jobs()
+
+    assert job.status == "blocked"
+
+
+def test_a_resumed_workflow_waits_for_concurrency_but_not_for_the_rate(connection, tables):
+    worker = Turns(connection, registry_of(limits=(Limit("bank", concurrency=1, per_day=2),)))
+    job, _, _ = (noop.enqueue() for _ in range(3))
+    (first,) = worker.begin()
+    worker.fail(first, outcome=Outcome.SNOOZED, delay=timedelta(hours=1), is_suspension=True)
+    (second,) = worker.begin()
+    operations.reschedule(job)
+    assert worker.begin() == []
+
+    worker.end(second)
+
+    assert [one.id for one in worker.begin()] == [job.id]
+
+
+@pytest.mark.parametrize("delay", [0, 3_600])
+def test_rescheduling_skips_a_waiting_workflow(payment, delay):
+    job = payment.enqueue(1)
+    run_jobs()
+    before = ActiveJob.objects.values().get()
+
+    assert list(dict(foresee_reschedule([[job.id]]))) == [job.id]
+    assert operations.reschedule(job, delay=delay).skipped == [job.id]
+    assert ActiveJob.objects.values().get() == before
