@@ -68,7 +68,6 @@ SAMPLE: Final[dict[str, Any]] = {
     "table_name": "jobs_completed",
     "tenant_ids": [0] * 100,
     "job_names": ["job"] * 100,
-    "idempotency_key": "key 0",
     "idempotency_keys": [f"key {number}" for number in range(100)],
 }
 
