@@ -80,10 +80,8 @@ def _before_migrate(*, using: str, plan: Sequence[Any] = (), **kwargs: Any) -> N
     from .migrations._names import clash_error, find_clashing_models  # noqa: PLC0415
     from .migrations._sql import created_names, make_tables  # noqa: PLC0415
 
-    is_outdated = any(migration.app_label == "django_pgjobs" for migration, _ in plan)
     for alias in get_shards():
-        wrappers = connections[alias].execute_wrappers
-        if (is_outdated or alias != using) and advise_on_error not in wrappers:
+        if advise_on_error not in (wrappers := connections[alias].execute_wrappers):
             wrappers.insert(0, advise_on_error)
     if not router.allow_migrate(using, "django_pgjobs"):
         return

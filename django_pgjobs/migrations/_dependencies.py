@@ -33,13 +33,15 @@ def _add_advice(error: Exception, alias: str) -> None:
         if frame.f_code is MigrationExecutor.apply_migration.__code__:
             executor, migration = frame.f_locals["self"], frame.f_locals["migration"]
             latest = executor.loader.graph.leaf_nodes("django_pgjobs")
-            if latest and migration.app_label != "django_pgjobs":
-                fix = (
-                    f"Add {latest[0]} to its dependencies."
-                    if alias == executor.connection.alias
-                    else f"Run manage.py migrate django_pgjobs --database {alias} first."
-                )
-                error.add_note(
-                    f"Migration {migration} needs the django_pgjobs tables. {fix} "
-                    "See 'Data migrations' in docs/operate/databases.md."
-                )
+            if not latest or migration.app_label == "django_pgjobs":
+                return
+            if alias != executor.connection.alias:
+                fix = f"Run manage.py migrate django_pgjobs --database {alias} first."
+            elif latest[0] not in {*executor.loader.applied_migrations, *migration.dependencies}:
+                fix = f"Add {latest[0]} to its dependencies."
+            else:
+                return
+            error.add_note(
+                f"Migration {migration} needs the django_pgjobs tables. {fix} "
+                "See 'Data migrations' in docs/operate/databases.md."
+            )
