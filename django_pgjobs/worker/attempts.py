@@ -33,6 +33,7 @@ class Attempt:
         has_result: That outcome is more than a requeue.
         seconds: The handler's run time, or None until it returns.
         is_out_of_memory: The handler raised MemoryError.
+        end_leftovers: Set once the handler has returned, in case its lease turns out to be lost.
     """
 
     job: ClaimedJob
@@ -46,6 +47,7 @@ class Attempt:
     has_result: bool = False
     seconds: float | None = None
     is_out_of_memory: bool = False
+    end_leftovers: Callable[[Attempt], None] | None = None
 
     def begin(self) -> bool:
         """Note that the handler is about to be called. Return False if it is too late to call it.

@@ -57,6 +57,7 @@ from ..watchdog import resident_bytes, stack_of_thread
 #: Commands from the worker.
 STOPPING: Final = b"stopping"
 CANCEL: Final = b"cancel "
+END_LEFTOVERS: Final = b"end leftovers "
 INSPECT: Final = b"inspect"
 FORCE_STOP: Final = b"force stop"
 
@@ -283,6 +284,10 @@ class Child:
                 self._send_snapshot()
             elif command == FORCE_STOP:
                 self._force_stop()
+            elif command.startswith(END_LEFTOVERS):
+                job = decode(command.removeprefix(END_LEFTOVERS))
+                context = context_of(job, self._worker_id, self._stopping)
+                end_leftovers(Attempt(job, context, PROCESSES))
             elif command.startswith(CANCEL):
                 self._cancelled_token = FenceToken(int(command.removeprefix(CANCEL)))
                 attempt = self._attempt

@@ -17,6 +17,7 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from enum import Enum
 from multiprocessing import Pipe
 from multiprocessing.connection import Connection
@@ -26,12 +27,14 @@ from weakref import WeakSet
 
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
+from ..attempts import Attempt
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
 from ..startup import child_environment
 from .child import (
     CANCEL,
     DUMP_SIGNAL,
+    END_LEFTOVERS,
     FORCE_STOP,
     INSPECT,
     STOPPING,
@@ -188,6 +191,12 @@ class PoolProcess:
     def cancel(self, job: ClaimedJob) -> None:
         """Tell the process that a job is cancelled."""
         self._command(CANCEL + str(job.fence_token).encode())
+
+    def end_leftovers(self, attempt: Attempt) -> None:
+        """Tell the process to end what an earlier attempt has started."""
+        self._command(
+            END_LEFTOVERS + encode(replace(attempt.job, payload="", meta=None, gates=()))
+        )
 
     def inspect(self) -> Snapshot:
         """Return the stack and log of the running handler.

@@ -220,6 +220,7 @@ class ProcessRunner:
             # Before the outcome is recorded, so that nothing runs beside the retry.
             self.close(within=_LEAVE_WITHIN)
             process.kill_group()
+        attempt.end_leftovers = process.end_leftovers
         return done.outcome
 
     def _note(self, attempt: Attempt, message: ProgressMessage | TimeLimits) -> None:

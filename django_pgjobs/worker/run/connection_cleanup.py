@@ -120,6 +120,7 @@ def clean_connections() -> None:
         # Django's close_old_connections() and reset_queries() would each take another pass.
         for connection in connections.all(initialized_only=True):
             connection.queries_log.clear()
+            connection.pgjobs_attempt = None  # type: ignore[attr-defined]
             if connection.connection is None:
                 # Skip it: most of its methods would open a connection.
                 continue

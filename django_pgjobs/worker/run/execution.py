@@ -341,6 +341,7 @@ class AsyncExecution(Steps):
             if attempt.is_cut_short and not isinstance(sys.exception(), GeneratorExit):
                 await aend_leftovers(attempt)
                 set_running_job(None)
+            attempt.end_leftovers = end_leftovers
 
 
 def _wait_ended(attempt: Attempt, thread_id: int) -> AbstractContextManager[None]:
@@ -355,6 +356,7 @@ def _clean_up(attempt: Attempt) -> None:
         # Let signal receivers run queries, which are refused as long as they count as the job's.
         set_running_job(None)
         clean_connections()
+    attempt.end_leftovers = end_leftovers
 
 
 def _ending_of(definition: JobDefinition, attempt: Attempt, error: BaseException) -> Ending:

@@ -32,6 +32,7 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze
+from .leftovers import create_task
 from .stacks import task_noted
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -118,6 +119,8 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
 
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
+    if (loop := asyncio.get_running_loop()).get_task_factory() is None:
+        loop.set_task_factory(create_task)
     with task_noted(context):
         return await acall(definition, context)
 

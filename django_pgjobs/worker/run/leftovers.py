@@ -16,9 +16,9 @@ from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import Popen
 from typing import Any, Final
-from weakref import WeakKeyDictionary, ref
+from weakref import WeakKeyDictionary
 
-from ...definitions.attempts.context import JobContext, running_job
+from ...definitions.attempts.context import running_job
 from ...definitions.attempts.timeouts import uninterruptible
 from ..attempts import Attempt
 from ..watchdog import run_aside
@@ -29,7 +29,7 @@ from .reporting import errors_logged
 _TASKS_END_WITHIN: Final = 1.0
 
 #: The attempt of each program and task. Python keeps a program's object alive while it runs.
-_owners: Final = WeakKeyDictionary[Any, ref[JobContext]]()
+_owners: Final = WeakKeyDictionary[Any, tuple[int, int]]()
 
 
 @contextmanager
@@ -100,17 +100,17 @@ def _signal(pid: int, number: int) -> None:
 
 
 def _started(attempt: Attempt, kind: type) -> list[Any]:
-    contexts = {id(one.context) for one in attempt.together}
+    keys = {(one.context.id, one.context._fence_token) for one in attempt.together}
     # keyrefs() is safe while other threads add keys.
     found = [key() for key in _owners.keyrefs()]
-    return [one for one in found if isinstance(one, kind) and id(_owners[one]()) in contexts]
+    return [one for one in found if isinstance(one, kind) and _owners[one] in keys]
 
 
 def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:
     """A task factory that notes each task's attempt."""
     task = asyncio.Task(coro, loop=loop, **options)
     if (job := running_job(options.get("context"))) is not None:
-        _owners[task] = ref(job)
+        _owners[task] = job.id, job._fence_token
     return task
 
 
@@ -130,7 +130,7 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
             return start(program, *args, **kwargs)
         check_not_cut_off(job)
         start(program, *args, **kwargs)
-        _owners[program] = ref(job)
+        _owners[program] = job.id, job._fence_token
         if is_cut_off(job):
             _signal(program.pid, signal.SIGKILL)
         return None

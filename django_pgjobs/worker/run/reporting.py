@@ -243,6 +243,9 @@ def _capture_loss(attempt: Attempt, cause: str) -> dict[str, bool]:
 
 def cancel_lost(attempt: Attempt) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
+    if (end_leftovers := attempt.end_leftovers) is not None:
+        attempt.end_leftovers = None
+        run_aside(end_leftovers, attempt)
     if attempt.is_lost:
         return
     attempt.is_lost = True
