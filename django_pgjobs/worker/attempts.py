@@ -47,7 +47,7 @@ class Attempt:
     has_result: bool = False
     seconds: float | None = None
     is_out_of_memory: bool = False
-    end_leftovers: Callable[[Attempt], None] | None = None
+    end_leftovers: Callable[[JobContext], None] | None = None
 
     def begin(self) -> bool:
         """Note that the handler is about to be called. Return False if it is too late to call it.
@@ -69,15 +69,19 @@ class Attempt:
         return self.chunk or (self,)
 
     @property
+    def running(self) -> JobContext:
+        """The context in which the handler runs: in a chunk, that of the first decoded job."""
+        for one in self.chunk:
+            if isinstance(one.context, ChunkedJob) and one.context.chunk:
+                return one.context
+        return self.context
+
+    @property
     def is_cut_short(self) -> bool:
         """Whether the handler has timed out or was told to stop."""
-        if not self.chunk:
-            return self.context._is_cut_short or self.context.is_cancelled or self.is_force_stopped
-        return (
-            self.is_force_stopped
-            or any(one.context._is_cut_short for one in self.chunk)
-            or all(one.context.is_cancelled for one in self.chunk)
-        )
+        if self.is_force_stopped or self.running._is_cut_short:
+            return True
+        return self.context.is_cancelled and all(one.context.is_cancelled for one in self.chunk)
 
     @property
     def takes_slot(self) -> bool:

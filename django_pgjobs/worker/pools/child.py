@@ -23,16 +23,14 @@ import os
 import signal
 import sys
 import threading
-from contextlib import suppress
 from datetime import timedelta
 from multiprocessing.connection import Connection
-from pathlib import Path
 from time import sleep
 from types import FrameType
 from typing import Any, Final, get_args
 
 from ...conf import PgJobsSettings, get_settings
-from ...definitions.attempts.context import mark_cancelled, reported_progress
+from ...definitions.attempts.context import JobContext, mark_cancelled, reported_progress
 from ...definitions.pools import PROCESSES
 from ...definitions.registry import Registry, registry
 from ...states import Outcome
@@ -48,7 +46,7 @@ from ..run.connection_cleanup import QueryMonitor
 from ..run.connection_reuse import start_reusing, stop_reusing
 from ..run.deadlines import DeadlineWatch
 from ..run.execution import Execution
-from ..run.leftovers import end_leftovers
+from ..run.leftovers import end_leftovers, has_untracked
 from ..run.log_capture import LogCapture
 from ..run.snapshots import Snapshot, take_snapshot
 from ..startup import run_in_project
@@ -234,7 +232,7 @@ class Child:
             # A timer that the handler left running would go off during the next job.
             signal.setitimer(signal.ITIMER_REAL, 0)
             self._attempt = None
-            has_leftovers = attempt.is_cut_short and _has_leftovers(threads)
+            has_leftovers = attempt.is_cut_short and has_untracked(threads)
             self._send(Done(outcome, resident_bytes(), attempt.is_out_of_memory, has_leftovers))
         stop_reusing()
         if extension:
@@ -285,14 +283,15 @@ class Child:
             elif command == FORCE_STOP:
                 self._force_stop()
             elif command.startswith(END_LEFTOVERS):
-                job = decode(command.removeprefix(END_LEFTOVERS))
-                context = context_of(job, self._worker_id, self._stopping)
-                end_leftovers(Attempt(job, context, PROCESSES))
+                job_id, token = map(int, command.removeprefix(END_LEFTOVERS).split())
+                end_leftovers(JobContext(id=job_id, name="", _fence_token=token))
             elif command.startswith(CANCEL):
-                self._cancelled_token = FenceToken(int(command.removeprefix(CANCEL)))
-                attempt = self._attempt
-                if attempt is not None and attempt.job.fence_token == self._cancelled_token:
-                    mark_cancelled(attempt.context)
+                self._cancel(FenceToken(int(command.removeprefix(CANCEL))))
+
+    def _cancel(self, token: FenceToken) -> None:
+        self._cancelled_token = token
+        if (attempt := self._attempt) is not None and attempt.job.fence_token == token:
+            mark_cancelled(attempt.context)
 
     def _send_snapshot(self) -> None:
         if (attempt := self._attempt) is not None:
@@ -309,29 +308,9 @@ class Child:
                 self._sending.acquire()
                 _dying.set()
                 _thread.interrupt_main(signal.SIGTERM)
-                end_leftovers(attempt)
+                end_leftovers(attempt.context)
         finally:
             os.killpg(os.getpid(), signal.SIGKILL)
-
-
-def _has_leftovers(threads: list[threading.Thread]) -> bool:
-    """Return whether there are new threads, or may be other processes in this one's group."""
-    for _ in range(10):
-        new = [one for one in threading.enumerate() if one not in threads]
-        if all(one.name.startswith("pgjobs-") for one in new) and _is_alone_in_group():
-            return False
-        # A killed process takes a moment to go.
-        sleep(0.01)
-    return True
-
-
-def _is_alone_in_group() -> bool:
-    for path in Path("/proc").glob("[0-9]*"):
-        with suppress(OSError):
-            is_member = os.getpgid(pid := int(path.name)) == os.getpid() != pid
-            if is_member and b") Z " not in (path / "stat").read_bytes():
-                return False
-    return sys.platform == "linux"
 
 
 def _progress_of(attempt: Attempt) -> ProgressMessage | None:

@@ -40,7 +40,7 @@ class ForceStops:
             return
         job, first, pool = attempt.job, attempt.together[0], self.pools[attempt.pool]
         stack = ""
-        with leftovers_ended(first):
+        with leftovers_ended(first.running):
             for one in attempt.together:
                 self.finish(one, released(one))
                 one.is_force_stopped = True

@@ -177,7 +177,7 @@ def _hand_over(attempt: Attempt, connections: list[Any]) -> None:
     """Keep the end of one attempt from breaking the connections under another one's call."""
     for connection in connections:
         connection.pgjobs_attempt = None
-    if is_cut_off(attempt.context):
+    if is_cut_off(attempt.running):
         close_connections()
 
 

@@ -296,7 +296,7 @@ class LoopPool:
         task, _ = self._running.get(attempt, (None, None))
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
-            attempt.context._is_cut_short = True
+            attempt.running._is_cut_short = True
             # Defer the cancellation, because a task that is cancelled before its first step never
             # runs ``work``. A new task's first step is already scheduled ahead of this callback.
             self._loop.call_soon(task.cancel)

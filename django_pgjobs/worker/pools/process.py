@@ -17,7 +17,6 @@ import sys
 import threading
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import replace
 from enum import Enum
 from multiprocessing import Pipe
 from multiprocessing.connection import Connection
@@ -25,9 +24,9 @@ from time import sleep
 from typing import Any, Final
 from weakref import WeakSet
 
+from ...definitions.attempts.context import JobContext
 from ...store.claim import ClaimedJob
 from ...store.execute import WorkerId
-from ..attempts import Attempt
 from ..run.snapshots import Snapshot
 from ..run.stacks import stack_of_dump
 from ..startup import child_environment
@@ -192,11 +191,9 @@ class PoolProcess:
         """Tell the process that a job is cancelled."""
         self._command(CANCEL + str(job.fence_token).encode())
 
-    def end_leftovers(self, attempt: Attempt) -> None:
+    def end_leftovers(self, job: JobContext) -> None:
         """Tell the process to end what an earlier attempt has started."""
-        self._command(
-            END_LEFTOVERS + encode(replace(attempt.job, payload="", meta=None, gates=()))
-        )
+        self._command(END_LEFTOVERS + f"{job.id} {job._fence_token}".encode())
 
     def inspect(self) -> Snapshot:
         """Return the stack and log of the running handler.

@@ -56,9 +56,9 @@ class StuckHandlers:
         definition = self.registry.get(job.job_name)
         if (timeout := definition.effective_timeout) is not None:
             attempt.seconds = timeout.total_seconds()
-        attempt.context._is_cut_short = True
+        attempt.running._is_cut_short = True
         endings = [(one, abandoned(definition, one, stack, reason)) for one in attempt.together]
-        with leftovers_ended(attempt):
+        with leftovers_ended(attempt.running):
             for one, ending in endings:
                 self.finish(one, ending)
         self.check(attempt.pool)

@@ -20,7 +20,7 @@ import os
 import re
 import socket
 import threading
-from collections.abc import Callable, Container, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import cache
 from time import monotonic
@@ -201,25 +201,32 @@ def _note_failover(connection: BaseDatabaseWrapper) -> None:
         drain()
 
 
-def cut_off(contexts: Sequence[JobContext]) -> None:
-    """Refuse the further queries of these attempts, cancel theirs, and roll back what is open.
+def cut_off(job: JobContext) -> None:
+    """Refuse the further queries of an attempt, cancel its own, and roll back what is open.
 
     Safe in any thread. Without this, a stuck handler would keep its locks, and the server would
     go on with the query of a killed process.
     """
-    _fenced.update({id(context): context for context in contexts})
-    tokens = {(context.id, context._fence_token) for context in contexts}
-    for reference in _watched.valuerefs():
-        wrapper = reference()
-        if wrapper is None or getattr(wrapper, "pgjobs_attempt", None) not in tokens:
-            continue
+    _fenced[id(job)] = job
+    for wrapper in _used_by(job):
         if isinstance(connection := wrapper.connection, psycopg.Connection):
             # The handler's thread may close it at any moment.
             with suppress(psycopg.Error, OSError):
-                _cut_off(wrapper, connection, tokens)
+                _cut_off(wrapper, connection, job)
 
 
-def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], tokens: Container[object]) -> None:
+def cancel_queries(job: JobContext) -> None:
+    """Cancel the queries that an attempt is running. Safe in any thread."""
+    for wrapper in _used_by(job):
+        _cancel_query(wrapper.connection)
+
+
+def _used_by(job: JobContext) -> list[Any]:
+    wrappers, key = [reference() for reference in _watched.valuerefs()], (job.id, job._fence_token)
+    return [one for one in wrappers if getattr(one, "pgjobs_attempt", None) == key]
+
+
+def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], job: JobContext) -> None:
     # First, so that the cancellation can't reach the session's next job.
     forbid_reuse(wrapper)
     is_busy = (
@@ -230,7 +237,7 @@ def _cut_off(wrapper: Any, connection: psycopg.Connection[Any], tokens: Containe
         wrapper.close_at = _SPOILED
         # psycopg's own methods would wait for the lock that the handler's thread holds.
         with socket.socket(fileno=os.dup(connection.fileno())) as link:
-            if wrapper.pgjobs_attempt in tokens:
+            if wrapper in _used_by(job):
                 _cancel_query(connection)
                 link.shutdown(socket.SHUT_RDWR)
 

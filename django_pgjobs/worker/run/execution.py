@@ -161,7 +161,7 @@ class Execution(Steps):
         overdue = Alarm(lambda: run_aside(self._on_overdue, attempt))
         self._watch.add(monotonic() + timeout.total_seconds() + self._grace, overdue)
         # Halfway there, free a handler that only waits for a program.
-        late = Alarm(lambda: run_aside(kill_programs, attempt))
+        late = Alarm(lambda: run_aside(kill_programs, attempt.running))
         self._watch.add(monotonic() + timeout.total_seconds() + self._grace / 2, late)
         try:
             with sentry_scope(definition, attempt):
@@ -184,7 +184,7 @@ class Execution(Steps):
             started = perf_counter()
             if chunk.jobs:
                 begin(chunk.decoded)
-                result = self._call_in_time(definition, attempt, chunk.jobs[0])
+                result = self._call_in_time(definition, chunk.jobs[0])
         except BaseException as raised:
             error = raised
         _clean_up(attempt)
@@ -223,11 +223,9 @@ class Execution(Steps):
 
     def _call(self, definition: JobDefinition, attempt: Attempt) -> Success:
         begin([attempt])
-        return self.success(attempt, self._call_in_time(definition, attempt, attempt.context))
+        return self.success(attempt, self._call_in_time(definition, attempt.context))
 
-    def _call_in_time(
-        self, definition: JobDefinition, attempt: Attempt, context: JobContext
-    ) -> Any:
+    def _call_in_time(self, definition: JobDefinition, context: JobContext) -> Any:
         # An async handler's timeout is enforced by its event loop: see acall().
         if (timeout := definition.effective_timeout) is None or definition.is_async:
             return self._get_result(definition, context)
@@ -236,7 +234,7 @@ class Execution(Steps):
             self._watch,
             timeout.total_seconds(),
             is_wanted=lambda: not context._is_cut_short,
-            around=partial(_wait_ended, attempt),
+            around=partial(_wait_ended, context),
         )
         try:
             with deadline:
@@ -286,7 +284,7 @@ class AsyncExecution(Steps):
                 await asend(signals.job_started, definition, context=attempt.context)
             started = perf_counter()
             begin([attempt])
-            result = await self._get_result(definition, attempt, attempt.context)
+            result = await self._get_result(definition, attempt)
             success = self.success(attempt, result)
         except GeneratorExit as error:
             # The loop may be closed, so nothing can be awaited.
@@ -320,7 +318,7 @@ class AsyncExecution(Steps):
                     await asend(signals.job_started, definition, context=job)
             if chunk.jobs:
                 begin(chunk.decoded)
-                result = await self._get_result(definition, attempt, chunk.jobs[0])
+                result = await self._get_result(definition, attempt)
         except BaseException as raised:
             error = raised
         ends = chunk.end(result, error, _ending_of, perf_counter() - started)
@@ -330,29 +328,28 @@ class AsyncExecution(Steps):
                 await areport(end)
         return chunk.outcomes
 
-    async def _get_result(
-        self, definition: JobDefinition, attempt: Attempt, context: JobContext
-    ) -> Any:
+    async def _get_result(self, definition: JobDefinition, attempt: Attempt) -> Any:
+        context = attempt.running
         try:
             if self._chain is None:
                 return await acall(definition, context)
             return await self._chain(context)
         finally:
             if attempt.is_cut_short and not isinstance(sys.exception(), GeneratorExit):
-                await aend_leftovers(attempt)
+                await aend_leftovers(attempt.running)
                 set_running_job(None)
             attempt.end_leftovers = end_leftovers
 
 
-def _wait_ended(attempt: Attempt, thread_id: int) -> AbstractContextManager[None]:
+def _wait_ended(context: JobContext, thread_id: int) -> AbstractContextManager[None]:
     """Kill the programs of a thread that waits for one: it can't see an exception until then."""
-    return programs_killed(attempt) if is_inside(thread_id, *_WAITS_FOR_PROGRAM) else nullcontext()
+    return programs_killed(context) if is_inside(thread_id, *_WAITS_FOR_PROGRAM) else nullcontext()
 
 
 def _clean_up(attempt: Attempt) -> None:
     if attempt.is_cut_short:
         release_logging_locks()
-        end_leftovers(attempt)
+        end_leftovers(attempt.running)
         # Let signal receivers run queries, which are refused as long as they count as the job's.
         set_running_job(None)
         clean_connections()

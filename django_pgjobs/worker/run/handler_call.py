@@ -16,6 +16,7 @@ import asyncio
 import logging
 import os
 import sys
+import threading
 from collections.abc import Awaitable, Sequence
 from datetime import timedelta
 from inspect import isawaitable
@@ -32,7 +33,8 @@ from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import JobTimeout
 from ...outcomes import Cancel, Retry, Snooze
-from .leftovers import create_task
+from .connection_cleanup import cancel_queries
+from .leftovers import create_task, kill_programs
 from .stacks import task_noted
 
 logger = logging.getLogger("django_pgjobs.worker")
@@ -66,7 +68,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     waits on a lock meanwhile, where JobTimeout could not be raised.
     """
     if definition.is_async:
-        return async_to_sync(_acall_noted)(definition, context)
+        return _call_in_own_loop(definition, context)
     try:
         result = _call_sync(definition, context)
     except BaseException as error:
@@ -87,6 +89,29 @@ def _enforce_timeout(
                 "The handler ended after its timeout. To keep the outcome of a handler that "
                 "catches its timeout, call keep_partial_work()."
             ) from error
+
+
+def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
+    has_returned = threading.Event()
+
+    def end_calls() -> None:
+        # asgiref waits for the sync_to_async calls that the handler was cancelled in.
+        while not has_returned.wait(0.05):
+            kill_programs(context)
+            cancel_queries(context)
+
+    async def run() -> Any:
+        asyncio.get_running_loop().set_task_factory(create_task)
+        try:
+            return await _acall_noted(definition, context)
+        finally:
+            if context._is_cut_short:
+                threading.Thread(target=end_calls, name="pgjobs-end-calls", daemon=True).start()
+
+    try:
+        return async_to_sync(run)()
+    finally:
+        has_returned.set()
 
 
 def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
@@ -119,8 +144,6 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
 
 
 async def _acall_noted(definition: JobDefinition, context: JobContext) -> Any:
-    if (loop := asyncio.get_running_loop()).get_task_factory() is None:
-        loop.set_task_factory(create_task)
     with task_noted(context):
         return await acall(definition, context)
 

@@ -9,18 +9,20 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache, wraps
 from multiprocessing.process import BaseProcess
 from pathlib import Path
 from subprocess import Popen
+from time import sleep
 from typing import Any, Final
 from weakref import WeakKeyDictionary
 
-from ...definitions.attempts.context import running_job
+from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
-from ..attempts import Attempt
 from ..watchdog import run_aside
 from .connection_cleanup import check_not_cut_off, cut_off, is_cut_off
 from .reporting import errors_logged
@@ -33,45 +35,45 @@ _owners: Final = WeakKeyDictionary[Any, tuple[int, int]]()
 
 
 @contextmanager
-def leftovers_ended(attempt: Attempt) -> Iterator[None]:
+def leftovers_ended(job: JobContext) -> Iterator[None]:
     """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
 
     A handler that still runs must get its outcome in the block, before it sees them fail.
     """
     with errors_logged("Could not end what an attempt has started"):
         try:
-            with programs_killed(attempt):
+            with programs_killed(job):
                 yield
         finally:
-            for task in _started(attempt, asyncio.Task):
+            for task in _started(job, asyncio.Task):
                 # Its loop may be closed.
                 with suppress(RuntimeError):
                     task.get_loop().call_soon_threadsafe(task.cancel)
-            cut_off([one.context for one in attempt.together])
-            kill_programs(attempt)
+            cut_off(job)
+            kill_programs(job)
 
 
-def end_leftovers(attempt: Attempt) -> None:
+def end_leftovers(job: JobContext) -> None:
     """End the leftovers of a handler that has returned."""
-    with leftovers_ended(attempt):
+    with leftovers_ended(job):
         pass
 
 
-async def aend_leftovers(attempt: Attempt) -> None:
+async def aend_leftovers(job: JobContext) -> None:
     """Like ``end_leftovers``, in an event loop. The attempt's tasks may clean up first."""
-    if tasks := [task for task in _started(attempt, asyncio.Task) if task.cancel()]:
+    if tasks := [task for task in _started(job, asyncio.Task) if task.cancel()]:
         with suppress(asyncio.CancelledError):
             await asyncio.wait(tasks, timeout=_TASKS_END_WITHIN)
     # Not in the loop's executor, whose threads may all be waiting for such programs.
     with suppress(asyncio.CancelledError):
-        await asyncio.wrap_future(run_aside(end_leftovers, attempt))
+        await asyncio.wrap_future(run_aside(end_leftovers, job))
 
 
 @contextmanager
-def programs_killed(attempt: Attempt) -> Iterator[None]:
+def programs_killed(job: JobContext) -> Iterator[None]:
     """Suspend an attempt's programs and their descendants, and kill them after the block."""
-    pids = [one.pid for one in _started(attempt, Popen) if one.returncode is None]
-    for one in _started(attempt, BaseProcess):
+    pids = [one.pid for one in _started(job, Popen) if one.returncode is None]
+    for one in _started(job, BaseProcess):
         # A multiprocessing.Pool would replace its workers, and then deadlock in terminate().
         with suppress(ValueError):  # the process is closed
             pids += [one.pid] if "PoolWorker" not in one.name and one.exitcode is None else []
@@ -88,9 +90,9 @@ def programs_killed(attempt: Attempt) -> Iterator[None]:
             _signal(pid, signal.SIGKILL)
 
 
-def kill_programs(attempt: Attempt) -> None:
+def kill_programs(job: JobContext) -> None:
     """Kill an attempt's programs, which wakes a handler that waits for one."""
-    with programs_killed(attempt):
+    with programs_killed(job):
         pass
 
 
@@ -99,11 +101,31 @@ def _signal(pid: int, number: int) -> None:
         os.kill(-pid if os.getpgid(pid) == pid else pid, number)
 
 
-def _started(attempt: Attempt, kind: type) -> list[Any]:
-    keys = {(one.context.id, one.context._fence_token) for one in attempt.together}
+def _started(job: JobContext, kind: type) -> list[Any]:
+    owner = job.id, job._fence_token
     # keyrefs() is safe while other threads add keys.
     found = [key() for key in _owners.keyrefs()]
-    return [one for one in found if isinstance(one, kind) and _owners[one] in keys]
+    return [one for one in found if isinstance(one, kind) and _owners[one] == owner]
+
+
+def has_untracked(threads: list[threading.Thread]) -> bool:
+    """Return whether a pool process has more than ``threads``, or may have programs left."""
+    for _ in range(10):
+        new = [one for one in threading.enumerate() if one not in threads]
+        if all(one.name.startswith("pgjobs-") for one in new) and _is_alone_in_group():
+            return False
+        # A killed process takes a moment to go.
+        sleep(0.01)
+    return True
+
+
+def _is_alone_in_group() -> bool:
+    for path in Path("/proc").glob("[0-9]*"):
+        with suppress(OSError):
+            is_member = os.getpgid(pid := int(path.name)) == os.getpid() != pid
+            if is_member and b") Z " not in (path / "stat").read_bytes():
+                return False
+    return sys.platform == "linux"
 
 
 def create_task(loop: asyncio.AbstractEventLoop, coro: Any, **options: Any) -> asyncio.Task[Any]:

@@ -245,7 +245,7 @@ def cancel_lost(attempt: Attempt) -> None:
     """Mark an attempt whose lease this worker has lost as cancelled, and send ``lease_lost``."""
     if (end_leftovers := attempt.end_leftovers) is not None:
         attempt.end_leftovers = None
-        run_aside(end_leftovers, attempt)
+        run_aside(end_leftovers, attempt.running)
     if attempt.is_lost:
         return
     attempt.is_lost = True
