@@ -1,0 +1,221 @@
+"""Handlers that log, query, hold locks and start programs and tasks until they are interrupted.
+
+A case's programs and tasks hold a shared lock on its file, which shows whether any still runs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import fcntl
+import logging
+import subprocess
+import threading
+import time
+from pathlib import Path
+from random import Random
+
+from asgiref.sync import sync_to_async
+from django.db import connection, transaction
+
+import django_pgjobs
+from django_pgjobs import Snooze, job
+from tests.interruptions.cases import SHAPES
+
+TIMEOUT = 0.3
+#: Seconds. Longer than the test waits, but a fault leaves nothing running for good.
+LONG = 120
+#: The first key of the handlers' advisory locks.
+LOCK_CLASS = 4711
+
+lock = threading.Lock()
+tasks = set()
+
+
+def query(sql):
+    with connection.cursor() as cursor:
+        cursor.execute(f"{sql} -- interruptible")
+
+
+def log():
+    for row in range(40):
+        logging.getLogger("shop").info("row %s", row)
+
+
+def hold_lock():
+    with lock:
+        sum(range(2000))
+
+
+def short_query():
+    query("SELECT pg_sleep(0.003)")
+
+
+def in_transaction(action=short_query):
+    with transaction.atomic():
+        query(f"SELECT pg_advisory_xact_lock_shared({LOCK_CLASS}, 1)")
+        log()
+        action()
+
+
+def lock_session():
+    query(f"SELECT pg_advisory_lock_shared({LOCK_CLASS}, 2)")
+
+
+def long_query():
+    query(f"SELECT pg_sleep({LONG})")
+
+
+class Work:
+    """The behavior of one case's handler."""
+
+    def __init__(self, context):
+        self.context = context
+        self.file = Path(context.arguments["file"])
+        self.reaction = context.arguments["reaction"]
+        self.random = Random(self.file.name)
+        self.command = ["flock", "--shared", str(self.file), "sleep", str(LONG)]
+        self.programs = []
+        self.is_done = context.claims > 1
+
+    def start_program(self):
+        if len(self.programs) < 2:
+            self.programs.append(subprocess.Popen(self.command))
+        self.programs[0].poll()
+
+    def wait_for_program(self):
+        subprocess.run(self.command, check=False, timeout=self.random.choice([None, LONG]))
+
+    def actions(self):
+        """Yield each action, with the pause before it."""
+        short = [
+            log,
+            log,
+            hold_lock,
+            short_query,
+            in_transaction,
+            lock_session,
+            self.start_program,
+        ]
+        long = [long_query, lambda: in_transaction(long_query), self.wait_for_program]
+        self.file.with_suffix(".started").touch()
+        yield self.random.uniform(0, TIMEOUT), self.random.choice(short)
+        rests_at = time.monotonic() + 2 * TIMEOUT
+        while self.goes_on():
+            action = self.random.choice(long if self.random.random() < 0.04 else short)
+            # Save CPU time during a grace period.
+            yield 0.3 * (time.monotonic() > rests_at), action
+
+    def goes_on(self):
+        is_told = self.reaction == "obey" and self.context.is_cancelled
+        return not (self.is_done or is_told) and self.file.exists()
+
+    def react(self, error):
+        self.file.with_suffix(".reacted").touch()
+        self.is_done = self.reaction != "ignore"
+        match self.reaction:
+            case "raise" | "obey":
+                raise error
+            case "wrap":
+                raise ValueError("The item failed.") from error
+            case "snooze":
+                raise Snooze(3600)
+            case "keep":
+                django_pgjobs.keep_partial_work()
+
+    def run(self):
+        while self.goes_on():
+            try:
+                for pause, action in self.actions():
+                    time.sleep(pause)
+                    action()
+            except Exception as error:
+                self.react(error)
+
+    async def arun(self):
+        tasks.add(task := asyncio.create_task(self.hold_file()))
+        task.add_done_callback(tasks.discard)
+        while self.goes_on():
+            try:
+                for pause, action in self.actions():
+                    await asyncio.sleep(pause)
+                    await sync_to_async(action, thread_sensitive=self.random.random() < 0.9)()
+            except (Exception, asyncio.CancelledError) as error:
+                self.react(error)
+
+    async def hold_file(self):
+        with self.file.open() as file:
+            fcntl.flock(file, fcntl.LOCK_SH)
+            await asyncio.sleep(LONG)
+
+
+def plain(context, *, file, reaction):
+    Work(context).run()
+
+
+def atomic(context, *, file, reaction):
+    if context.claims == 1:
+        query(f"INSERT INTO effects VALUES ({context.id})")
+    Work(context).run()
+
+
+def chunk(jobs):
+    Work(jobs[0]).run()
+
+
+def step(context, *, file, reaction):
+    context.step("work", Work(context).run)
+
+
+async def coroutine(context, *, file, reaction):
+    if context.claims == 1:
+        await Work(context).arun()
+
+
+async def async_chunk(jobs):
+    await coroutine(jobs[0], **jobs[0].arguments)
+
+
+async def async_step(context, *, file, reaction):
+    if context.claims == 1:
+        await context.astep("work", Work(context).arun)
+
+
+def next_job():
+    """Use what an interrupted handler may have left locked or broken."""
+    hold_lock()
+    in_transaction()
+    subprocess.run(["true"], check=True)
+
+
+async def async_next_job():
+    await sync_to_async(next_job)()
+
+
+@job(queue="async", max_attempts=1)
+async def bystander(*, file):
+    """Share a connection with the handlers that are interrupted."""
+    while await asyncio.to_thread(Path(file).exists):
+        await sync_to_async(lambda: connection.cursor().execute("SELECT pg_sleep(0.02)"))()
+
+
+OPTIONS = {"atomic": {"atomic": True}, "chunk": {"chunk": 2}, "async_chunk": {"chunk": 2}}
+
+HANDLERS = {
+    (pool, shape, has_timeout): job(
+        name=f"{pool}.{shape}.{has_timeout}",
+        pool=pool,
+        queue=pool,
+        timeout=has_timeout and TIMEOUT,
+        **OPTIONS.get(shape, {}),
+    )(globals()[shape])
+    for pool, shapes in SHAPES.items()
+    for shape in shapes
+    for has_timeout in (True, False)
+}
+
+NEXT_JOBS = {
+    pool: job(name=f"{pool}.next", pool=pool, queue=pool, max_attempts=1)(
+        async_next_job if pool == "async" else next_job
+    )
+    for pool in SHAPES
+}

@@ -1,0 +1,37 @@
+"""Settings of the interruption tests. Only the test takes a lease away, and no retry is due."""
+
+from __future__ import annotations
+
+import os
+from datetime import timedelta
+
+import environ
+
+from tests.interruptions.cases import WAVE
+
+SECRET_KEY = "for-tests-only"
+USE_TZ = True
+INSTALLED_APPS = [
+    "django.contrib.contenttypes",
+    "django.contrib.auth",
+    "django_pgjobs",
+    "tests.interruptions",
+]
+DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
+LOGGING = {
+    "version": 1,
+    "disable_existing_loggers": False,
+    "handlers": {"file": {"class": "logging.FileHandler", "filename": os.devnull}},
+    "loggers": {"shop": {"handlers": ["file"], "level": "INFO", "propagate": False}},
+}
+PGJOBS = {
+    "LEASE_DURATION": timedelta(minutes=5),
+    "POLL_INTERVAL": timedelta(seconds=0.1),
+    "BACKOFF_BASE": timedelta(days=1000),
+    "BACKOFF_CAP": timedelta(days=1000),
+    "SHUTDOWN_TIMEOUT": timedelta(seconds=0.1),
+    "TIMEOUT_GRACE": timedelta(seconds=float(os.environ["PGJOBS_INTERRUPTIONS_GRACE"])),
+    # The worker exits when more than half of its threads are abandoned.
+    "CONCURRENCY": 2 * WAVE["threads"],
+    "PROCESS_CONCURRENCY": WAVE["processes"],
+}
