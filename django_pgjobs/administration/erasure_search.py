@@ -74,7 +74,7 @@ _PRIVATE: Final[dict[type[models.Model], tuple[str, ...]]] = {
     CronSchedule: ("payload", "name"),
     JobAttempt: ("error_message", "traceback", "log"),
     JobCursor: ("cursor",),
-    JobStep: ("name", "result"),
+    JobStep: ("name", "result", "error", "topics"),
     JobMessage: ("name", "payload"),
 }
 
@@ -190,7 +190,7 @@ class Search:
 
 
 def _encrypted_values(jobs: models.QuerySet[Any]) -> Iterator[Any]:
-    for model, column in VALUE_COLUMNS.items():
+    for model, column in VALUE_COLUMNS:
         rows = model.objects.filter(job_id__in=jobs.values("pk"), **{f"{column}__contains": MARK})
         yield from rows.values_list("job_id", "tenant_id", "name", column)
 

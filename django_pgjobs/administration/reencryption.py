@@ -22,7 +22,7 @@ from ..definitions.arguments.files import files_of, read_remaining_files, write_
 from ..definitions.arguments.payloads import encode, is_erased
 from ..definitions.arguments.protection import names_to_encrypt
 from ..definitions.registry import registry
-from ..definitions.steps.values import Owner, is_encrypted
+from ..definitions.steps.values import FAILED, Owner, is_encrypted
 from ..exceptions import (
     EncryptionKeyMissing,
     OperationError,
@@ -148,7 +148,7 @@ def _reencrypt(model: type[Any], ids: list[int], done: _Pass) -> None:
 def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
     """Encrypt the step results and messages of some jobs, each in a statement of its own."""
     job_name = model.objects.filter(pk=models.OuterRef("job_id")).values("job_name")[:1]
-    for part, column in VALUE_COLUMNS.items():
+    for part, column in VALUE_COLUMNS:
         rows = part.objects.filter(job_id__in=ids).exclude(**{column: None})
         for row in rows.annotate(job_name=models.Subquery(job_name)).exclude(job_name=None):
             before = getattr(row, column)
@@ -166,6 +166,8 @@ def _reencrypt_steps(model: type[Any], ids: list[int], done: _Pass) -> None:
 
 def _encrypted_value(row: Any, stored: str) -> str | None:
     """Return a step's result or a message as it should be stored, or None if it is already."""
+    if stored == FAILED:
+        return None
     value = {row.name: json.loads(stored)}
     if not (needs_new_key(value) if encrypted_names(value) else is_encrypted(row.job_name)):
         return None

@@ -14,6 +14,7 @@ class JobCursor(models.Model):
     job_id = models.BigIntegerField(_("job id"), primary_key=True)
     fence_token = models.BigIntegerField(_("fence token"))
     cursor = models.JSONField(_("cursor"), null=True)
+    after_step = models.IntegerField(null=True)
 
     objects = AliasManager()
 

@@ -11,7 +11,7 @@ from .internal import InternalModel
 
 
 class JobStep(InternalModel):
-    """A finished step, or a wait. ``kind`` is step, sleep, receive, job or batch."""
+    """A finished or failed step, or a wait. ``kind`` is step, sleep, receive, job or batch."""
 
     pk = models.CompositePrimaryKey("job_id", "name")
     job_id = models.BigIntegerField()
@@ -27,6 +27,10 @@ class JobStep(InternalModel):
     name = models.TextField()
     kind = models.TextField()
     result = models.TextField(null=True)
+    error = models.TextField(null=True)
+    retries = models.IntegerField(null=True)
+    topics = models.JSONField(null=True)
+    message = models.TextField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_steps"
@@ -42,10 +46,17 @@ class JobMessage(InternalModel):
     is_new = models.BooleanField()
     name = models.TextField()
     payload = models.TextField(null=True)
+    topic = models.TextField(null=True)
+    key = models.TextField(null=True)
+    position = models.IntegerField(null=True)
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_messages"
 
 
-#: The column of each model that holds a value, which may be encrypted.
-VALUE_COLUMNS: Final[dict[type[Any], str]] = {JobStep: "result", JobMessage: "payload"}
+#: The columns that hold values, which may be encrypted.
+VALUE_COLUMNS: Final[list[tuple[type[Any], str]]] = [
+    (JobStep, "result"),
+    (JobStep, "error"),
+    (JobMessage, "payload"),
+]

@@ -3,28 +3,38 @@
 from __future__ import annotations
 
 from collections import Counter
+from hashlib import sha256
 from typing import Any
+from uuid import UUID
 
 from django.db import connections, transaction
 
 from ..conf import get_settings
 from ..definitions.steps.values import Owner, encode_limited, is_encrypted, name_problem
 from ..exceptions import InvalidPayload
+from ..parsing import short_repr
 from ..shards import ask_for, on_shard
 from ..store.steps import find_recipient, insert_message, resume_jobs
 from .transactions import check_transactions
 from .waking import wake_queues
 
 
-def send_message(job_id: int, name: str, value: Any) -> bool:
+def send_message(job_id: int, name: str, value: Any, key: str | int | UUID | None = None) -> bool:
     """Send a message, and return whether it was accepted.
 
     Raises:
-        InvalidPayload: the name is invalid, or the value can't be stored.
-        EnqueueError: the caller's transaction is not on the job's shard.
+        InvalidPayload: the name or the key is invalid, or the value can't be stored.
+        EnqueueError: the caller's transaction is not on the job's shard, or the job has too many
+            unread messages.
     """
     text = encode_message(name, value)
-    return bool(ask_for(job_id, lambda: write_message(job_id, name, text)))
+    if key == "" or isinstance(key, bool) or not isinstance(key, str | int | UUID | None):
+        raise InvalidPayload(
+            f"The key of a message must be text, an integer or a UUID, not {short_repr(key)}."
+        )
+    # A key may be long, or personal data.
+    digest = None if key is None else sha256(ascii(str(key)).encode()).hexdigest()[:32]
+    return bool(ask_for(job_id, lambda: write_message(job_id, name, text, digest)))
 
 
 def encode_message(name: str, value: Any) -> str:
@@ -34,7 +44,7 @@ def encode_message(name: str, value: Any) -> str:
     return encode_limited(value, "message")
 
 
-def write_message(job_id: int, name: str, text: str) -> bool | None:
+def write_message(job_id: int, name: str, text: str, key: str | None = None) -> bool | None:
     """Send an encoded message. Return None if the current shard has no such unfinished job."""
     alias = get_settings().database
     job = find_recipient(connections[alias], job_id)
@@ -42,9 +52,16 @@ def write_message(job_id: int, name: str, text: str) -> bool | None:
         return None
     if get_settings().shards:
         check_transactions([alias], "message")
-    if is_encrypted(job.job_name):
-        text = Owner(job_id, job.tenant_id).seal(name, text)
-    is_accepted = insert_message(connections[alias], job_id, name, text)
+    owner, is_secret = Owner(job_id, job.tenant_id), is_encrypted(job.job_name)
+
+    def insert(stored_name: str) -> bool | None:
+        payload = owner.seal(stored_name, text) if is_secret else text
+        return insert_message(connections[alias], job_id, stored_name, payload, key, topic=name)
+
+    # The first message takes the plain name, for which it competes with the timeout of its wait.
+    is_accepted = insert(name)
+    if is_accepted is False and key is not None:
+        is_accepted = insert(f"{name}#{key}")
     if is_accepted:
         # Not before the commit, or the job could run without seeing the message.
         transaction.on_commit(lambda: _resume(alias, job_id, name), using=alias, robust=True)

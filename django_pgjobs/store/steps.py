@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Sequence
 from dataclasses import dataclass
 from datetime import datetime, timedelta
+from typing import Final
 
+from ..exceptions import EnqueueError
 from .execute import Executor, execute, fetch_rows, fetch_values, run
 from .handlers import has_transaction, recheck_job
+
+#: The number of messages that a job can have without having received them.
+MAX_UNREAD: Final = 1_000
 
 
 @dataclass(slots=True)
@@ -20,6 +26,18 @@ class Step:
     awaited_id: int | None = None
     timed_out: bool = False
     result: str | None = None
+    error: str | None = None
+    retries: int = 0
+    topics: list[str] | None = None
+    message: str | None = None
+    time_left: timedelta | None = None
+    has_ended: bool = False
+    is_stored: bool = False
+
+    @property
+    def size(self) -> int:
+        """The bytes that its values take."""
+        return len((self.error or self.result or "").encode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,20 +50,22 @@ class SavedStep:
 
 @dataclass(frozen=True, slots=True)
 class Wait:
-    """The time until the deadline of a wait, and the stored value of its message."""
+    """The time until the deadline of a wait, and the name and stored value of its message."""
 
     time_left: timedelta | None
     message: str | None
+    payload: str | None
 
 
 @dataclass(frozen=True, slots=True)
 class Awaited:
     """The state of a job or batch that a job waits for. See sql/steps/read_awaited.sql."""
 
-    is_known: bool
-    is_finished: bool
-    is_circular: bool
-    outcomes: str
+    is_known: bool = True
+    has_lost_results: bool = False
+    size: int = 0
+    outcomes: str | None = None
+    is_circular: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,6 +98,10 @@ def save_step(
         "duration": duration,
         "timed_out": step.timed_out,
         "result": step.result,
+        "error": step.error,
+        "retries": step.retries,
+        "message": step.message,
+        "backoff": _seconds(step.time_left) if step.error else None,
     }
     rows = run(connection, "steps/save_step", params)
     if not rows:
@@ -94,18 +118,24 @@ def begin_wait(
     job_id: int,
     fence_token: int,
     step: Step,
-    timeout: timedelta | None,
+    timeout: timedelta | datetime | None,
     *,
     is_watched: bool,
 ) -> Wait | None:
     """Record a wait; return None if the lease is lost. See sql/steps/begin_wait.sql."""
     params = _params_of(job_id, fence_token, step) | {
-        # Seconds, because the server adds days in its time zone, where one may have 23 hours.
-        "timeout": None if timeout is None else f"{timeout.total_seconds():f} seconds",
+        "timeout": _seconds(timeout),
+        "until": timeout if isinstance(timeout, datetime) else None,
+        "topics": step.topics and json.dumps(step.topics),
         "awaited_id": step.awaited_id,
         "is_watched": is_watched,
     }
     return next(iter(fetch_rows(connection, "steps/begin_wait", params, Wait)), None)
+
+
+def _seconds(delay: object) -> str | None:
+    # The server adds days in its time zone, where one may have 23 hours.
+    return f"{delay.total_seconds():f} seconds" if isinstance(delay, timedelta) else None
 
 
 def _params_of(job_id: int, fence_token: int, step: Step) -> dict[str, object]:
@@ -132,9 +162,16 @@ def close_message(
     return fetch_values(connection, "steps/close_message", params)
 
 
-def read_awaited(connection: Executor, job_id: int, step: Step) -> Awaited:
-    """Return the state of what a step waits for. See sql/steps/read_awaited.sql."""
+def find_unfinished(connection: Executor, job_id: int, step: Step) -> Awaited | None:
+    """Return what a step waits for, if unfinished. See sql/steps/find_unfinished.sql."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
+    (is_circular,) = fetch_values(connection, "steps/find_unfinished", params)
+    return None if is_circular is None else Awaited(is_circular=is_circular)
+
+
+def read_awaited(connection: Executor, step: Step, *, max_bytes: int) -> Awaited:
+    """Return the state of what a step waits for. See sql/steps/read_awaited.sql."""
+    params = {"awaited_id": step.awaited_id, "kind": step.kind, "max_bytes": max_bytes}
     return fetch_rows(connection, "steps/read_awaited", params, Awaited)[0]
 
 
@@ -144,10 +181,26 @@ def find_recipient(connection: Executor, job_id: int) -> Recipient | None:
     return next(iter(rows), None)
 
 
-def insert_message(connection: Executor, job_id: int, name: str, payload: str) -> bool | None:
+def insert_message(
+    connection: Executor,
+    job_id: int,
+    name: str,
+    payload: str,
+    key: str | None = None,
+    *,
+    topic: str | None = None,
+) -> bool | None:
     """Return whether it was accepted; None without the job. See sql/steps/insert_message.sql."""
-    params = {"job_id": job_id, "name": name, "payload": payload}
-    return next(iter(fetch_values(connection, "steps/insert_message", params)), None)
+    params = {"job_id": job_id, "name": name, "topic": topic or name, "key": key}
+    rows = run(
+        connection, "steps/insert_message", params | {"payload": payload, "limit": MAX_UNREAD}
+    )
+    if rows and rows[0][1]:
+        raise EnqueueError(
+            f"Job {job_id} already has {MAX_UNREAD} unread messages. Send this one again after "
+            "the job has received some."
+        )
+    return rows[0][0] if rows else None
 
 
 def resume_jobs(connection: Executor, waits: Sequence[tuple[int, str]]) -> list[str]:

@@ -12,7 +12,12 @@ from django_pgjobs import JobContext, enqueue_batch, get_job, operations
 from django_pgjobs.administration.reencryption import reencrypt
 from django_pgjobs.definitions.arguments.encryption import new_key
 from django_pgjobs.definitions.steps.values import Owner
-from django_pgjobs.exceptions import OperationError, PermissionRequired, UndecodablePayload
+from django_pgjobs.exceptions import (
+    OperationError,
+    PermissionRequired,
+    StepError,
+    UndecodablePayload,
+)
 from django_pgjobs.maintenance.partitions import Partitioner
 from django_pgjobs.maintenance.steps import Resumer
 from django_pgjobs.models import ActiveJob, AuditEntry, CompletedJob
@@ -125,8 +130,9 @@ def test_erasure_removes_the_results_that_waiting_jobs_have_copied(declare):
 
     assert SECRET not in stored()
     advance(60)
-    run_jobs()
-    assert job.result == [None, None]
+    with pytest.raises(StepError, match="erased"):
+        run_jobs()
+    assert job.status == "dead"
 
 
 def test_steps_are_deleted_with_the_history_of_their_job(connection, flow):

@@ -7,7 +7,7 @@ from typing import Any, Final
 from django.db import transaction
 
 from ...definitions.steps.values import name_problem
-from ...exceptions import InvalidPayload, OperationError
+from ...exceptions import EnqueueError, OperationError
 from ...producer.messages import encode_message, write_message
 from ...shards import ask_for, on_shard_of
 from ...store.administer import find_chosen_jobs
@@ -34,16 +34,17 @@ def send_message(
 
     Raises:
         PermissionRequired: the actor may not send messages.
-        OperationError: the id, the name, the value or the reason is invalid.
+        OperationError: the id, the name, the value or the reason is invalid, or the job has too
+            many unread messages.
     """
     require(actor, MESSAGE_JOB)
     check_reason(reason)
     (wanted,) = wanted_ids([job_id])
     try:
         text = encode_message(name, value)
-    except InvalidPayload as error:
+        return bool(ask_for(wanted, lambda: _send(actor, wanted, name, text, reason)))
+    except EnqueueError as error:
         raise OperationError(str(error)) from None
-    return bool(ask_for(wanted, lambda: _send(actor, wanted, name, text, reason)))
 
 
 def _send(actor: Actor, job_id: JobId, name: str, text: str, reason: str) -> bool | None:
@@ -63,6 +64,7 @@ def redrive_from_step(actor: Actor, job_id: int, step: str, *, reason: str = "")
     """Redrive a dead or cancelled job, and run a step and all later ones again.
 
     Their effects are not undone. Waits among them start over. Only unread messages are kept.
+    A checkpoint is cleared if it was first saved after that step.
 
     Raises:
         PermissionRequired: the actor may not redrive jobs.

@@ -9,6 +9,7 @@ import itertools
 import os
 import re
 import traceback
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -44,6 +45,18 @@ def class_path(error: BaseException) -> str:
     """Return the importable path of an exception's class."""
     kind = type(error)
     return storable(f"{kind.__module__}.{kind.__qualname__}", 255)
+
+
+def chain_of(error: BaseException) -> Iterator[BaseException]:
+    """Yield an error, the errors that led to it, and the members of their groups."""
+    left: list[BaseException | None] = [error]
+    seen = set()
+    while left:
+        if (one := left.pop()) is not None and id(one) not in seen:
+            seen.add(id(one))
+            yield one
+            left += [one.__cause__, one.__context__]
+            left += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
 
 
 def message_of(error: BaseException) -> str:

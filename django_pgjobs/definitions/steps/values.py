@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, Final
 
 from ...conf import get_settings
 from ...parsing import short_repr
@@ -12,6 +12,10 @@ from ..arguments.encryption import MARK, decrypt_arguments, encrypt_arguments
 from ..arguments.payloads import decode_stored, encode_bounded
 from ..registry import registry
 from ..validation import MAX_NAME_BYTES, is_text
+
+#: The result of a step whose failure is recorded. A worker of an older release takes it for a
+#: value whose key it lacks, and requeues the job instead of running the step again.
+FAILED: Final = '{"$encrypted": ["00000000", "gAAAA"]}'
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +36,7 @@ class Owner:
         Raises:
             EncryptionKeyMissing, UndecodablePayload: see ``decrypt_arguments``.
         """
-        value = json.loads(stored)
+        value = None if stored == FAILED else json.loads(stored)
         return decrypt_arguments({name: value}, **self._binding)[name] if MARK in stored else value
 
     def read(self, name: str, stored: str) -> Any:

@@ -7,8 +7,9 @@ timeouts. The sender of a message and maintenance/steps.py make the job pending 
 from __future__ import annotations
 
 import logging
-from dataclasses import dataclass, replace
-from datetime import timedelta
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from datetime import date, datetime, timedelta
 from typing import Any, Final, NoReturn
 
 from django.db import OperationalError, connections, transaction
@@ -16,16 +17,27 @@ from psycopg.errors import LockNotAvailable
 
 from ...conf import LONGEST_DURATION, get_settings
 from ...exceptions import EncryptionKeyMissing, ShardUnavailable, StepError
-from ...outcomes import checked_delay
-from ...parsing import Duration, ParseError, parse_id, short_repr
+from ...parsing import Duration, ParseError, parse_datetime, parse_duration, parse_id, short_repr
 from ...shards import ask_for
 from ...store.administer import limit_lock_wait
 from ...store.gates.dependencies import EndedParent
-from ...store.steps import Awaited, Step, Wait, begin_wait, close_message, read_awaited
+from ...store.steps import (
+    Awaited,
+    Step,
+    Wait,
+    begin_wait,
+    close_message,
+    find_unfinished,
+    read_awaited,
+)
 from ..arguments.payloads import encode
 from .journal import Journal
+from .values import name_problem
 
 logger = logging.getLogger("django_pgjobs.worker")
+
+#: How long a wait lasts, or when it ends.
+Deadline = Duration | date
 
 #: The size limit for the outcomes of a batch.
 MAX_OUTCOME_BYTES: Final = 16 * 1024 * 1024
@@ -38,6 +50,8 @@ _RETRY_TIMEOUT_AFTER: Final = timedelta(seconds=5)
 #: The maintenance process sees only its own shard, so the waiting job has to check for itself.
 _POLL_OTHER_SHARD_EVERY: Final = timedelta(minutes=1)
 
+_ENQUEUE_AGAIN: Final = "To enqueue it again, redrive this job from the step that enqueued it"
+
 
 @dataclass(frozen=True, slots=True)
 class Message:
@@ -46,64 +60,94 @@ class Message:
     Attributes:
         arrived: False if the wait timed out.
         value: the value that was sent, or None after a timeout.
+        name: the name that it was sent with, or None after a timeout.
     """
 
     arrived: bool
     value: Any = None
+    name: str | None = field(default=None, compare=False)
 
 
-def sleep(journal: Journal, name: str, duration: Duration) -> None:
+def sleep(journal: Journal, name: str, duration: Deadline) -> None:
     """Return once ``duration`` has passed since the job first got here."""
-    delay = checked_delay(duration, "duration")
     step = journal.enter(name, "sleep")
     if step.result is None:
-        with journal.finishing(step):
-            _suspend_until_deadline(journal, step, _begin(journal, step, delay))
-            journal.finish(step, "null")
+        if step.time_left is None or step.time_left > timedelta(0):
+            _suspend_until_deadline(journal, step, _begin(journal, step, duration))
+        journal.finish(step, "null")
 
 
-def receive(journal: Journal, name: str, timeout: Duration | None) -> Message:
-    """Return the message with this name, once it has arrived or the wait has timed out."""
-    limit = None if timeout is None else checked_delay(timeout, "timeout")
+def receive(
+    journal: Journal, name: str, on: str | Sequence[str] | None, timeout: Deadline | None
+) -> Message:
+    """Return the oldest unread message, once there is one or the wait has timed out."""
     step = journal.enter(name, "receive")
+    if not step.is_stored and on is not None:
+        step.topics = _topics_of(name, on)
     if step.result is None:
-        with journal.finishing(step):
-            wait = _begin(journal, step, limit)
-            if (message := wait.message) is None:
-                _suspend_until_deadline(journal, step, wait)
-                message = journal.persist(lambda: _close(journal, name))
-            try:
-                text = "null" if message is None else encode(journal.unseal(name, message))
-            except EncryptionKeyMissing:
-                # The job is requeued with a delay, which an open wait would end at once.
-                journal.finish(step, message or "null", is_sealed=True)
-                raise
-            step = journal.finish(replace(step, timed_out=message is None), text)
-    return Message(not step.timed_out, journal.read(step))
+        wait = _begin(journal, step, timeout)
+        if wait.message is None:
+            _suspend_until_deadline(journal, step, wait)
+            if step.topics is None and journal.persist(lambda: _close(journal, name)):
+                wait = _begin(journal, step, timeout)
+        step = replace(step, message=wait.message, timed_out=wait.message is None)
+        try:
+            text = encode(journal.unseal(wait.message or name, wait.payload or "null"))
+        except EncryptionKeyMissing:
+            # The job is requeued with a delay, which an open wait would end at once.
+            journal.write(step)
+            raise
+        step = journal.finish(step, text)
+    if step.timed_out:
+        return Message(False)
+    sent = step.message or name
+    topic = sent if sent in (step.topics or [name]) else sent.rpartition("#")[0]
+    return Message(True, journal.read(step), topic)
 
 
 def wait_for(
-    journal: Journal, name: str, kind: str, awaited: object, timeout: Duration | None
+    journal: Journal, name: str, kind: str, awaited: object, timeout: Deadline | None
 ) -> list[EndedParent] | None:
     """Return the outcomes of a job or a batch once it has finished, or None after the timeout."""
-    limit = None if timeout is None else checked_delay(timeout, "timeout")
     awaited_id = _id_of(name, kind, awaited)
     step = journal.enter(name, kind, awaited_id)
     if step.result is None:
-        with journal.finishing(step):
-            shard, outcomes = _read_outcomes(journal, step, awaited_id)
-            is_here = shard == journal.connection.alias
-            wait = _begin(journal, step, limit, is_watched=is_here)
+        if step.has_ended:
+            _refuse(step, f"the outcome that it returned was erased. {_ENQUEUE_AGAIN}")
+        shard, outcomes = _read_outcomes(journal, step, awaited_id)
+        is_here = shard == journal.connection.alias
+        if outcomes is None or not step.is_stored:
+            wait = _begin(journal, step, timeout, is_watched=is_here)
             if outcomes is None:
                 at_most = LONGEST_DURATION if is_here else _POLL_OTHER_SHARD_EVERY
                 _suspend_until_deadline(journal, step, wait, at_most)
-            step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
+        step = journal.finish(replace(step, timed_out=outcomes is None), outcomes or "null")
     return None if step.timed_out else [EndedParent(*one) for one in journal.read(step)]
 
 
+def _topics_of(name: str, on: object) -> list[str]:
+    topics: list[Any] = list(on) if isinstance(on, list | tuple | set | frozenset) and on else [on]
+    for problem in filter(None, map(name_problem, topics)):
+        raise StepError(f"Step {name!r} has an invalid `on`. {problem}")
+    return topics
+
+
+def _deadline_of(step: Step, given: Deadline | None) -> timedelta | datetime | None:
+    """Validate the deadline of a new wait. A stored wait keeps its own."""
+    if step.is_stored or (given is None and step.kind != "sleep"):
+        return None
+    try:
+        if isinstance(given, date):
+            return parse_datetime(given)
+        return min(max(parse_duration(given), timedelta(0)), LONGEST_DURATION)
+    except ParseError as error:
+        raise StepError(f"Step {step.name!r} takes a duration or a datetime. {error}") from None
+
+
 def _begin(
-    journal: Journal, step: Step, timeout: timedelta | None, *, is_watched: bool = False
+    journal: Journal, step: Step, given: Deadline | None, *, is_watched: bool = False
 ) -> Wait:
+    timeout = _deadline_of(step, given)
     attempt = journal.job_id, journal.fence_token
     wait = journal.persist(
         lambda: begin_wait(journal.connection, *attempt, step, timeout, is_watched=is_watched)
@@ -148,7 +192,10 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
 
     def read() -> tuple[str, Awaited] | None:
         alias = get_settings().database
-        awaited = read_awaited(connections[alias], journal.job_id, step)
+        # Planning a query of every history partition takes longer than the rest of a wait.
+        awaited = find_unfinished(connections[alias], journal.job_id, step) or read_awaited(
+            connections[alias], step, max_bytes=MAX_OUTCOME_BYTES
+        )
         return (alias, awaited) if awaited.is_known else None
 
     try:
@@ -161,17 +208,15 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
         )
         return None, None
     if found is None:
-        _refuse(
-            step,
-            "it doesn't exist, was purged, or is past its retention. To enqueue it again, redrive "
-            "this job from the step that enqueued it",
-        )
+        _refuse(step, f"it doesn't exist, was purged, or is past its retention. {_ENQUEUE_AGAIN}")
     alias, awaited = found
     if awaited.is_circular:
         _refuse(step, "it is or contains this job or a job of its group, so it would never finish")
-    if len(awaited.outcomes.encode()) > MAX_OUTCOME_BYTES:
+    if awaited.has_lost_results:
+        _refuse(step, f"a result was erased, purged, or is past its retention. {_ENQUEUE_AGAIN}")
+    if awaited.size > MAX_OUTCOME_BYTES:
         _refuse(step, f"its results take more than {MAX_OUTCOME_BYTES} bytes")
-    return alias, awaited.outcomes if awaited.is_finished else None
+    return alias, awaited.outcomes
 
 
 def _refuse(step: Step, reason: str) -> NoReturn:

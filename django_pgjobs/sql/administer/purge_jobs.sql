@@ -98,7 +98,7 @@ outcomes AS (
         purged.status,
         purged.fingerprint,
         purged.job_name,
-        CASE WHEN readers.has_reader THEN purged.result END
+        @saved_result(purged, readers.has_reader)
     FROM purged
     JOIN readers ON readers.id = purged.batch_id
     ON CONFLICT (batch_id, job_id) DO NOTHING

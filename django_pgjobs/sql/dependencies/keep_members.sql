@@ -22,9 +22,9 @@ SELECT batches.id,
     member.status,
     member.fingerprint,
     member.job_name,
-    CASE WHEN batches.has_reader THEN member.result END
+    @saved_result(member, batches.has_reader)
 FROM jobs_completed AS member
 JOIN batches ON batches.id = member.batch_id
 WHERE @is_in_partition(member)
-    AND (batches.is_needed OR @has_failed(member))
+    AND (batches.is_needed OR batches.has_reader OR @has_failed(member))
 ON CONFLICT (batch_id, job_id) DO NOTHING

@@ -15,6 +15,7 @@ WITH forgotten AS (
                     AND NOT @has_unfinished_member(old.id)
                     -- Dependents that are still blocked, or may be redriven, need the members' outcomes.
                     AND NOT EXISTS (SELECT FROM job_dependencies WHERE job_dependencies.parent_id = old.id)
+                    AND NOT pgjobs_batch_has_reader(old.id)
                 ORDER BY old.id
                 LIMIT %(limit)s::integer
             )

@@ -11,7 +11,11 @@
 -- Locks   the row of job_cursors, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey
 UPDATE job_cursors
-SET cursor = %(cursor)s::jsonb
+SET cursor = %(cursor)s::jsonb,
+    after_step = CASE
+        WHEN job_cursors.cursor IS NOT NULL THEN job_cursors.after_step
+        ELSE (SELECT max(step.position) FROM pgjobs_steps AS step WHERE step.job_id = %(job_id)s::bigint)
+    END
 WHERE job_cursors.job_id = %(job_id)s::bigint
     AND job_cursors.fence_token = %(fence_token)s::bigint
     AND EXISTS (

@@ -5,11 +5,14 @@
 -- name         text
 -- kind         text      sleep, receive, job or batch
 -- position     int
--- timeout      interval  null to wait forever
+-- timeout      interval  null to wait forever, or until a time
+-- until        timestamptz
+-- topics       jsonb     the names of the messages that it waits for; null for its own name
 -- awaited_id   bigint    the job or batch, or null
 -- is_watched   boolean   that is on this shard, so the maintenance process can tell when it has finished
 --
--- Returns `time_left` (null without a deadline) and the `message` with this name, if any; no row if the lease is lost.
+-- Returns `time_left` (null without a deadline), and the oldest unread `message` with its `payload`, if any; no row if
+-- the lease is lost.
 -- Locks   the rows of job_cursors and pgjobs_steps, until commit.
 -- Index   jobs_active_pkey, job_cursors_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
@@ -31,7 +34,7 @@ owned AS (
 ),
 saved AS (
     INSERT INTO pgjobs_steps AS step (
-        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched
+        job_id, tenant_id, claim, name, kind, position, started_at, deadline, awaited_id, is_watched, topics
     )
     SELECT job.id,
         job.tenant_id,
@@ -40,22 +43,34 @@ saved AS (
         %(kind)s::text,
         %(position)s::integer,
         statement_timestamp(),
-        statement_timestamp() + %(timeout)s::interval,
+        CASE
+            WHEN %(until)s::timestamptz IS NULL THEN statement_timestamp() + %(timeout)s::interval
+            ELSE greatest(%(until)s::timestamptz, statement_timestamp())
+        END,
         %(awaited_id)s::bigint,
-        %(is_watched)s::boolean
+        %(is_watched)s::boolean,
+        %(topics)s::jsonb
     FROM job, owned
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,
         finished_at = NULL,
         is_watched = excluded.is_watched
     WHERE step.result IS NULL
-    RETURNING step.deadline
+    RETURNING step.deadline, step.kind, step.name, step.topics, step.message
 )
 SELECT saved.deadline - statement_timestamp() AS time_left,
-    (
-        SELECT message.payload
-        FROM pgjobs_messages AS message
-        WHERE message.job_id = %(job_id)s::bigint
-            AND message.name = %(name)s::text
-    ) AS message
+    oldest.name AS message,
+    oldest.payload
 FROM saved
+LEFT JOIN LATERAL (
+    SELECT message.name, message.payload
+    FROM pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+        AND message.payload IS NOT NULL
+        AND @awaits(saved, @topic_of(message))
+        -- An earlier attempt may have taken a message that it could not decrypt.
+        AND (message.name = saved.message OR message.name NOT IN (@read_messages(%(job_id)s::bigint)))
+        AND (saved.topics IS NULL OR message.sent_at <= coalesce(saved.deadline, 'infinity'))
+    ORDER BY message.position NULLS FIRST, message.sent_at
+    LIMIT 1
+) AS oldest ON true

@@ -1,16 +1,21 @@
 -- insert_message: store a message for an unfinished job, in the sender's transaction.
 --
 -- job_id   bigint
--- name     text
+-- name     text    unique within the job
+-- topic    text    the name that it was sent with
+-- key      text    unique within the topic, or null
 -- payload  text
+-- limit    int     the most unread messages; concurrent senders can exceed it
 --
 -- The job's row is not locked, so that an open transaction doesn't hold up the job. The exception is a tenant that is
 -- moving to another shard: the move either takes the message along, or this statement no longer finds the job.
+-- Another is a job that could still be replaced, whose new arguments must not get the message.
 --
 -- A message after the deadline of its wait is refused, even if no worker has noticed the timeout yet. For one that races
 -- the deadline, the primary key decides: see close_message.
 --
--- Returns whether the message `is_accepted` (false if it is late or the name is taken); no row if the job is not here.
+-- Returns whether the message `is_accepted` (false if it is late or a duplicate), and whether it was refused only
+-- because the job `is_full`; no row if the job is not here.
 -- Locks   the new row, until commit. Waits for an open transaction that has sent the same message.
 -- Index   jobs_active_pkey, pgjobs_steps_pkey, pgjobs_messages_pkey
 WITH job AS MATERIALIZED (
@@ -19,24 +24,47 @@ WITH job AS MATERIALIZED (
     FROM jobs_active
     WHERE jobs_active.id = %(job_id)s::bigint
         AND CASE
+            WHEN jobs_active.started_at IS NULL AND @key_of(jobs_active) IS NOT NULL
+                THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR SHARE)
             WHEN EXISTS (SELECT FROM tenant_holds WHERE tenant_holds.tenant_id = jobs_active.tenant_id)
                 THEN EXISTS (SELECT FROM jobs_active AS held WHERE held.id = %(job_id)s::bigint FOR KEY SHARE)
             ELSE true
         END
 ),
+earlier AS MATERIALIZED (
+    SELECT coalesce(max(message.position), 0) AS position,
+        count(*) FILTER (WHERE message.name NOT IN (@read_messages(%(job_id)s::bigint))) >= %(limit)s::integer AS is_full,
+        bool_or(message.name = %(name)s::text OR (message.topic, message.key) = (%(topic)s::text, %(key)s::text))
+            IS TRUE AS is_duplicate
+    FROM pgjobs_messages AS message
+    WHERE message.job_id = %(job_id)s::bigint
+),
+-- A job that is full still takes the first message for its wait, or it could never get to the others.
+verdict AS MATERIALIZED (
+    SELECT earlier.is_full AND NOT earlier.is_duplicate AND NOT EXISTS (
+        SELECT FROM pgjobs_steps AS step
+        WHERE step.job_id = %(job_id)s::bigint AND step.finished_at IS NULL AND @awaits(step, %(name)s::text)
+    ) AS is_full
+    FROM earlier
+),
 sent AS (
-    INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name, payload)
-    SELECT job.id, job.tenant_id, statement_timestamp(), true, %(name)s::text, %(payload)s::text
-    FROM job
-    WHERE NOT EXISTS (
+    INSERT INTO pgjobs_messages (job_id, tenant_id, sent_at, is_new, name, payload, topic, key, position)
+    SELECT job.id, job.tenant_id, statement_timestamp(), true, %(name)s::text, %(payload)s::text,
+        %(topic)s::text, %(key)s::text, earlier.position + 1
+    FROM job, earlier, verdict
+    WHERE NOT (verdict.is_full OR earlier.is_duplicate)
+        AND NOT EXISTS (
             SELECT FROM pgjobs_steps AS step
             WHERE step.job_id = %(job_id)s::bigint
-                AND step.name = %(name)s::text
+                AND step.name = %(topic)s::text
+                AND step.topics IS NULL
+                AND step.message IS NULL
                 AND step.kind = 'receive'
                 AND step.deadline <= statement_timestamp()
         )
     ON CONFLICT DO NOTHING
     RETURNING job_id
 )
-SELECT EXISTS (SELECT FROM sent) AS is_accepted
-FROM job
+SELECT EXISTS (SELECT FROM sent) AS is_accepted,
+    verdict.is_full
+FROM job, verdict

@@ -1,62 +1,43 @@
 -- read_awaited: read the outcome of the job, or of the members of the batch, that a job waits for.
 --
--- job_id      bigint  the waiting job
 -- awaited_id  bigint
 -- kind        text    job or batch
+-- max_bytes   bigint
 --
 -- A batch includes the existing jobs that held the keys of its members, and the outcomes saved for deleted members.
 --
--- Returns one row. `is_known`: the job or batch exists. `is_finished`. `is_circular`: it can't finish before the
--- waiting job does, being that job or in its group. `outcomes`: if finished, a JSON array of
--- [id, name, status, result, error].
+-- Returns one row. `is_known`: the job or batch exists. `has_lost_results`: one was erased, or deleted without being
+-- saved. `size`: of the outcomes. `outcomes`: a JSON array of [id, name, status, result, error]; null if unfinished or
+-- too large. They are measured one by one, because building the array takes several times their size in memory.
 -- Index   jobs_active_pkey, jobs_active_batch; jobs_completed_pkey and jobs_completed_batch, in every partition
-WITH batch AS MATERIALIZED (
-    SELECT job_batches.id,
-        job_batches.outsiders
-    FROM job_batches
-    WHERE job_batches.id = %(awaited_id)s::bigint
-        AND %(kind)s::text = 'batch'
-),
-singles AS MATERIALIZED (
-    SELECT %(awaited_id)s::bigint AS id WHERE %(kind)s::text = 'job'
-    UNION ALL
-    SELECT outsider.id::bigint FROM batch CROSS JOIN jsonb_array_elements_text(batch.outsiders) AS outsider (id)
-),
-unfinished AS MATERIALIZED (
-    SELECT job.id, job.tenant_id, job.group_key
-    FROM jobs_active AS job
-    WHERE job.id = ANY (ARRAY(SELECT singles.id FROM singles))
-    UNION ALL
-    SELECT job.id, job.tenant_id, job.group_key
-    FROM jobs_active AS job
-    WHERE job.batch_id = (SELECT batch.id FROM batch)
-),
+WITH @awaited_jobs(%(kind)s::text, %(awaited_id)s::bigint),
 found AS MATERIALIZED (
-    SELECT job.id, job.job_name, job.status, job.result, job.error_message
+    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
     FROM jobs_completed AS job
     WHERE job.id = ANY (ARRAY(SELECT singles.id FROM singles))
     UNION ALL
-    SELECT job.id, job.job_name, job.status, job.result, job.error_message
+    SELECT job.id, job.job_name, job.status, job.result, job.error_message, job.payload = '{"$erased": true}' AS is_lost
     FROM jobs_completed AS job
     WHERE job.batch_id = (SELECT batch.id FROM batch)
     UNION ALL
-    SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL
+    SELECT kept.job_id, kept.job_name, kept.status, kept.result, NULL, kept.status = 'completed' AND kept.result IS NULL
     FROM pgjobs_batch_outcomes AS kept
     WHERE kept.batch_id = (SELECT batch.id FROM batch)
 ),
 ended AS MATERIALIZED (
-    SELECT DISTINCT found.id, found.job_name, found.status, found.result, found.error_message
+    SELECT DISTINCT ON (found.id) found.id, found.job_name, found.status, found.result, found.error_message, found.is_lost
     FROM found
+    WHERE NOT EXISTS (SELECT FROM unfinished)
+),
+measured AS MATERIALIZED (
+    SELECT coalesce(sum(octet_length(concat(ended.id, ended.job_name, ended.status, ended.result, ended.error_message))), 0) AS size
+    FROM ended
 )
 SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (SELECT FROM ended) AS is_known,
-    NOT EXISTS (SELECT FROM unfinished) AS is_finished,
-    EXISTS (
-        SELECT FROM unfinished
-        JOIN jobs_active AS waiter ON waiter.id = %(job_id)s::bigint
-        WHERE unfinished.id = waiter.id
-            OR unfinished.tenant_id = waiter.tenant_id AND unfinished.group_key = waiter.group_key
-    ) AS is_circular,
-    (
+    EXISTS (SELECT FROM ended WHERE ended.is_lost)
+        OR EXISTS (TABLE singles EXCEPT SELECT found.id FROM found EXCEPT SELECT unfinished.id FROM unfinished) AS has_lost_results,
+    measured.size,
+    CASE WHEN measured.size <= %(max_bytes)s::bigint AND NOT EXISTS (SELECT FROM unfinished) THEN (
         SELECT coalesce(
             jsonb_agg(
                 jsonb_build_array(ended.id, ended.job_name, ended.status, ended.result, ended.error_message)
@@ -65,5 +46,5 @@ SELECT EXISTS (SELECT FROM batch) OR EXISTS (SELECT FROM unfinished) OR EXISTS (
             '[]'
         )::text
         FROM ended
-        WHERE NOT EXISTS (SELECT FROM unfinished)
-    ) AS outcomes
+    ) END AS outcomes
+FROM measured

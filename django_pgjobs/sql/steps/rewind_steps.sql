@@ -19,13 +19,22 @@ WITH steps AS (
         )
     RETURNING step.name,
         step.kind,
-        step.finished_at
+        step.position,
+        step.finished_at,
+        @message_of(step) AS message
+),
+-- An older checkpoint also covers work before the step, which must not be repeated.
+checkpoint AS (
+    UPDATE job_cursors
+    SET cursor = NULL
+    WHERE job_cursors.job_id = %(job_id)s::bigint
+        AND job_cursors.after_step >= (SELECT min(steps.position) FROM steps)
 ),
 messages AS (
     DELETE FROM pgjobs_messages AS message
     USING steps
     WHERE message.job_id = %(job_id)s::bigint
-        AND message.name = steps.name
+        AND message.name = steps.message
         AND steps.kind = 'receive'
         AND (steps.finished_at IS NOT NULL OR message.payload IS NULL)
 )

@@ -1,4 +1,4 @@
--- save_step: record that a step has finished, or that a wait is over.
+-- save_step: record that a step has finished or failed, or that a wait is over.
 --
 -- job_id       bigint
 -- fence_token  bigint    of the attempt
@@ -7,7 +7,11 @@
 -- position     int
 -- duration     interval  how long the step ran
 -- timed_out    boolean
--- result       text
+-- result       text      null if the step is to run again
+-- error        text
+-- retries      int
+-- backoff      interval  until its next try, or null
+-- message      text      the message that a wait has received
 --
 -- The job's cursor is the fence, as in save_cursor: the next attempt takes it over before it reads the steps, so it
 -- either waits for this transaction or makes this statement fail. A result is never overwritten.
@@ -37,7 +41,7 @@ owned AS (
 ),
 saved AS (
     INSERT INTO pgjobs_steps AS step (
-        job_id, tenant_id, claim, name, kind, position, started_at, finished_at, timed_out, result
+        job_id, tenant_id, claim, name, kind, position, started_at, finished_at, timed_out, result, error, retries, deadline
     )
     SELECT job.id,
         job.tenant_id,
@@ -48,14 +52,21 @@ saved AS (
         statement_timestamp() - %(duration)s::interval,
         statement_timestamp(),
         %(timed_out)s::boolean,
-        %(result)s::text
+        %(result)s::text,
+        %(error)s::text,
+        %(retries)s::integer,
+        statement_timestamp() + %(backoff)s::interval
     FROM job, owned
     ON CONFLICT (job_id, name) DO UPDATE
     SET claim = excluded.claim,
         finished_at = excluded.finished_at,
         timed_out = excluded.timed_out,
         is_watched = false,
-        result = excluded.result
+        result = excluded.result,
+        error = excluded.error,
+        retries = excluded.retries,
+        deadline = CASE step.kind WHEN 'step' THEN excluded.deadline ELSE step.deadline END,
+        message = %(message)s::text
     WHERE step.result IS NULL
         -- The attempt repeats a write whose response was lost.
         OR (step.claim, step.result) = (excluded.claim, excluded.result)

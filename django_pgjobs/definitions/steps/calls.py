@@ -1,0 +1,177 @@
+"""Call the function of a step, and record its result or decide what its failure means."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, replace
+from datetime import timedelta
+from inspect import isawaitable, iscoroutine, iscoroutinefunction
+from time import perf_counter
+from typing import Any, Final, NoReturn
+
+from asgiref.sync import sync_to_async
+
+from ...conf import get_settings
+from ...exceptions import AttemptError, InvalidPayload, StepError
+from ...outcomes import Cancel, Retry, Snooze, checked_delay
+from ...parsing import short_repr
+from ...store.outages import connection_of, is_unavailable
+from ...store.steps import Step
+from ..attempts.errors import class_path
+from ..attempts.timeouts import interruptible, uninterruptible
+from ..registry import registry
+from ..retries import Backoff, BackoffPolicy, chosen_delay, may_succeed
+from .journal import Journal
+from .values import encode_limited
+
+logger = logging.getLogger("django_pgjobs.worker")
+
+#: These end the attempt, and say nothing about the step.
+_INTERRUPTIONS: Final = (AttemptError, Snooze)
+
+
+@dataclass(slots=True)
+class Call:
+    """One call of ``context.step()``, which describes the attributes."""
+
+    journal: Journal
+    name: str
+    function: Callable[[], Any]
+    atomic: bool
+    max_attempts: int | None
+    backoff: BackoffPolicy | None
+
+    @uninterruptible
+    def run(self) -> Any:
+        """Return the step's result. Call its function unless the step has already finished."""
+        journal, step = self.journal, self._enter()
+        if step.result is None:
+            with journal.running(step):
+                started = perf_counter()
+                try:
+                    if self.atomic:
+                        return journal.read(journal.finish_atomically(step, self._result, started))
+                    text = self._result()
+                except Exception as error:
+                    self._fail(step, error)
+                step = journal.finish(step, text, started)
+        return journal.read(step)
+
+    async def arun(self) -> Any:
+        """Like ``run``, for a function that may return an awaitable."""
+        if self.atomic:
+            return await sync_to_async(self.run)()
+        journal, step = self.journal, await sync_to_async(self._enter)()
+        if step.result is None:
+            with journal.running(step):
+                started = perf_counter()
+                try:
+                    is_async = iscoroutinefunction(self.function)
+                    # Only the call tells whether a lambda blocks or returns a coroutine.
+                    value = self.function() if is_async else await sync_to_async(self._call)()
+                    text = _encode(self.name, await value if isawaitable(value) else value)
+                    journal.check_time()
+                except Exception as error:
+                    await sync_to_async(self._fail)(step, error)
+                step = await _complete(sync_to_async(journal.finish)(step, text, started))
+        return journal.read(step)
+
+    @interruptible
+    def _call(self) -> Any:
+        return self.function()
+
+    def _result(self) -> str:
+        value = self._call()
+        # The function may have swallowed the timeout, and skipped some of its work.
+        self.journal.check_time()
+        return _encode(self.name, value)
+
+    def _enter(self) -> Step:
+        _check_function(self.name, self.function)
+        tries, backoff = self.max_attempts, self.backoff
+        if (tries, backoff) != (None, None) and (type(tries) is not int or tries < 1):
+            raise StepError(
+                f"To retry step {short_repr(self.name)}, max_attempts must be a positive integer, "
+                f"not {short_repr(tries)}."
+            )
+        if not (backoff is None or isinstance(backoff, Backoff) or callable(backoff)):
+            try:
+                checked_delay(backoff, "backoff")
+            except (TypeError, ValueError) as error:
+                raise StepError(f"Step {short_repr(self.name)} is invalid: {error}") from None
+        return self.journal.enter(self.name, "step")
+
+    def _fail(self, step: Step, error: Exception) -> NoReturn:
+        """Suspend the job until the step's next try, or raise its error."""
+        journal = self.journal
+        is_outage = is_unavailable(error) and connection_of(error) is journal.connection
+        if is_outage or isinstance(error, _INTERRUPTIONS) or journal.is_late():
+            raise error
+        # It may have been committed anyway, as when an on_commit hook raises.
+        if self.atomic and journal.has_finished(step):
+            raise error
+        tries = step.retries + 1
+        if (delay := self._delay(tries, error)) is None:
+            journal.fail(step, error, is_final=self.max_attempts is not None)
+        journal.save_failure(replace(step, retries=tries, time_left=delay), error)
+        journal.failed_steps += 1
+        message = "A step failed and will be retried: id=%s attempt=%s error=%s"
+        logger.warning(message, journal.job_id, tries, class_path(error))
+        journal.suspend(step.name, delay)
+
+    def _delay(self, tries: int, error: Exception) -> timedelta | None:
+        """Return the backoff after a failure, or None if it is final."""
+        if tries >= (self.max_attempts or 1) or isinstance(error, Cancel):
+            return None
+        job = registry.get(self.journal.context.name)
+        if not may_succeed(error, retry_on=job.retry_on, discard_on=job.discard_on):
+            return None
+        policy = job.backoff if self.backoff is None else self.backoff
+        if isinstance(error, Retry) and error.delay is not None:
+            policy = error.delay
+        if (delay := chosen_delay(policy, tries, error)) is not None:
+            return delay
+        if not isinstance(policy, Backoff):
+            policy = Backoff(base=get_settings().backoff_base, cap=get_settings().backoff_cap)
+        longest = policy.base.total_seconds() * 2 ** (min(tries, 30) - 1)
+        return timedelta(seconds=random.uniform(0, min(longest, policy.cap.total_seconds())))  # noqa: S311
+
+
+async def _complete(record: Awaitable[Step]) -> Step:
+    """Await the record of a step. A cancellation would drop it while it waits for its thread."""
+    task = asyncio.ensure_future(record)
+    try:
+        return await asyncio.shield(task)
+    finally:
+        await task
+
+
+def _check_function(name: str, function: object) -> None:
+    if not callable(function):
+        _discard(function)
+        raise StepError(
+            f"Step {short_repr(name)} takes a function, not a {type(function).__name__}. Pass "
+            "`lambda: f(x)` instead of `f(x)`, which runs in every attempt."
+        )
+
+
+def _encode(name: str, value: Any) -> str:
+    if isawaitable(value):
+        _discard(value)
+        raise StepError(
+            f"The function of step {name!r} is async. Use `await context.astep()`, and no "
+            "atomic=True: async code has no transactions."
+        )
+    try:
+        return encode_limited(value, "result")
+    except InvalidPayload as error:
+        raise StepError(f"Step {name!r} can't be recorded. {error}") from error
+
+
+def _discard(value: object) -> None:
+    """Prevent the warning about a coroutine that was never awaited."""
+    if iscoroutine(value):
+        value.close()

@@ -1,0 +1,184 @@
+"""The stored steps of a job. Each write checks the attempt's fencing token."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import Callable
+from contextlib import nullcontext
+from dataclasses import replace
+from datetime import timedelta
+from functools import partial
+from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar
+
+from django.db import Error, connections, transaction
+from django.db.backends.base.base import BaseDatabaseWrapper
+
+from ...exceptions import LeaseLost
+from ...outcomes import Suspended
+from ...store.cursors import take_cursor
+from ...store.handlers import unless_changed
+from ...store.outages import is_unavailable
+from ...store.steps import Step, read_steps, reset_attempts, save_step
+from ..arguments.payloads import encode
+from ..attempts.persistence import outlast_outage
+from ..attempts.transactions import HandlerTransaction
+from .failures import describe
+from .values import Owner, is_encrypted
+
+if TYPE_CHECKING:
+    from ..attempts.context import JobContext
+
+T = TypeVar("T")
+
+#: Tries to update a job whose row is locked (by a heartbeat, say), and the seconds between them.
+_TRIES: Final = 20
+_PAUSE: Final = 0.01
+
+
+class Records:
+    """Reads and writes the steps of one attempt.
+
+    Attributes:
+        finished_steps: How many functions have succeeded in this attempt.
+        failed_steps: How many have failed, and are retried by their step.
+    """
+
+    def __init__(self, context: JobContext) -> None:
+        self.job_id, self.fence_token = context.id, context._fence_token
+        self.context = context
+        self.finished_steps = self.failed_steps = 0
+        self._owner = Owner(context.id, context.tenant_id)
+        self._steps: dict[str, Step] = {}
+        # A first claim has nothing to read.
+        self._is_current = context.claims == 1
+        self._last_position = self._size = self._unfinished = 0
+        self._cancel_requested = False
+        self._suspension: Suspended | None = None
+
+    @property
+    def connection(self) -> BaseDatabaseWrapper:
+        """This thread's connection to the job's database."""
+        return connections[self.context.database]
+
+    def finish(self, step: Step, text: str, started: float | None = None) -> Step:
+        """Record and return a finished step. ``text`` is its encoded result."""
+        step = replace(step, result=self._seal(step, text))
+        save = partial(self._save, step, started)
+        try:
+            self.persist(save)
+        except Error as error:
+            if is_unavailable(error):
+                # The handler can't go on without its session's state, but the step is done.
+                self.connection.close()
+                self.persist(save)
+            raise
+        return self._note(step)
+
+    def finish_atomically(self, step: Step, function: Callable[[], str], started: float) -> Step:
+        """Like ``finish``, in one transaction with the function that returns the text."""
+        self.persist(self.connection.ensure_connection)
+        own, session = HandlerTransaction(self.context), self.connection.connection
+        try:
+            with own.open():
+                step = replace(step, result=self._seal(step, function()))
+                own.begin_record()
+                self._save(step, started)
+        except Error as error:
+            if own.may_repeat_after(error):
+                self.suspend(step.name, timedelta(0))
+            # The handler can't go on without the state that it gave its session.
+            had_state = session is getattr(self.connection, "pgjobs_changed_session", None)
+            if had_state or not (own.is_recording and is_unavailable(error)):
+                raise
+            # Only the response to the commit may have been lost.
+            if not self.has_finished(step):
+                raise
+        return self._note(step)
+
+    def save_failure(self, step: Step, error: BaseException) -> None:
+        """Store a step's error. A replay raises it only if the step's result is FAILED."""
+        self.write(replace(step, error=self._seal(step, encode(describe(error)))))
+
+    def write(self, step: Step) -> None:
+        """Store a step as it is. Without a result, a replay runs it again."""
+        self.persist(partial(self._save, step, None))
+        self._note(step)
+
+    def has_finished(self, step: Step) -> bool:
+        """Ask the database whether a step has its result."""
+        self.persist(self._load)
+        return step.name in self._steps and self._steps[step.name].result is not None
+
+    def persist(self, query: Callable[[], T]) -> T:
+        """Run a query that is safe to repeat, waiting for the end of an outage if necessary."""
+        return outlast_outage(self.context, query)
+
+    def read(self, step: Step) -> Any:
+        """Return the result of a finished step."""
+        return self._owner.read(step.name, step.result or "null")
+
+    def unseal(self, name: str, stored: str) -> Any:
+        """Return a stored value of this job as parsed JSON."""
+        return self._owner.unseal(name, stored)
+
+    def suspend(self, name: str, delay: timedelta) -> NoReturn:
+        """End the attempt, to continue after ``delay`` at the latest."""
+        # Of concurrent waits, the one that ends first decides.
+        suspension = self._suspension = self._suspension or Suspended(name, delay)
+        suspension.delay = min(suspension.delay, delay)
+        raise suspension
+
+    def lost(self) -> LeaseLost:
+        """Return the error for a write that the fencing check has rejected."""
+        return LeaseLost(
+            f"The lease of job {self.job_id} was lost, so this attempt can no longer record "
+            "steps. The next attempt continues after the last recorded step.",
+            job_id=self.job_id,
+            fence_token=self.fence_token,
+        )
+
+    def _load(self) -> None:
+        # This waits for a step that an earlier attempt is committing, and rejects its later ones.
+        if not take_cursor(self.connection, self.job_id, self.fence_token):
+            raise self.lost()
+        self._steps = {step.name: step for step in read_steps(self.connection, self.job_id)}
+        positions = (step.position for step in self._steps.values())
+        self._last_position = max([self._last_position, *positions])
+        self._size = sum(step.size for step in self._steps.values())
+        self._unfinished = sum(step.result is None for step in self._steps.values())
+        self._is_current = True
+
+    def _seal(self, step: Step, text: str) -> str:
+        return self._owner.seal(step.name, text) if is_encrypted(self.context.name) else text
+
+    def _save(self, step: Step, started: float | None) -> None:
+        connection = self.connection
+        duration = timedelta(seconds=0 if started is None else time.perf_counter() - started)
+        # After a failure, the step and the reset of the attempts must survive a crash together.
+        needs_transaction = self.context.attempt > 1 and not connection.in_atomic_block
+        with transaction.atomic(using=connection.alias) if needs_transaction else nullcontext():
+            saved = save_step(connection, self.job_id, self.fence_token, step, duration)
+            if saved is None:
+                raise self.lost()
+            self._cancel_requested = saved.cancel_requested
+            if saved.has_failures and step.result is not None:
+                with unless_changed(connection):
+                    self._reset_attempts()
+                    return
+                reset = partial(self.persist, self._reset_attempts)
+                transaction.on_commit(reset, using=connection.alias)
+
+    def _reset_attempts(self) -> None:
+        # This transaction holds other locks, so it must not wait. Else the next step tries again.
+        for _ in range(_TRIES):
+            if reset_attempts(self.connection, self.job_id, self.fence_token):
+                return
+            time.sleep(_PAUSE)
+
+    def _note(self, step: Step) -> Step:
+        self._steps[step.name] = step
+        self._size += step.size
+        self.finished_steps += step.kind == "step" and step.error is None
+        if step.result is not None:
+            self.context.attempt = 1
+        return step
