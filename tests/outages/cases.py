@@ -50,11 +50,13 @@ class Point:
 
     Attributes:
         needs: a NEW_CONNECTION or a NEW_PROCESS, if it isn't sent otherwise.
+        is_reliable: each run without an outage has sent it.
     """
 
     part: str
     statement: Statement
-    needs: str = ""
+    needs: str
+    is_reliable: bool
 
 
 @dataclass(frozen=True)

@@ -35,7 +35,7 @@ HOLDS = (0, 0, 0.3, 1.2, 0, 6)
 RETRY_WITHIN = 0.25
 
 #: A service that retries may have no reason to send these again.
-OCCASIONAL = {"list_writers", "add_statistics", "count_minute"}
+OCCASIONAL = {"list_writers", "wake_idle_workers", "add_statistics", "count_minute"}
 
 #: The last statement of a pass over the maintenance services.
 END_OF_PASS = "list_unfit_indexes"
@@ -203,7 +203,7 @@ class MaintenanceRound(Round):
             "maintenance is stuck",
         )
         self._hold(hold)
-        if self._injector.has_fired and self._case.when == BEFORE:
+        if self._injector.has_fired and self._case.when == BEFORE and self._case.point.is_reliable:
             name = self._case.point.statement.name
             self._wait(
                 lambda: name in OCCASIONAL or self._has_sent(name), "maintenance does not retry"
@@ -246,7 +246,7 @@ def _observe(played, part, needs_of_runs):
         for statement in dict.fromkeys(statements):
             is_reliable = all(statement in run for run in alike)
             has_rows = all(any(one.has_rows for one in run if one == statement) for run in alike)
-            point = Point(part, replace(statement, has_rows=has_rows), needs)
+            point = Point(part, replace(statement, has_rows=has_rows), needs, is_reliable)
             yield (is_reliable, needs != NEW_PROCESS, has_rows, not needs), point
 
 
