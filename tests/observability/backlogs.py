@@ -17,7 +17,8 @@ def ago(time=LONG_AGO):
 
 def set_up_site(connection):
     """Add a worker and a maintenance leader that stay alive."""
-    later = factories.server_now() + timedelta(hours=1)
+    # Later than any lease, or it would look as if the clock had been set back.
+    later = factories.server_now() + timedelta(days=1)
     factories.JobWorkerFactory(
         worker_id=factories.WORKER, hostname="a", pid=1, heartbeat_at=later, release="2.0"
     )

@@ -134,6 +134,7 @@ def test_a_jump_back_names_each_kind_of_stalled_work(connection, declare):
     connection.execute("UPDATE jobs_active SET scheduled_at = scheduled_at + %s", [HOUR])
     connection.execute("UPDATE cron_schedules SET last_slot_at = now() + %s", [HOUR])
     connection.execute("UPDATE job_workers SET heartbeat_at = now() + %s", [HOUR])
+    connection.execute("UPDATE jobs_active SET lease_expires = lease_expires + %s", [HOUR])
 
     text = stalls(connection)
     names = [sleeper.name, "delayed", "retrying", "orphaned", "'tick'", "unaffected"]

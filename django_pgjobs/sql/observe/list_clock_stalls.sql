@@ -59,8 +59,8 @@ events AS MATERIALIZED (
     FROM job_workers
     JOIN jobs_active AS job ON job.locked_by = job_workers.worker_id
     WHERE job_workers.heartbeat_at > %(since)s::timestamptz
-        AND job.epoch >= (SELECT jobs_running_epoch_low.last_value FROM jobs_running_epoch_low)
-        AND job.locked_at IS NOT NULL
+        AND job.lease_expires > job_workers.heartbeat_at
+        AND @is_running(job)
 )
 SELECT events.name, min(events.job_id) AS job_id, max(events.happened_at) AS until
 FROM events
