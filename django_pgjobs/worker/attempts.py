@@ -84,6 +84,11 @@ class Attempt:
         return self.context.is_cancelled and all(one.context.is_cancelled for one in self.chunk)
 
     @property
+    def is_in_step(self) -> bool:
+        """Whether a step has begun and is not recorded yet. A cancellation waits for that."""
+        return self.context._journal is not None and self.context._journal.is_in_step
+
+    @property
     def takes_slot(self) -> bool:
         """False if the attempt runs in another attempt's handler call, and so needs no slot."""
         return not self.chunk or self.chunk[0] is self

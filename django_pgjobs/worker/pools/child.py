@@ -5,8 +5,8 @@ A child runs one job at a time, in its main thread. Messages are JSON, never pic
 ::
 
     worker   -> process   a ClaimedJob
-    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage or Snapshot,
-                          and Done
+    process  -> worker    Ready, then for each job any TimeLimits, ProgressMessage, InStep or
+                          Snapshot, and Done
 
 A second, one-way pipe carries the commands that can't wait for the handler, such as "cancel this
 job". End of file on that pipe means that the worker has died.
@@ -108,7 +108,12 @@ class TimeLimits:
     hard: float | None
 
 
-Message = ClaimedJob | Ready | TimeLimits | ProgressMessage | Snapshot | Done
+@dataclasses.dataclass(frozen=True, slots=True)
+class InStep:
+    """The handler of a cancelled job is finishing a step. Repeated until that is recorded."""
+
+
+Message = ClaimedJob | Ready | InStep | TimeLimits | ProgressMessage | Snapshot | Done
 
 _CLASSES: Final[dict[str, type[Any]]] = {
     cls.__name__: cls for cls in (*get_args(Message), *get_args(AttemptOutcome))
@@ -249,6 +254,8 @@ class Child:
             attempt = self._attempt
             message = _progress_of(attempt) if attempt is not None else None
             with self._sending:
+                if (now := self._attempt) and now.context.is_cancelled and now.is_in_step:
+                    self._jobs.send_bytes(encode(InStep()))
                 # Never send progress after the job's Done message.
                 if message is not None and (attempt, message) != sent and self._attempt is attempt:
                     self._jobs.send_bytes(encode(message))

@@ -214,7 +214,8 @@ class LoopPool:
         """Whether an attempt has ended, or its handler can only be cleaning up."""
         left = attempt.context.time_left
         is_late = left is not None and left < timedelta(0)
-        return is_late or attempt in self._interrupted or attempt not in self._running
+        is_interrupted = attempt in self._interrupted and not attempt.is_in_step
+        return is_late or is_interrupted or attempt not in self._running
 
     def _run(self) -> None:
         runner = asyncio.Runner(loop_factory=lambda: self._loop)
@@ -294,6 +295,8 @@ class LoopPool:
 
     def _interrupt(self, attempt: Attempt) -> None:
         task, _ = self._running.get(attempt, (None, None))
+        if (attempt.is_lost or self._is_ending) and (journal := attempt.context._journal):
+            journal.abort()
         if task is not None and attempt not in self._interrupted:
             self._interrupted.add(attempt)
             attempt.running._is_cut_short = True

@@ -20,7 +20,7 @@ from contextlib import suppress
 from enum import Enum
 from multiprocessing import Pipe
 from multiprocessing.connection import Connection
-from time import sleep
+from time import monotonic, sleep
 from typing import Any, Final
 from weakref import WeakSet
 
@@ -38,6 +38,7 @@ from .child import (
     INSPECT,
     STOPPING,
     Done,
+    InStep,
     ProgressMessage,
     Ready,
     TimeLimits,
@@ -142,6 +143,7 @@ class PoolProcess:
         self._snapshot = Snapshot()
         self._has_answered = threading.Event()
         self.is_ready = False
+        self.in_step_at = 0.0
         self.jobs_run = 0
         self.memory = 0
         self.is_out_of_memory = False
@@ -175,10 +177,12 @@ class PoolProcess:
             self._jobs.send_bytes(encode(job))
         except OSError:
             raise self._ended(has_begun=False) from None
-        while isinstance(message := self._receive(), (ProgressMessage, TimeLimits, Snapshot)):
+        while not isinstance(message := self._receive(), Done):
             if isinstance(message, Snapshot):
                 self._snapshot = message
                 self._has_answered.set()
+            elif isinstance(message, InStep):
+                self.in_step_at = monotonic()
             else:
                 on_message(message)
         done: Done = message

@@ -71,6 +71,8 @@ class ProcessRunner:
 
     def __init__(self, options: ProcessOptions, registry: Registry, watch: DeadlineWatch) -> None:
         self._options = options
+        # Long enough for the process to report a step.
+        self._cancel_grace = max(options.grace.total_seconds(), 0.5)
         self._registry = registry
         self._watch = watch
         self._lock = threading.Lock()
@@ -164,7 +166,15 @@ class ProcessRunner:
                 return
             self._is_cancelled = True
             self._process.cancel(attempt.job)
-        self._kill_after(self._options.grace.total_seconds(), attempt, Killed.CANCELLED)
+        self._after(self._cancel_grace, lambda: self._kill_unless_in_step(attempt))
+
+    def _kill_unless_in_step(self, attempt: Attempt) -> None:
+        process = self._process
+        left = process.in_step_at + self._cancel_grace - monotonic() if process else 0
+        if left > 0 and not attempt.is_lost:
+            self._after(left, lambda: self._kill_unless_in_step(attempt))
+        else:
+            self._kill_if_running(attempt, Killed.CANCELLED)
 
     def inspect(self, attempt: Attempt) -> Snapshot | None:
         """Return the stack and log of the handler, or None if ``attempt`` isn't running here."""

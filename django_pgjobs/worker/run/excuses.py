@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import logging
-from collections.abc import Iterator
 from dataclasses import replace
 from datetime import timedelta
 from typing import Final
@@ -16,6 +15,7 @@ from typing import Final
 from django.db import connections
 
 from ...definitions.attempts.context import claimed_meta
+from ...definitions.attempts.errors import chain_of
 from ...exceptions import JobInterrupted, JobTimeout
 from ...states import Outcome
 from ...store.finish import Ending
@@ -52,7 +52,7 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
 
 
 def _kind_of(attempt: Attempt, failure: Ending, error: BaseException) -> str | None:
-    outage = next((one for one in _chain(error) if _is_outage(one, attempt)), None)
+    outage = next((one for one in chain_of(error) if _is_outage(one, attempt)), None)
     if not attempt.has_begun:
         return "unstarted" if outage or isinstance(error, JobInterrupted) else None
     if outage is None or not failure.may_retry or attempt.context.max_attempts == 1:
@@ -66,16 +66,4 @@ def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     failed, own = connection.settings_dict, connections.settings[attempt.context.database]
     is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
     # A timeout that interrupts a query breaks the connection.
-    return is_own and not any(isinstance(one, JobTimeout) for one in _chain(error))
-
-
-def _chain(error: BaseException) -> Iterator[BaseException]:
-    """Yield an error, the errors that led to it, and the members of their groups."""
-    left: list[BaseException | None] = [error]
-    seen = set()
-    while left:
-        if (one := left.pop()) is not None and id(one) not in seen:
-            seen.add(id(one))
-            yield one
-            left += [one.__cause__, one.__context__]
-            left += one.exceptions if isinstance(one, BaseExceptionGroup) else ()
+    return is_own and not any(isinstance(one, JobTimeout) for one in chain_of(error))

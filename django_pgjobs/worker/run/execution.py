@@ -335,7 +335,7 @@ class AsyncExecution(Steps):
                 return await acall(definition, context)
             return await self._chain(context)
         finally:
-            if attempt.is_cut_short and not isinstance(sys.exception(), GeneratorExit):
+            if attempt.is_cut_short and sys.exc_info()[0] is not GeneratorExit:
                 await aend_leftovers(attempt.running)
                 set_running_job(None)
             attempt.end_leftovers = end_leftovers

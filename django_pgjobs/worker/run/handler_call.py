@@ -70,7 +70,7 @@ def call(definition: JobDefinition, context: JobContext) -> Any:
     if definition.is_async:
         return _call_in_own_loop(definition, context)
     try:
-        result = _call_sync(definition, context)
+        result = _call_and_settle(definition, context)
     except BaseException as error:
         _enforce_timeout(context, error)
         raise
@@ -101,7 +101,8 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
             cancel_queries(context)
 
     async def run() -> Any:
-        asyncio.get_running_loop().set_task_factory(create_task)
+        if (loop := asyncio.get_running_loop()).get_task_factory() is None:
+            loop.set_task_factory(create_task)
         try:
             return await _acall_noted(definition, context)
         finally:
@@ -114,17 +115,41 @@ def _call_in_own_loop(definition: JobDefinition, context: JobContext) -> Any:
         has_returned.set()
 
 
-def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
-    before = _forks.count
+def _call_and_settle(definition: JobDefinition, context: JobContext) -> Any:
     try:
-        result = _begin(definition, context)
-    finally:
-        if _forks.count != before:
-            _exit_forked_child()
+        result = _call_sync(definition, context)
+    except BaseException as error:
+        if context._journal is not None:
+            context._journal.settle(error)
+        raise
     # A sync decorator around a coroutine function returns an awaitable.
     if result is not None and isawaitable(result):
         return async_to_sync(_await)(result, context)
+    if context._journal is not None:
+        context._journal.settle(None)
     return result
+
+
+async def _await_and_settle(awaitable: Awaitable[Any], context: JobContext) -> Any:
+    """Await a handler, and then the steps that it has begun."""
+    try:
+        result = await awaitable
+    except BaseException as error:
+        if context._journal is not None and not issubclass(type(error), GeneratorExit):
+            await context._journal.asettle(error)
+        raise
+    if context._journal is not None:
+        await context._journal.asettle(None)
+    return result
+
+
+def _call_sync(definition: JobDefinition, context: JobContext) -> Any:
+    before = _forks.count
+    try:
+        return _begin(definition, context)
+    finally:
+        if _forks.count != before:
+            _exit_forked_child()
 
 
 async def acall(definition: JobDefinition, context: JobContext) -> Any:
@@ -136,7 +161,7 @@ async def acall(definition: JobDefinition, context: JobContext) -> Any:
     before = _forks.count
     try:
         if (timeout := definition.effective_timeout) is None:
-            return await _begin(definition, context)
+            return await _await_and_settle(_begin(definition, context), context)
         return await _begin_in_time(definition, context, timeout)
     finally:
         if _forks.count != before:
@@ -155,11 +180,11 @@ async def _begin_in_time(
     limit = asyncio.timeout(timeout.total_seconds())
     try:
         async with limit:
-            result = await _begin(definition, context)
+            result = await _await_and_settle(_begin(definition, context), context)
     except asyncio.CancelledError:
         raise
     except BaseException as error:
-        if isinstance(error, TimeoutError) and limit.expired() and error.__cause__ is not None:
+        if type(error) is TimeoutError and limit.expired() and error.__cause__ is not None:
             context._is_cut_short = True
             # Keep the traceback of the cancellation: it shows where the handler was waiting.
             raise JobTimeout().with_traceback(error.__cause__.__traceback__) from None
@@ -180,7 +205,7 @@ def _begin(definition: JobDefinition, context: JobContext) -> Any:
 
 async def _await(result: Awaitable[Any], context: JobContext) -> Any:
     with task_noted(context):
-        return await result
+        return await _await_and_settle(result, context)
 
 
 def _exit_forked_child() -> NoReturn:
