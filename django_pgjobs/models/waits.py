@@ -29,6 +29,7 @@ def is_waiting() -> Q:
 def steps_with_status(job_id: int) -> QuerySet[Any]:
     """Return a job's steps in order, each with the ``status`` that ``StepState`` describes."""
     status = Case(
+        When(error__isnull=False, then=Value("failed")),
         When(timed_out=True, then=Value("timed_out")),
         When(finished_at__isnull=False, then=Value("finished")),
         When(name__in=current_waits(job_id=job_id).values("name"), then=Value("waiting")),

@@ -38,7 +38,7 @@ from .obstacles import (
     take_snapshot,
 )
 from .redrives import advise_redrive, find_failed_parent
-from .steps import explain_wait, find_wait
+from .steps import explain_wait, find_failed_step, find_wait
 
 #: A job can wait for a job that waits for another. Follow such a chain for this many jobs.
 _JOBS_AT_MOST: Final = 10
@@ -307,7 +307,14 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
         "worker": snapshot.name_of(last.worker_id),
         "reason": ((last.error_message or "") if snapshot.shows_errors else "").rstrip("."),
     }
-    if last.outcome == Outcome.SNOOZED:
+    if (step := find_failed_step(job)) and step.result is None and step.claim == job.claims:
+        values["step"] = step.name
+        text = (
+            _("Job #%(job)d will try step '%(step)s' again.")
+            if last.outcome == Outcome.SNOOZED
+            else _("Job #%(job)d failed in step '%(step)s' with %(error)s.")
+        )
+    elif last.outcome == Outcome.SNOOZED:
         text = _("Job #%(job)d was snoozed by its handler.")
     elif last.outcome != Outcome.RELEASED:
         text = _("Job #%(job)d failed on attempt %(attempt)d of %(most)d with %(error)s.")

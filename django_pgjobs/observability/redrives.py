@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final
 
 from django.db import connections
@@ -9,7 +10,16 @@ from django.utils.translation import gettext as _
 
 from ..administration.operations import forecasts
 from ..conf import get_settings
-from ..exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
+from ..definitions.steps.values import Owner
+from ..exceptions import (
+    EncryptionKeyMissing,
+    JobInterrupted,
+    JobTimeout,
+    LeaseLost,
+    PoisonPill,
+    ProcessDied,
+    UndecodablePayload,
+)
 from ..models import ActiveJob, CompletedJob
 from ..models.internal import JobDependency
 from ..models.jobs import BaseJob
@@ -17,7 +27,7 @@ from ..states import JobStatus
 from ..store.administer import check_redrives
 from ..store.execute import JobId
 from ..store.gates.dependencies import find_busy_fallbacks, find_unmet
-from .steps import steps_of
+from .steps import find_failed_step, steps_of
 
 #: After these errors, it is unknown how far the handler got.
 _INTERRUPTIONS: Final = frozenset(
@@ -47,7 +57,8 @@ def advise_redrive(job: CompletedJob) -> str:
         job.error_class, was_stopped=job.status == JobStatus.CANCELLED and has_run
     )
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
-    return " ".join(filter(None, (warning, _warn_of_fallback(job), _advise_step(job) or again)))
+    advice = _advise_step(job) or _advise_failed_step(job, again) or again
+    return " ".join(filter(None, (warning, _warn_of_fallback(job), advice)))
 
 
 def _warn_of_fallback(job: CompletedJob) -> str:
@@ -67,7 +78,7 @@ def _warn_of_fallback(job: CompletedJob) -> str:
 
 def _advise_step(job: CompletedJob) -> str:
     """Name the last step if it saved the failure of a job that has been redriven since."""
-    step = steps_of(job).defer("result").last()
+    step = steps_of(job).filter(error=None).defer("result").last()
     if step is None or step.awaited_id is None or step.finished_at is None or step.timed_out:
         return ""
     awaited = {"batch_id" if step.kind == "batch" else "pk": step.awaited_id, "generation__gt": 0}
@@ -78,6 +89,21 @@ def _advise_step(job: CompletedJob) -> str:
         "Step '%(step)s' has saved an outdated failure. In the admin, redrive from that step."
     )
     return text % {"step": step.name}
+
+
+def _advise_failed_step(job: CompletedJob, again: str) -> str:
+    """Name the step whose failure the job died of. A plain redrive repeats a recorded one."""
+    if job.status != JobStatus.DEAD or (step := find_failed_step(job)) is None:
+        return ""
+    named = _("It failed in step '%(step)s'.") % {"step": step.name}
+    if step.result is None:
+        return f"{named} {again}" if step.claim == job.claims else ""
+    with suppress(EncryptionKeyMissing, UndecodablePayload):
+        error = Owner(job.pk, job.tenant_id).unseal(step.name, step.error or "")
+        if error["classes"][0] == job.error_class:
+            then = _("A plain redrive would fail again. In the admin, redrive from a step.")
+            return f"{named} {then}"
+    return ""
 
 
 def _is_interrupted_task(job: CompletedJob) -> bool:

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from datetime import datetime
-from typing import Final
+from typing import Any, Final
 
 from django.db.models import QuerySet
+from django.db.models.functions import Coalesce
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
@@ -41,9 +42,27 @@ def find_wait(job: BaseJob) -> JobStep | None:
     return find_waits([job]).get(job.pk)
 
 
+def unread_messages(job: BaseJob) -> QuerySet[Any]:
+    """Return the messages that a job has not received, each with the name it was ``sent_as``."""
+    readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
+    sent = JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
+    unread = sent.exclude(name__in=readers.values_list(Coalesce("message", "name")))
+    return unread.annotate(sent_as=Coalesce("topic", "name"))
+
+
+def topics_of(wait: JobStep) -> list[str]:
+    """Return the names of the messages that end a wait."""
+    return wait.topics or [wait.name]
+
+
+def find_failed_step(job: BaseJob) -> JobStep | None:
+    """Return the step of a job that failed last, if any."""
+    return steps_of(job).filter(error__isnull=False).order_by("finished_at").last()
+
+
 def describe_wait(wait: JobStep) -> str:
     """Say what a suspended job is waiting for, without a period at the end."""
-    return str(_WAITS[wait.kind]) % {"name": wait.name, "id": wait.awaited_id}
+    return str(_WAITS[wait.kind]) % {"name": "' / '".join(topics_of(wait)), "id": wait.awaited_id}
 
 
 def describe_deadline(wait: JobStep, now: datetime) -> str:
@@ -61,8 +80,7 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     text = _("Job #%(job)d: %(wait)s.") % {"job": job.pk, "wait": describe_wait(wait)}
     first, is_over = None, False
     if wait.kind == "receive":
-        sent = JobMessage.objects.filter(job_id=job.pk, name=wait.name, payload__isnull=False)
-        is_over = sent.exists()
+        is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
     elif wait.is_watched:
         # What it waits for is on this shard.
         awaited = {"batch_id" if wait.kind == "batch" else "id": wait.awaited_id}

@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass, replace
 from math import inf
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeAlias
+from uuid import UUID
 
 from asgiref.sync import sync_to_async
 from django.db import connections
@@ -216,28 +217,32 @@ class EnqueuedJob(_StateCache):
         self._invalidate()
         return bool(redrive(self.id, reason=reason, user=user).redriven)
 
-    def send(self, name: str, value: Any = None) -> bool:
+    def send(self, name: str, value: Any = None, *, key: str | int | UUID | None = None) -> bool:
         """Send a message for the handler's ``context.receive(name)``, now or later.
 
         It commits with the current transaction on the job's database.
 
         Args:
             value: any value that is valid as a job argument.
+            key: tells apart messages with one name, such as the id of a webhook's event.
 
         Returns:
-            False if the job is finished, already has a message with this name, or its wait for it
-            has timed out. Otherwise the handler gets the value when it calls ``receive``.
+            False if the job is finished, already has a message with this name and key, or its
+            wait for it has timed out. Otherwise the handler gets the value from ``receive``.
 
         Raises:
-            InvalidPayload: the name is invalid, or the value can't be stored.
-            EnqueueError: a transaction is open, but not on the job's shard.
+            InvalidPayload: the name or the key is invalid, or the value can't be stored.
+            EnqueueError: a transaction is open, but not on the job's shard; or the job has too
+                many unread messages.
         """
         self._invalidate()
-        return send_message(self.id, name, value)
+        return send_message(self.id, name, value, key)
 
-    async def asend(self, name: str, value: Any = None) -> bool:
+    async def asend(
+        self, name: str, value: Any = None, *, key: str | int | UUID | None = None
+    ) -> bool:
         """Call ``send`` from async code."""
-        return await sync_to_async(self.send)(name, value)
+        return await sync_to_async(self.send)(name, value, key=key)
 
     async def acancel(
         self, *, reason: str = "", user: Actor = None, children: bool = False

@@ -6,6 +6,7 @@ import pytest
 
 from django_pgjobs import JobContext, Snooze, operations
 from django_pgjobs.models import ActiveJob
+from django_pgjobs.observability.diagnosis import diagnose
 from django_pgjobs.testing import run_jobs
 from tests.app.jobs import noop
 
@@ -94,3 +95,70 @@ def test_a_workflow_can_be_cancelled_with_its_children(admin_client, start, data
 def test_the_job_page_tells_a_suspension_from_a_snooze(admin_client, start):
     for job, word in ((start(), "suspended"), (start(snoozes=True), "snoozed")):
         assert f"attempt 1 {word}" in admin_client.get(url("activejob", "change", job.id)).text
+
+
+def why(job):
+    return " ".join(diagnose(job.id).reasons)
+
+
+def timeline(client, job):
+    page = client.get(url("activejob", "change", job.id), follow=True)
+    return [(row.name, row.state, row.value) for row in page.context["steps"]]
+
+
+@pytest.mark.parametrize(
+    ("tries", "undoes", "advice"),
+    [(1, False, "pgjobs_redrive"), (1, True, "from a step"), (2, False, "pgjobs_reschedule")],
+)
+def test_a_failed_step_is_named(admin_client, declare, tries, undoes, advice):
+    @declare
+    def handler(context: JobContext) -> None:
+        try:
+            context.step("pay", lambda: 1 / 0, max_attempts=tries)
+        except ZeroDivisionError:
+            if undoes:
+                context.step("undo", int)
+            raise
+
+    job = handler.enqueue()
+    run_jobs(raise_errors=False)
+
+    assert timeline(admin_client, job)[0] == (
+        "pay",
+        "failed",
+        "ZeroDivisionError: division by zero",
+    )
+    assert job.steps()["pay"].status == "failed"
+    assert "'pay'" in why(job)
+    assert advice in why(job)
+
+
+def test_a_wait_for_several_messages_names_them(admin_client, declare):
+    @declare
+    def handler(context: JobContext) -> None:
+        for number in range(3):
+            context.receive(f"round {number}", on=["yes", "no"])
+
+    job = handler.enqueue()
+    run_jobs()
+    for key, name in enumerate(["no", "no", "other", "other"]):
+        job.send(name, key=key)
+        run_jobs()
+
+    assert "'yes' / 'no'. It has no timeout" in why(job)
+    assert timeline(admin_client, job)[2:] == [
+        ("round 2", "waiting", ""),
+        *[("other", "unread", "")] * 2,
+    ]
+
+
+def test_a_child_that_depends_on_its_waiting_parent_is_a_deadlock(declare):
+    @declare
+    def handler(context: JobContext) -> None:
+        child = context.step("start", lambda: noop.using(after=context.id).enqueue().id)
+        context.wait_for_job("child", child)
+
+    job = handler.enqueue()
+    run_jobs()
+
+    assert "deadlock" in why(job)

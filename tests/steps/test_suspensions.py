@@ -1,12 +1,13 @@
-"""A suspension is not a snooze: limits, breakers, rescheduling and statistics."""
+"""A suspension is not a snooze: limits, breakers and rescheduling."""
 
 from __future__ import annotations
 
 from datetime import timedelta
 
 import pytest
+from django.db import connections
 
-from django_pgjobs import JobContext, Limit, Retry, Snooze, operations
+from django_pgjobs import Breaker, JobContext, Limit, Retry, RetryBudget, Snooze, operations
 from django_pgjobs.administration.operations.forecasts import foresee_reschedule
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.states import Outcome
@@ -76,3 +77,31 @@ def test_rescheduling_skips_a_waiting_workflow(payment, delay):
     assert list(dict(foresee_reschedule([[job.id]]))) == [job.id]
     assert operations.reschedule(job, delay=delay).skipped == [job.id]
     assert ActiveJob.objects.values().get() == before
+
+
+def counted():
+    """Return the successes and failures of the breaker, and of the retry budget."""
+    with connections["default"].cursor() as cursor:
+        cursor.execute("SELECT sum(successes), sum(failures) FROM outcome_counts GROUP BY subject")
+        return cursor.fetchall()
+
+
+@pytest.mark.parametrize("policy", [{}, {"max_attempts": 2}])
+def test_steps_count_for_breakers_and_budgets_but_waits_do_not(db, declare, policy):
+    @declare(breaker=Breaker("bank"), retry_budget=RetryBudget())
+    def handler(context: JobContext) -> None:
+        context.step("submit", int)
+        context.receive("first")
+        context.receive("second")
+        context.step("check", int)
+        context.step("settle", lambda: 1 / 0, **policy)
+
+    job = handler.enqueue()
+    for name in ("first", "second"):
+        run_jobs()
+        assert counted() == [(1, 0)] * 2
+        job.send(name)
+    run_jobs(raise_errors=False)
+
+    assert counted() == [(2, 1)] * 2
+    assert "prepaid" not in ActiveJob.objects.get().meta

@@ -7,6 +7,7 @@ from datetime import datetime, timedelta
 from typing import Any, Final
 
 from django.db.models import Case, F, Func, IntegerField, TextField, Value, When
+from django.db.models.functions import Coalesce
 from django.db.models.lookups import GreaterThan
 from django.http import HttpRequest
 from django.utils.text import Truncator
@@ -17,10 +18,12 @@ from ...definitions.arguments.typed_text import text_of
 from ...definitions.steps.values import Owner
 from ...exceptions import EncryptionKeyMissing, UndecodablePayload
 from ...models.jobs import BaseJob
-from ...models.steps import JobMessage, JobStep
+from ...models.steps import JobStep
 from ...models.waits import steps_with_status
+from ...observability.steps import topics_of, unread_messages
 from ..common.base import may_see_payloads
 from ..common.links import admin_url
+from ..common.markup import short_class, shorten
 from .actions import REDRIVE_FROM, SEND, StepAction
 
 #: A job can have a thousand large values. Read those up to this size, and show their beginnings.
@@ -76,12 +79,14 @@ class Row:
 def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
     """Return a job's steps in order, then its unread messages."""
     shows = may_see_payloads(request)
-    rows, received = [], []
-    steps = steps_with_status(job.pk).defer("result")
-    for step in steps.annotate(stored=_stored("result", shows=shows)):
+    rows = []
+    steps = (
+        steps_with_status(job.pk).defer("result", "error").alias(value=Coalesce("error", "result"))
+    )
+    for step in steps.annotate(stored=_stored("value", shows=shows)):
         state, color = _STATES[step.status]
         kind = str(_KINDS[step.kind]) % {"id": step.awaited_id}
-        value = _text_of(job, step.name, step.stored)
+        value = _text_of(job, step.name, step.stored, is_error=step.status == "failed")
         took = step.finished_at - step.started_at if step.finished_at else None
         url = action_url(request, job, REDRIVE_FROM, step.name)
         rows.append(
@@ -89,17 +94,15 @@ def read_timeline(request: HttpRequest, job: BaseJob) -> list[Row]:
                 step.started_at, step.name, kind, str(state), color, value, took, url, is_step=True
             )
         )
-        received += [step.name] if step.kind == "receive" and step.finished_at else []
     unread = (
-        JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
-        .exclude(name__in=received)
+        unread_messages(job)
         .annotate(stored=_stored("payload", shows=shows))
         .order_by("sent_at")
-        .values_list("sent_at", "name", "stored")
+        .values_list("sent_at", "sent_as", "name", "stored")
     )
     return rows + [
-        Row(at, name, _("message"), _("unread"), "pending", _text_of(job, name, stored))
-        for at, name, stored in unread[:_MESSAGES_SHOWN]
+        Row(at, sent_as, _("message"), _("unread"), "pending", _text_of(job, name, stored))
+        for at, sent_as, name, stored in unread[:_MESSAGES_SHOWN]
     ]
 
 
@@ -113,7 +116,9 @@ def action_url(request: HttpRequest, job: BaseJob, action: StepAction, step: str
 
 def send_url(request: HttpRequest, job: BaseJob, wait: JobStep | None) -> str:
     """Return the URL that sends a job a message, named after the one that it is waiting for."""
-    return action_url(request, job, SEND, wait.name if wait and wait.kind == "receive" else "")
+    return action_url(
+        request, job, SEND, topics_of(wait)[0] if wait and wait.kind == "receive" else ""
+    )
 
 
 def _stored(column: str, *, shows: bool) -> Any:
@@ -125,13 +130,16 @@ def _stored(column: str, *, shows: bool) -> Any:
     return Case(is_large, default=F(column), output_field=TextField())
 
 
-def _text_of(job: BaseJob, name: str, stored: str | None) -> str:
+def _text_of(job: BaseJob, name: str, stored: str | None, *, is_error: bool = False) -> str:
     if stored is None:
         return ""
     if not stored:
         return _("Too large to show here. Use manage.py pgjobs_show.")
+    owner = Owner(job.pk, job.tenant_id)
     try:
-        value = Owner(job.pk, job.tenant_id).read(name, stored)
+        value = owner.unseal(name, stored) if is_error else owner.read(name, stored)
     except (EncryptionKeyMissing, UndecodablePayload) as error:
         return str(error)
+    if is_error:
+        return shorten(f"{short_class(value['classes'][0])}: {value['message']}")
     return "" if value is None else Truncator(text_of(value)).chars(_CHARACTERS_SHOWN)

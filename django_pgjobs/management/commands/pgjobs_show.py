@@ -15,8 +15,9 @@ from ...conf import get_settings
 from ...exceptions import OperationError
 from ...models import ActiveJob, CompletedJob, JobAttempt
 from ...models.jobs import JobHistory
+from ...models.waits import steps_with_status
 from ...observability.schema import require_schema
-from ...observability.steps import describe_wait, find_wait, steps_of
+from ...observability.steps import describe_wait, find_wait
 from ..arguments import add_ids_argument
 from ..job_facts import facts_of, shown_status
 from ..names import refuse_unknown_ids
@@ -113,11 +114,21 @@ def _details_of(job: ActiveJob | CompletedJob) -> dict[str, Any]:
 
 def _facts_of_steps(job: ActiveJob | CompletedJob) -> dict[str, Any]:
     wait = find_wait(job)
-    names = ("name", "kind", "started_at", "finished_at", "deadline", "timed_out", "result")
+    names = (
+        "name",
+        "kind",
+        "status",
+        "started_at",
+        "finished_at",
+        "deadline",
+        "timed_out",
+        "result",
+    )
     # Like the payload, an encrypted result stays encrypted.
     steps = [
-        step | {"result": json.loads(step["result"] or "null")}
-        for step in steps_of(job).values(*names)
+        step
+        | {"result": None if step["status"] == "failed" else json.loads(step["result"] or "null")}
+        for step in steps_with_status(job.pk).values(*names)
     ]
     return {"wait": wait and describe_wait(wait), "steps": steps}
 

@@ -1,7 +1,7 @@
 -- resume_jobs: make suspended jobs pending, because what they wait for has happened.
 --
 -- ids    bigint[]
--- names  text[]    the wait of each job
+-- names  text[]    the wait of each job, or the name of a message that it receives
 --
 -- A job is left alone unless its latest attempt was suspended at that wait.
 --
@@ -15,20 +15,14 @@ WITH locked AS MATERIALIZED (
         SELECT jobs_active.id
         FROM jobs_active
         WHERE jobs_active.id = given.id
-            AND jobs_active.status = 'retryable'
-            AND jobs_active.claims = (
-                SELECT step.claim
+            AND (
+                SELECT true
                 FROM pgjobs_steps AS step
-                WHERE step.job_id = given.id
-                    AND step.name = given.name
-                    AND step.finished_at IS NULL
+                WHERE @is_current_wait(step, jobs_active)
+                    AND (step.name = given.name OR @awaits(step, given.name))
+                LIMIT 1
             )
         FOR NO KEY UPDATE SKIP LOCKED
     ) AS job
 )
-UPDATE jobs_active
-SET status = 'pending',
-    scheduled_at = least(jobs_active.scheduled_at, statement_timestamp()),
-    epoch = (SELECT jobs_epoch.last_value FROM jobs_epoch)
-WHERE jobs_active.id = ANY (ARRAY(SELECT locked.id FROM locked))
-RETURNING jobs_active.queue_name
+@resume(ARRAY(SELECT locked.id FROM locked))

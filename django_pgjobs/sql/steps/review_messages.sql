@@ -12,15 +12,12 @@
 WITH found AS MATERIALIZED (
     SELECT message.ctid,
         message.job_id,
-        message.name,
+        @topic_of(message) AS name,
         (
-            SELECT job.status = 'retryable' AND EXISTS (
-                SELECT FROM pgjobs_steps AS step
-                WHERE step.job_id = message.job_id
-                    AND step.name = message.name
-                    AND step.claim = job.claims
-                    AND step.kind = 'receive'
-                    AND step.finished_at IS NULL
+            SELECT EXISTS (
+                SELECT FROM pgjobs_steps AS step WHERE @is_current_wait(step, job) AND @awaits(step, @topic_of(message))
+            ) AND message.name NOT IN (
+                @read_messages(message.job_id)
             )
             FROM jobs_active AS job
             WHERE job.id = message.job_id
