@@ -1,0 +1,1 @@
+"""Common workflows with durable steps, one per module. See docs/guide/durable-steps.md."""
