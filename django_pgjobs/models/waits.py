@@ -35,4 +35,5 @@ def steps_with_status(job_id: int) -> QuerySet[Any]:
         When(name__in=current_waits(job_id=job_id).values("name"), then=Value("waiting")),
         default=Value("unfinished"),
     )
-    return JobStep.objects.filter(job_id=job_id).annotate(status=status).order_by("position")
+    steps: QuerySet[Any] = JobStep.objects.filter(job_id=job_id).annotate(status=status)
+    return steps.order_by("position")

@@ -47,7 +47,8 @@ def unread_messages(job: BaseJob) -> QuerySet[Any]:
     readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
     sent = JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
     unread = sent.exclude(name__in=readers.values_list(Coalesce("message", "name")))
-    return unread.annotate(sent_as=Coalesce("topic", "name"))
+    named: QuerySet[Any] = unread.annotate(sent_as=Coalesce("topic", "name"))
+    return named
 
 
 def topics_of(wait: JobStep) -> list[str]:
