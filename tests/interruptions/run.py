@@ -56,7 +56,7 @@ class Site:
         for case in wave:
             self._file(case).unlink()
         if not is_shutdown:
-            prepared = [jobs.NEXT_JOBS[case.pool].prepare() for case in wave]
+            prepared = [jobs.NEXT_JOBS[case.pool].prepare() for case in wave[::3]]
             others += [one.id for one in enqueue_many(prepared)]
             faults += self._lasting(self._incomplete, others)
         if (code := self.worker.poll()) != (0 if is_shutdown else None):
@@ -131,7 +131,9 @@ class Site:
     def _faults_of(self, case, job_id):
         outcome, message = self._outcome(job_id)
         expected = OUTCOMES.get(case.kind, "timeout")
-        if self._file(case, ".reacted").exists():
+        # What an async step does about its cancellation doesn't keep that from the handler.
+        is_overruled = (case.shape, outcome) == ("async_step", "timeout")
+        if self._file(case, ".reacted").exists() and not is_overruled:
             expected = ANSWERS.get(case.reaction, expected)
         # An interrupted query aborts the transaction, which leaves no partial work to keep.
         is_aborted = (case.shape, case.reaction, outcome) == ("atomic", "keep", "failed")

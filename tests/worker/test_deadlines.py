@@ -11,7 +11,7 @@ from time import monotonic
 import pytest
 
 from django_pgjobs.exceptions import JobTimeout
-from django_pgjobs.worker.run.deadlines import Deadline, DeadlineWatch
+from django_pgjobs.worker.run.deadlines import Alarm, Deadline, DeadlineWatch
 
 
 @pytest.fixture
@@ -150,3 +150,14 @@ def test_a_handler_may_catch_its_timeout(watch):
 
     spin(1000)
     assert cleaned
+
+
+def test_a_timeout_during_the_wait_for_a_lock_does_not_leave_it_held(watch):
+    lock = threading.Lock()
+    lock.acquire()
+    watch.add(monotonic() + 0.3, Alarm(lock.release))
+
+    with pytest.raises(JobTimeout), Deadline(watch, 0.05), lock:
+        spin()
+
+    assert lock.acquire(timeout=10)

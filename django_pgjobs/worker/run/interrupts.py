@@ -18,6 +18,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import cache
+from opcode import opname
 from subprocess import Popen
 from time import sleep
 from traceback import walk_stack
@@ -68,6 +69,13 @@ class Interrupt:
                     return
             sleep(_RETRY_EVERY)
 
+    @uninterruptible
+    def raise_here(self) -> None:
+        """Raise the exception in its own thread, unless it has been sent meanwhile."""
+        with self.lock:
+            if _waiting.pop(self.thread_id, None) and self.is_wanted():
+                raise self.kind
+
     def _try(self) -> bool:
         target, kind = ctypes.c_ulong(self.thread_id), ctypes.py_object(self.kind)
         frame = frame_of_thread(self.thread_id)
@@ -88,7 +96,9 @@ class Interrupt:
 def _is_safe(frame: FrameType) -> bool:
     marks = (MAY_INTERRUPT.get(one.f_code) for one, _ in walk_stack(frame))
     is_allowed = next((mark for mark in marks if mark is not None), True)
-    return is_allowed and frame.f_globals is not vars(logging)
+    # Python 3.14 can raise between a with statement's call of __enter__() and its block.
+    is_entering = opname[frame.f_code.co_code[frame.f_lasti - 2]] == "LOAD_SPECIAL"
+    return is_allowed and not is_entering and frame.f_globals is not vars(logging)
 
 
 @cache
@@ -97,9 +107,7 @@ def _hook_log_records() -> None:
 
     def create(*args: Any, **kwargs: Any) -> logging.LogRecord:
         if (due := _waiting.get(threading.get_ident())) and _is_safe(sys._getframe()):
-            with due.lock:
-                if _waiting.pop(due.thread_id, None) and due.is_wanted():
-                    raise due.kind
+            due.raise_here()
         return previous(*args, **kwargs)
 
     logging.setLogRecordFactory(create)
