@@ -1,0 +1,66 @@
+"""A real job for each kind of the model."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, field
+from datetime import timedelta
+
+from django_pgjobs import Cancel, JobContext, Snooze, job
+from tests.model.state import BACKOFF, KINDS, MAX_ATTEMPTS
+
+WEEK = timedelta(weeks=1)
+
+
+@dataclass
+class Script:
+    """What the next handlers do, and what each has seen, by job id."""
+
+    ending: str = "succeed"
+    saves_checkpoint: bool = False
+    seen: dict = field(default_factory=dict)
+
+
+script = Script()
+
+
+@job(name="hook", queue="hooks")
+def hook():
+    """Never runs: its queue is paused, and games count its rows."""
+
+
+def declare(name, kind):
+    def handle(context: JobContext, *, account, amount):
+        try:
+            parents = {parent.id: str(parent.status) for parent in context.parents}
+        except LookupError:
+            parents = None
+        script.seen[context.id] = {
+            "amount": amount,
+            "meta": dict(context.meta),
+            "parents": parents,
+        }
+        if script.saves_checkpoint:
+            context.save_cursor(amount)
+        match script.ending:
+            case "fail":
+                raise ConnectionError
+            case "die":
+                raise PermissionError
+            case "snooze":
+                raise Snooze(WEEK)
+            case "cancel":
+                raise Cancel("Not wanted.")
+
+    options = {k: v * WEEK if isinstance(v, int) else v for k, v in vars(kind).items() if v}
+    handle.__name__ = handle.__qualname__ = name
+    return job(
+        name=name,
+        max_attempts=MAX_ATTEMPTS,
+        backoff=BACKOFF * WEEK,
+        discard_on=PermissionError,
+        on_failure=hook,
+        **options,
+    )(handle)
+
+
+JOBS = {name: declare(name, kind) for name, kind in KINDS.items()}

@@ -1,0 +1,314 @@
+"""The rules for keys, dependencies, batches and groups, as an in-memory queue.
+
+This is the specification: it says what users should get, and nothing about tables or locks.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from tests.model.state import BACKOFF, CONDITIONS, Batch, Job, Period, Refused
+
+
+class Queue:
+    def __init__(self):
+        self.now = 0
+        self.jobs = {}
+        self.batches = {}
+        self.periods = {}
+        #: For each key, the job that has superseded all earlier ones.
+        self.latest = {}
+        #: Names of queues and of kinds.
+        self.paused = set()
+        #: The jobs whose ``on_failure`` hook was enqueued, once for each time.
+        self.hooks = []
+
+    def existing(self):
+        return sorted((j for j in self.jobs.values() if not j.is_deleted), key=lambda job: job.id)
+
+    def unfinished(self):
+        return [job for job in self.existing() if job.is_unfinished]
+
+    # Keys
+
+    def duplicates(self, job):
+        return [other for other in self.unfinished() if job.key and other.key == job.key]
+
+    def holders(self, job):
+        """Return the jobs that keep this one from being enqueued, redriven or moved."""
+        if job.declared.debounce:
+            return []
+        duplicates = self.duplicates(job)
+        # A job that is still waiting for its parents may never run.
+        found = [other for other in duplicates if other.is_released or not other.shares_key]
+        if job.shares_key:
+            # A duplicate with other parents may run too early to stand in for it.
+            twins = [
+                one for one in duplicates if one.shares_key and one.conditions == job.conditions
+            ]
+            return twins + (found if job.has_run else [])
+        if job.declared.unique_for and job.name not in self.jobs:
+            found = [other for other in found if not other.shares_key]
+        if not found and (period := self.period(job)):
+            holder = self.jobs[period.holder]
+            if holder.status == "completed" and not holder.is_deleted:
+                return [holder]
+        return found
+
+    def supersede(self, job):
+        """From now on, older arguments for this job's key never start another attempt."""
+        self.latest[job.key] = replace(job)
+
+    def successor(self, job):
+        """Return the name of the job that has superseded this one, or None."""
+        latest = self.latest.get(job.key)
+        return latest.name if latest and latest.amount > job.amount else None
+
+    def hand_over(self, job):
+        """Cancel a superseded job. Whatever was waiting for it now waits for its successor."""
+        self.end(job, "cancelled", is_unneeded=True)
+        successor = self.successor(job)
+        for name, batch in self.batches.items():
+            if job in self.expand([name]):
+                batch.outsiders = batch.outsiders - {job.name} | {successor}
+        for other in self.existing():
+            for option in CONDITIONS:
+                names = getattr(other, option)
+                setattr(other, option, [successor if one == job.name else one for one in names])
+
+    def period(self, job):
+        period = self.periods.get(job.key)
+        return period if period and period.ends_at > self.now else None
+
+    # Enqueueing
+
+    def enqueue(self, request):
+        """Return the outcome, and the jobs of which the caller may get any one."""
+        outcome, jobs = self.find_or_write(self.draft(request))
+        if request.batch and jobs[0].is_unfinished and jobs[0].batch != request.batch:
+            # The batch would finish without it.
+            raise Refused("EnqueueError")
+        return outcome, jobs
+
+    def draft(self, request):
+        declared = request.declared
+        if request.replace and (request.parents or declared.unique_for or not request.key):
+            raise Refused("InvalidOption")
+        if declared.debounce and (
+            request.if_started or (request.parents and request.idempotency_key)
+        ):
+            raise Refused("InvalidOption")
+        wait = request.delay
+        if wait is None:
+            wait = declared.debounce if declared.debounce and not request.parents else 0
+        due_at = self.now + wait if request.at is None else request.at
+        return Job(
+            **vars(request) | {"group": request.group_key},
+            name=request.amount,
+            created_at=self.now,
+            due_at=due_at,
+            expires_at=request.expires and due_at + request.expires,
+            position=self.last_position(),
+            is_released=not request.parents,
+            shares_key=bool(request.parents)
+            and not (request.idempotency_key or request.is_throttled),
+            conditions={(one, name) for one in CONDITIONS for name in getattr(request, one)},
+        )
+
+    def find_or_write(self, new):
+        if new.declared.debounce and not new.parents:
+            return self.debounce(new)
+        if new.replace:
+            return self.replace(new)
+        if holders := self.holders(new):
+            return "found", holders
+        return "created", [self.write(new)]
+
+    def replace(self, new):
+        duplicates = self.duplicates(new)
+        if unstarted := [job for job in duplicates if not job.has_started]:
+            for job in unstarted:
+                self.give_arguments(job, new)
+            # Duplicates that were written side by side, with different parents, all have to run.
+            if sum(not self.successor(job) for job in duplicates) == 1:
+                self.supersede(*unstarted)
+            return "replaced", unstarted
+        if duplicates and new.if_started == "raise":
+            raise Refused("JobAlreadyStarted")
+        if duplicates and new.if_started == "skip":
+            return "found", duplicates
+        self.supersede(self.write(new))
+        return "added" if duplicates else "created", [new]
+
+    def debounce(self, new):
+        for job in self.duplicates(new):
+            if not job.has_started and not job.is_redriven:
+                self.give_arguments(job, new)
+                job.position = new.position
+                if not new.replace:
+                    latest = max(job.created_at + job.declared.debounce_at_most, job.due_at)
+                    job.due_at = min(new.due_at, latest)
+                    job.expires_at = new.expires and job.due_at + new.expires
+                return "replaced", [job]
+        return "created", [self.write(new)]
+
+    def give_arguments(self, job, new):
+        job.account, job.amount = new.account, new.amount
+        if new.group and new.group != job.group:
+            job.group, job.position = new.group, self.last_position()
+
+    def write(self, job):
+        if any((self.jobs | self.batches)[parent].is_deleted for parent in job.parents):
+            raise Refused("EnqueueError")
+        if self.outsiders(job.after) & {*job.after_failed}:
+            raise Refused("InvalidOption")
+        if job.batch and not self.may_join(job):
+            raise Refused("EnqueueError")
+        self.jobs[job.name] = job
+        if job.declared.unique_for and not job.shares_key:
+            self.periods[job.key] = Period(job.name, self.now + job.declared.unique_for)
+        return job
+
+    # Batches
+
+    def enqueue_batch(self, name, requests, callbacks):
+        members = [self.draft(replace(request, batch=name)) for request in requests]
+        batch = self.batches[name] = Batch(created_at=self.now)
+        for member in members:
+            _, (job, *_) = self.find_or_write(replace(member, position=self.last_position()))
+            if job.batch != name:
+                batch.outsiders.add(job.name)
+        for option, request in callbacks.items():
+            callback = replace(self.draft(request), is_released=False)
+            setattr(callback, option, [*getattr(request, option), name])
+            callback.shares_key = not callback.is_throttled
+            # A batch of the same jobs is the same condition, so submitting it twice is harmless.
+            awaited = [job.name for job in self.expand([name])] or [name]
+            callback.conditions |= {(option, parent) for parent in awaited}
+            if not self.holders(callback):
+                self.write(callback)
+
+    def members(self, batch):
+        return [job for job in self.jobs.values() if job.batch == batch]
+
+    def outsiders(self, parents):
+        return {
+            job for one in parents if one in self.batches for job in self.batches[one].outsiders
+        }
+
+    def may_join(self, job):
+        members = self.members(job.batch)
+        is_open = not members or any(member.is_unfinished for member in members)
+        # Anything that is newer than the batch may itself be waiting for the batch.
+        may_form_cycle = any(
+            name in self.batches
+            or (self.jobs[name].is_unfinished and self.jobs[name].batch != job.batch)
+            for name in job.parents
+            if name >= job.batch
+        )
+        return is_open and not may_form_cycle
+
+    def progress(self, batch):
+        """Return the statuses that ``Batch.progress()`` counts."""
+        counted = [job for job in self.expand([batch]) if job.batch == batch or not job.is_deleted]
+        return ["unfinished" if job.is_unfinished else job.status for job in counted]
+
+    # Dependencies
+
+    def expand(self, parents):
+        """Return the jobs that some parents stand for: waiting for a batch is waiting for them."""
+        names = {*parents, *self.outsiders(parents)}
+        return [job for job in self.jobs.values() if job.name in names or job.batch in names]
+
+    def verdict(self, job):
+        """Return what a job's parents mean for it: "wait", "run", "unmet" or "unneeded"."""
+        if any(parent.is_unfinished for parent in self.expand(job.parents)):
+            return "wait"
+        if any(parent.has_failed for parent in self.expand(job.after)):
+            return "unmet"
+        if any(self.jobs[name].is_unneeded for name in job.after if name in self.jobs):
+            return "unneeded"
+        if job.after_failed and not any(one.has_failed for one in self.expand(job.after_failed)):
+            return "unneeded"
+        return "run"
+
+    def is_doomed(self, job):
+        return self.verdict(job) in {"unmet", "unneeded"}
+
+    def dependents(self, parents):
+        return [job for job in self.existing() if {*parents} & {*self.expand(job.parents)}]
+
+    def settle(self):
+        """Do what happens by itself, soon after any call."""
+        for job in self.unfinished():
+            if job.expires_at is not None and job.expires_at <= self.now and not job.has_run:
+                self.end(job, "cancelled")
+            elif self.successor(job) and job.status == "waiting" and not job.declared.debounce:
+                self.hand_over(job)
+        while decided := [
+            (job, verdict)
+            for job in self.unfinished()
+            if not job.is_released and (verdict := self.verdict(job)) != "wait"
+        ]:
+            for job, verdict in decided:
+                if verdict == "run":
+                    job.is_released = True
+                else:
+                    self.end(job, "cancelled", is_unneeded=verdict == "unneeded")
+                    job.is_cancelled_by_parents = True
+
+    # Groups and attempts
+
+    def last_position(self):
+        return 1 + max((job.position for job in self.jobs.values()), default=0)
+
+    def is_ready(self, job):
+        return job.status == "waiting" and job.is_released and job.due_at <= self.now
+
+    def is_next_in_group(self, job):
+        """A job keeps its turn through its retries. One that isn't ready is passed over."""
+        line = [
+            other
+            for other in self.unfinished()
+            if (other.tenant, other.group) == (job.tenant, job.group)
+            and (other.has_turn or self.is_ready(other))
+        ]
+        return job is min(line, key=lambda other: (not other.has_turn, other.position))
+
+    def startable(self):
+        """Return the jobs of which a worker may start any one."""
+        return [
+            job
+            for job in self.unfinished()
+            if self.is_ready(job)
+            and not self.successor(job)
+            and not {job.queue, job.kind} & self.paused
+            and (not job.group or self.is_next_in_group(job))
+        ]
+
+    def start(self, job, *, saves_checkpoint):
+        if job.declared.debounce and job.key:
+            self.supersede(job)
+        job.status, job.has_run, job.has_turn = "running", True, True
+        job.has_checkpoint |= saves_checkpoint
+        job.attempts += 1
+
+    def finish(self, job, ending):
+        if job.is_asked_to_stop or ending == "cancel":
+            self.end(job, "cancelled")
+        elif ending == "succeed":
+            self.end(job, "completed")
+        elif self.successor(job):
+            self.hand_over(job)
+        elif ending == "snooze":
+            job.status, job.due_at, job.attempts = "waiting", self.now + 1, job.attempts - 1
+        elif ending == "die" or job.attempts >= job.max_attempts:
+            self.end(job, "dead")
+        else:
+            # The test helpers retry without a backoff after a crash.
+            job.status, job.due_at = "waiting", self.now + (BACKOFF if ending == "fail" else 0)
+
+    def end(self, job, status, *, is_unneeded=False):
+        job.status, job.is_unneeded, job.finished_at = status, is_unneeded, self.now
+        if job.has_failed:
+            self.hooks.append(job.name)

@@ -1,0 +1,52 @@
+"""A short run of the model; ``make model`` makes long ones."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.model.cases import describe, shorten
+from tests.model.run import passed_by, run_driver, shortened
+from tests.releases.catalog import RELEASES, extract
+
+SEED = 1
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_the_package_agrees_with_the_model():
+    report = run_driver(seed=SEED, games=list(range(1, 17)))
+
+    for case in shortened(report["cases"][:1]):
+        pytest.fail(describe(case), pytrace=False)
+    # Games in which nothing happens would agree too.
+    assert set(report["events"]) >= {
+        *("enqueue found", "enqueue replaced", "attempt fail", "attempt succeed"),
+        *("redrive redriven", "redrive conflicting", "redrive skipped", "cancel cancelled"),
+    }
+
+
+@pytest.mark.thorough
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_bugs_that_the_next_release_fixed_are_found_in_an_old_one(tmp_path):
+    releases = {str(release): release for release in RELEASES}
+    old, fixed = (extract(releases[name], tmp_path / name) for name in ("9d67a33", "3188fa1"))
+
+    cases = passed_by(fixed, run_driver(old, seed=SEED, games=list(range(1, 31)))["cases"])
+
+    assert {case["subject"] for case in cases} >= {"the result of redrive", "pgjobs_why's advice"}
+
+
+def test_a_case_is_shortened_to_the_calls_and_options_that_matter():
+    enqueues = [("enqueue", {"amount": name, "delay": 1, "tenant": 7}) for name in range(1, 9)]
+
+    def still_fails(calls):
+        return any(one.get("amount") == 3 and "delay" in one for _, one in calls)
+
+    assert shorten([*enqueues, ("finish", {"job": 5})], still_fails) == [
+        ("enqueue", {"amount": 3, "delay": 1}),
+        ("enqueue", {"amount": 5}),
+        ("finish", {"job": 5}),
+    ]
