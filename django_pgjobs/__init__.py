@@ -62,4 +62,4 @@ __all__ = [
     "tenant_number",
 ]
 
-__version__ = "0.2.1"
+__version__ = "0.3.0"
