@@ -11,7 +11,7 @@ from django_pgjobs.definitions.attempts.context import captured_log
 from django_pgjobs.definitions.attempts.logs import AttemptLog
 
 FOR_HANDLERS = {
-    *("id", "name", "queue", "priority", "tenant_id", "worker_id", "database"),
+    *("id", "uid", "name", "queue", "priority", "tenant_id", "worker_id", "database"),
     *("attempt", "max_attempts", "claims", "arguments", "payload_version", "meta"),
     *("is_cancelled", "is_stopping", "time_left", "progress"),
     *("cursor", "acursor", "save_cursor", "asave_cursor"),

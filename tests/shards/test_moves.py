@@ -482,8 +482,8 @@ MUTANTS = {
     ),
     "parents": (
         "put_jobs",
-        "'^(job|batch) '",
-        "'^$'",
+        " AS has_parents",
+        " AND false AS has_parents",
         test_a_moved_batch_continues_with_its_earlier_results,
     ),
     "links": (

@@ -5,7 +5,6 @@
 --
 -- Returns `id` of each.
 -- Index   jobs_active_pkey
-SELECT job.id
-FROM jobs_active AS job
-WHERE job.id = ANY (%(ids)s::bigint[])
-    AND @expires_by(job, coalesce(%(at)s::timestamptz, statement_timestamp()))
+SELECT wanted.id
+FROM unnest(%(ids)s::bigint[]) AS wanted (id)
+WHERE (SELECT @expires_by(job, coalesce(%(at)s::timestamptz, statement_timestamp())) FROM jobs_active AS job WHERE job.id = wanted.id)
