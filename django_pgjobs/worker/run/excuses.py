@@ -66,4 +66,5 @@ def _is_outage(error: BaseException, attempt: Attempt) -> bool:
     failed, own = connection.settings_dict, connections.settings[attempt.context.database]
     is_own = all(failed[key] == own[key] for key in ("HOST", "PORT", "NAME", "USER"))
     # A timeout that interrupts a query breaks the connection.
-    return is_own and not any(isinstance(one, JobTimeout) for one in chain_of(error))
+    is_timeout = any(isinstance(one, JobTimeout) for one in chain_of(error))
+    return is_own and not (is_timeout or attempt.running._is_cut_short)

@@ -119,5 +119,5 @@ def release_logging_locks() -> None:
     handlers = [reference() for reference in module._handlerList.copy()]
     for lock in (module._lock, *(getattr(handler, "lock", None) for handler in handlers)):
         with suppress(AttributeError):
-            while lock._is_owned():
+            while lock is not None and lock._is_owned():
                 lock.release()
