@@ -20,6 +20,7 @@ from django_pgjobs.definitions.validation import MAX_NAME_BYTES, PRIORITIES
 from django_pgjobs.exceptions import EnqueueError, InvalidOption, PayloadTooLarge
 from django_pgjobs.producer.jobs import MAX_BATCH_NAME_BYTES
 from django_pgjobs.producer.options import MAX_KEY_BYTES, MAX_PARENTS, MAX_TAGS
+from django_pgjobs.store.steps import MAX_UNREAD
 from django_pgjobs.testing.runs import MOST_RUNS
 from django_pgjobs.worker.attempts import context_of
 from django_pgjobs.worker.claim.queue_order import MAX_WEIGHT
@@ -111,6 +112,8 @@ def test_the_page_has_the_figures_of_the_code():
         "Name of a step or message": f"{MAX_NAME_BYTES} bytes",
         "Result of a step, value of a message": f"{defaults.max_payload_bytes // 2**10} kB",
         "Results that `wait_for_batch` returns": f"{waits.MAX_OUTCOME_BYTES // 2**20} MB",
+        "Results and errors of all steps of a job": f"{journal.MAX_BYTES // 2**20} MB",
+        "Unread messages of a job": f"{MAX_UNREAD:,}",
         "Steps and waits of a job": f"{journal.MAX_STEPS:,}",
         "Error message": f"{errors.MAX_MESSAGE:,} characters",
         "Traceback": f"{errors.MAX_TRACEBACK:,} characters",

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from django_pgjobs import JobContext, job
+import asyncio
+import time
+
+from django_pgjobs import JobContext, get_job, job
 from tests.app.jobs import echo
 
 
@@ -31,3 +34,33 @@ async def in_loop(context: JobContext) -> list:
     answer = await context.areceive("decision")
     silence = await context.areceive("silence", timeout=0.05)
     return [answer.value, silence.arrived, (await context.await_for_job("wait", child)).result]
+
+
+GRACE = 2
+
+
+def _outlast_cancellation(context: JobContext) -> None:
+    get_job(context.id).cancel()
+    while not context.is_cancelled:
+        time.sleep(0.05)
+    time.sleep(2 * GRACE)
+
+
+def _cancel_in_step(context: JobContext) -> None:
+    context.step("begun", lambda: _outlast_cancellation(context))
+    context.step("next", int)
+
+
+cancelled_in_thread = job(name="tests.cancelled_in_thread")(_cancel_in_step)
+cancelled_in_process = job(name="tests.cancelled_in_process", pool="processes")(_cancel_in_step)
+
+
+@job
+async def cancelled_in_loop(context: JobContext) -> None:
+    await asyncio.gather(context.astep("begun", lambda: _outlast_cancellation(context)))
+    await context.astep("next", int)
+
+
+@job(timeout=3, max_attempts=1)
+async def stuck_in_loop(context: JobContext) -> None:
+    await asyncio.gather(context.astep("begun", int), context.astep("stuck", asyncio.Event().wait))

@@ -48,6 +48,23 @@ def test_workflows_run_in_every_pool(processes, connection):
 
 
 @pytest.mark.thorough
+def test_a_cancellation_waits_for_a_step_but_a_timeout_does_not(processes):
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"JOB_MODULES": [flows.__name__]})
+    handlers = (flows.cancelled_in_thread, flows.cancelled_in_process, flows.cancelled_in_loop)
+    ids = [insert_job(processes.connection, one) for one in (*handlers, flows.stuck_in_loop)]
+    processes.connection.execute("UPDATE jobs_active SET max_attempts = 1")
+
+    worker = processes.worker(
+        "--process-concurrency", "1", durations={"TIMEOUT_GRACE": flows.GRACE}
+    )
+    processes.wait_until_empty()
+
+    assert list(map(processes.status_of, ids)) == ["cancelled"] * 3 + ["dead"]
+    assert processes.value("SELECT array_agg(name) FROM pgjobs_steps") == ["begun"] * 4
+    assert "abandoned" not in worker.output()
+
+
+@pytest.mark.thorough
 def test_workflows_run_with_roles_and_row_level_security(granted, tmp_path):  # noqa: F811
     limit_to_tenants(granted, "producer", "worker", "maintenance", "reader")
     with (

@@ -198,6 +198,12 @@ def test_a_replayed_error_is_like_the_original(error):
     assert getattr(again, "errno", None) == getattr(error, "errno", None)
 
 
+def test_a_replayed_error_matches_every_class_with_its_name():
+    kinds = [type("NoSuchKey", (Exception,), {}) for _ in range(2)]
+
+    assert all(isinstance(rebuild(describe(kind())), kind) for kind in kinds)
+
+
 def test_only_the_numbers_of_other_objects_are_replayed():
     again = rebuild(describe(Declined(code=SimpleNamespace(status=402, url="secret"))))
 
@@ -343,6 +349,19 @@ def test_a_shutdown_suspends_between_steps(declare, calls):
     def handler(context: JobContext) -> int:
         context._stopping = threading.Event()
         context.step("a", context._stopping.set)
+        return context.step("b", lambda: context.claims)
+
+    job = handler.enqueue()
+    finish(job)
+
+    assert job.result == 2
+
+
+def test_a_step_that_would_not_fit_the_timeout_gets_a_new_attempt(declare):
+    @declare(max_attempts=1, timeout="1 hour")
+    def handler(context: JobContext) -> int:
+        context.step("a", int)
+        context._journal._longest = timedelta(minutes=50)
         return context.step("b", lambda: context.claims)
 
     job = handler.enqueue()

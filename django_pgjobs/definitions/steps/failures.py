@@ -53,19 +53,22 @@ def describe(error: BaseException, depth: int = _MAX_DEPTH) -> dict[str, Any]:
 
 def rebuild(stored: dict[str, Any]) -> BaseException:
     """Reverse ``describe``. A class that isn't loaded is replaced by its nearest base."""
-    loaded = {_path(kind): kind for kind in _subclasses(BaseException)}
-    kind = next((loaded[path] for path in stored["classes"] if path in loaded), Exception)
+    loaded: dict[str, list[type]] = {}
+    for one in dict.fromkeys(_subclasses(BaseException)):
+        loaded.setdefault(_path(one), []).append(one)
+    # A function that defines a class makes several with one name. The handler may catch any.
+    kind, *twins = next(loaded[path] for path in stored["classes"] if path in loaded)[::-1]
     try:
         error = _instantiate(kind, stored)
     except TypeError as problem:
         raise StepError(
             f"A step's {_path(kind)} can't be raised again. Catch it inside the step."
         ) from problem
-    if message_of(error) != stored["message"]:
+    if twins or message_of(error) != stored["message"]:
         body = {"__str__": lambda _: stored["message"], "__module__": __name__}
         # Some classes of extension modules are final.
         with suppress(TypeError):
-            error = _instantiate(type(kind.__name__, (kind,), body), stored)
+            error = _instantiate(type(kind.__name__, (kind, *twins), body), stored)
     return error
 
 

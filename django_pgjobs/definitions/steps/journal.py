@@ -259,7 +259,7 @@ class Journal(Records):
         return step
 
     def _new_step(self, name: str, kind: str, awaited_id: int | None) -> Step:
-        if len(self._steps) >= MAX_STEPS:
+        if max(len(self._steps), len(self._used)) >= MAX_STEPS:
             raise StepError(
                 f"Job {self.job_id} can't add step {name!r}, because it already has {MAX_STEPS} "
                 "steps. For a long loop, use context.save_cursor() or enqueue a batch."
