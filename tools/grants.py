@@ -116,8 +116,8 @@ PRIVATE: Final = frozenset(
         # An alert that has not been delivered yet may quote the reason for a pause.
         "pgjobs_alerts.state",
         # In a loop, the name of a step has an id.
-        "pgjobs_messages.name",
-        "pgjobs_steps.name",
+        *(f"pgjobs_messages.{name}" for name in ("name", "topic", "key")),
+        *(f"pgjobs_steps.{name}" for name in ("name", "topics", "message", "error")),
     }
 )
 

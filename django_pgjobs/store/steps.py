@@ -162,10 +162,10 @@ def close_message(
     return fetch_values(connection, "steps/close_message", params)
 
 
-def find_unfinished(connection: Executor, job_id: int, step: Step) -> Awaited | None:
-    """Return what a step waits for, if unfinished. See sql/steps/find_unfinished.sql."""
+def check_awaited(connection: Executor, job_id: int, step: Step) -> Awaited | None:
+    """Return what a step waits for, if unfinished. See sql/steps/check_awaited.sql."""
     params = {"job_id": job_id, "awaited_id": step.awaited_id, "kind": step.kind}
-    (is_circular,) = fetch_values(connection, "steps/find_unfinished", params)
+    (is_circular,) = fetch_values(connection, "steps/check_awaited", params)
     return None if is_circular is None else Awaited(is_circular=is_circular)
 
 

@@ -453,3 +453,44 @@ def test_a_cancelled_task_finishes_its_step_and_starts_no_other(declare, calls):
     finish(job)
 
     assert (job.result, calls, list(job.steps())) == (True, ["a"], ["a"])
+
+
+@pytest.mark.parametrize("sibling", ["retries", "sleeps", "fails later"])
+def test_nothing_changes_after_a_concurrent_failure_is_caught(declare, calls, sibling):
+    @declare
+    async def handler(context: JobContext) -> None:
+        async def left():
+            if sibling == "retries":
+                await context.astep("left", calls.of("left", 1), max_attempts=2)
+            elif sibling == "sleeps":
+                await context.asleep("nap", 60)
+                await context.astep("left", calls.of("left"))
+            else:
+                await context.astep("slow", slowly(int))
+                await context.astep("left", calls.of("left", 1))
+
+        async def right():
+            await context.astep("fast", int)
+            await context.astep("right", calls.of("right", 1))
+
+        try:
+            await in_group(left(), right())
+        except ExceptionGroup as errors:
+            await context.astep(f"undo {errors.exceptions[0].code}", calls.of("undo"))
+        await context.asleep("pause", 60)
+
+    assert finish(handler.enqueue()) == []
+    lefts = {"retries": 2, "sleeps": 0, "fails later": 1}[sibling]
+    assert (sorted(calls[:-1]), calls[-1]) == (["left"] * lefts + ["right"], "undo")
+
+
+def test_a_failure_that_a_branch_catches_is_recorded_when_its_group_suspends(declare, calls):
+    @declare
+    async def handler(context: JobContext) -> None:
+        async def branch():
+            with suppress(Declined):
+                await context.astep("a", calls.of("a", 1))
+
+        await in_group(branch(), context.asleep("pause", 60))
+
+    assert (finish(handler.enqueue()), calls) == ([], ["a"])

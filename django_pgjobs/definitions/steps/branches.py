@@ -1,8 +1,8 @@
 """The concurrent steps and waits of an async handler, as in ``asyncio.gather()``.
 
 Each call runs in its own task, so that cancelling its caller doesn't abandon it. An exception is
-held back until no call is running. Which one the handler sees first then depends on the order of
-the calls, which a replay repeats, and not on how long they took.
+held back until no call is running. Which one the handler sees first then depends on the journal,
+and not on how long the calls took.
 """
 
 from __future__ import annotations
@@ -19,14 +19,22 @@ T = TypeVar("T")
 _TURNS: Final = 16
 
 
+class Deferred(BaseException):
+    """Raised by new work that has to wait until the other branches have replayed their past."""
+
+
 class Branches:
     """The calls in flight.
 
     Args:
         is_late: Tells whether the job has timed out, so that a cancellation can't wait.
+        rank: Orders exceptions. Those with the lowest first number are raised together.
     """
 
-    def __init__(self, is_late: Callable[[], bool]) -> None:
+    def __init__(
+        self, is_late: Callable[[], bool], rank: Callable[[object], tuple[int, int]]
+    ) -> None:
+        self._rank = rank
         self._is_late = is_late
         # Each call's task, and the future that releases its exception.
         self._calls: dict[asyncio.Task[Any], asyncio.Future[None]] = {}
@@ -49,7 +57,7 @@ class Branches:
             if error is None:
                 return result  # type: ignore[no-any-return]
             was_cancelled |= await self._outlast(release)
-            if was_cancelled and isinstance(error, Suspended):
+            if was_cancelled and isinstance(error, Suspended | Deferred):
                 was_cancelled = False
                 raise asyncio.CancelledError
             self._has_raised = True
@@ -88,14 +96,19 @@ class Branches:
         return was_cancelled
 
     def _release(self, turns: int) -> None:
-        """Once no call has run for some turns, raise the failures, or else the suspensions."""
+        """Once no call has run for some turns, raise the exceptions of the lowest rank."""
         if not self._calls or not all(task.done() for task in self._calls):
             return
         if not turns:
-            held = [task for task in self._calls if not self._calls[task].done()]
-            failed = [t for t in held if t.cancelled() or not isinstance(t.result()[1], Suspended)]
-            for task in failed or held:
-                self._calls[task].set_result(None)
+            held = {
+                release: self._rank(task.cancelled() or task.result()[1])
+                for task, release in self._calls.items()
+                if not release.done()
+            }
+            ordered = sorted(held, key=held.__getitem__)
+            for release in ordered:
+                if held[release][0] == held[ordered[0]][0]:
+                    release.set_result(None)
         asyncio.get_running_loop().call_soon(self._release, turns - 1 if turns else 2 * _TURNS)
 
 

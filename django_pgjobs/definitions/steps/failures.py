@@ -42,7 +42,7 @@ def describe(error: BaseException, depth: int = _MAX_DEPTH) -> dict[str, Any]:
     state = {name: value for name in slots if (value := getattr(error, name, None)) is not None}
     members = error.exceptions if isinstance(error, BaseExceptionGroup) else ()
     return {
-        "classes": [_path(kind) for kind in type(error).__mro__],
+        "classes": [_path(kind) for kind in type(error).__mro__ if kind.__module__ != __name__],
         "message": message_of(error),
         "args": [_pack(value) for value in error.args],
         "attributes": {name: _pack(value) for name, value in (state | vars(error)).items()},
@@ -90,6 +90,8 @@ def _instantiate(kind: Any, stored: dict[str, Any]) -> BaseException:
 
 
 def _pack(value: Any) -> str | dict[str, int]:
+    if type(value) is _Unrecorded:
+        return vars(value)
     try:
         return encode_limited(value, "value")
     except InvalidPayload:

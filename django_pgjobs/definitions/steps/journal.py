@@ -18,6 +18,7 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, replace
 from datetime import timedelta
+from functools import partial
 from typing import TYPE_CHECKING, Final, NoReturn, TypeVar
 
 from asgiref.sync import sync_to_async
@@ -28,7 +29,7 @@ from ...outcomes import Cancel, Suspended, suspension_in
 from ...store.steps import Step
 from ..attempts.errors import chain_of
 from ..attempts.timeouts import has_timed_out
-from .branches import Branches
+from .branches import Branches, Deferred
 from .failures import rebuild
 from .records import Records
 from .values import FAILED, name_problem
@@ -50,6 +51,8 @@ _PERMANENT: Final = (StepError, Suspended)
 
 #: The name of the step whose function is running.
 _enclosing: Final = ContextVar[str | None]("pgjobs_step", default=None)
+
+_may_defer: Final = ContextVar("pgjobs_may_defer", default=False)
 
 
 @dataclass(slots=True)
@@ -79,6 +82,7 @@ class Journal(Records):
         # The exception that halts the attempt, and the name of the step that raised it.
         self._halt: tuple[BaseException, str] | None = None
         self._branches: Branches | None = None
+        self._has_paused_step = False
 
     @property
     def is_in_step(self) -> bool:
@@ -92,9 +96,23 @@ class Journal(Records):
 
     async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
         """Async version of ``call``."""
-        self._branches = self._branches or Branches(self.is_late)
+        self._branches = self._branches or Branches(self.is_late, self._rank)
         with self._watching(name):
-            return await self._branches.run(function)
+            try:
+                with suppress(Deferred):
+                    return await self._branches.run(partial(_deferrable, function))
+                return await self._branches.run(function)
+            except Exception as error:
+                # The handler must not react to a failure while a sibling has tries left.
+                is_new = any(one.step.result is None for one in self._failures_with(error))
+                if is_new and self._has_paused_step and self._suspension:
+                    raise self._suspension from None
+                raise
+
+    def suspend(self, name: str, delay: timedelta) -> NoReturn:
+        """End the attempt, to continue after ``delay`` at the latest."""
+        self._has_paused_step |= name in self._running
+        super().suspend(name, delay)
 
     def enter(self, name: str, kind: str, awaited_id: int | None = None) -> Step:
         """Return the stored step with this name or a new one, or raise its recorded failure."""
@@ -106,8 +124,9 @@ class Journal(Records):
         if step.result is None:
             self._check_may_begin(step)
         self._used.add(step.name)
-        if step.result == FAILED:
-            self.fail(step, rebuild(self.unseal(step.name, step.error or "")), is_final=True)
+        stored = self.unseal(step.name, step.error or "{}")
+        if step.result == FAILED or stored.get("is_held"):
+            self.fail(step, rebuild(stored), is_final=stored.get("is_final", True))
         return replace(step, error=None, time_left=None) if kind == "step" else step
 
     @contextmanager
@@ -138,7 +157,9 @@ class Journal(Records):
 
     def settle(self, error: BaseException | None) -> None:
         """Store the remaining failures, after the handler has returned or raised ``error``."""
-        failures = self._unrecorded()
+        error, failures = suspension_in(error) or error, self._unrecorded()
+        if isinstance(error, Suspended):
+            self._hold_failures()
         causes = set() if error is None else set(map(id, chain_of(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
         if self._halt and not isinstance(self._halt[0], Suspended):
@@ -194,7 +215,7 @@ class Journal(Records):
         try:
             yield
         except (Exception, Suspended) as error:
-            failures = [one for one in list(self._failures.values()) if one.error is error]
+            failures = self._failures_with(error)
             for one in failures:
                 one.has_reached_handler = True
             # A timeout is final by itself.
@@ -202,9 +223,28 @@ class Journal(Records):
                 self._halt = error, name
             raise
 
+    def _failures_with(self, error: object) -> list[_Failure]:
+        return [one for one in list(self._failures.values()) if one.error is error]
+
+    def _rank(self, error: object) -> tuple[int, int]:
+        """Order concurrent exceptions: the past, then new work, its errors, and suspensions."""
+        for one in self._failures_with(error):
+            return 0 if one.step.result else 2, one.step.position
+        return 1 if isinstance(error, Deferred) else 3 if isinstance(error, Suspended) else 2, 0
+
     def _unrecorded(self) -> list[_Failure]:
         failures = list(self._failures.values())
         return [one for one in failures if one.has_reached_handler and one.step.result is None]
+
+    def _has_failures_to_replay(self) -> bool:
+        raised = {name for name, one in self._failures.items() if one.has_reached_handler}
+        return any(one.result == FAILED and one.name not in raised for one in self._steps.values())
+
+    def _hold_failures(self) -> None:
+        """Keep the failures that the handler hasn't seen, for the next attempt to raise."""
+        for one in self._failures.values():
+            if not (one.has_reached_handler or one.step.result):
+                self.save_failure(one.step, one.error, is_held=True, is_final=one.is_final)
 
     def _go_past(self, failures: list[_Failure]) -> None:
         for one in failures:
@@ -269,6 +309,8 @@ class Journal(Records):
 
     def _check_may_begin(self, step: Step) -> None:
         context = self.context
+        if _may_defer.get() and self._has_failures_to_replay():
+            raise Deferred
         if self._cancel_requested or context.is_cancelled:
             raise Cancel(f"The job was cancelled before step {step.name!r}.")
         self.check_time()
@@ -286,6 +328,7 @@ class Journal(Records):
         left = context.time_left if self.finished_steps else None
         may_time_out = left is not None and timedelta(0) < left < self._longest * _TIME_MARGIN
         if backoff or context.is_stopping or may_time_out:
+            self._has_paused_step = True
             self.suspend(step.name, backoff)
 
     def _note(self, step: Step) -> Step:
@@ -295,3 +338,9 @@ class Journal(Records):
             self._failures.clear()
             self.suspend(step.name, timedelta(0))
         return step
+
+
+async def _deferrable(function: Callable[[], Awaitable[T]]) -> T:
+    # Each call has its own task, so this needs no reset.
+    _may_defer.set(True)
+    return await function()

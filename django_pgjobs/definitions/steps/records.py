@@ -95,9 +95,9 @@ class Records:
                 raise
         return self._note(step)
 
-    def save_failure(self, step: Step, error: BaseException) -> None:
+    def save_failure(self, step: Step, error: BaseException, **notes: bool) -> None:
         """Store a step's error. A replay raises it only if the step's result is FAILED."""
-        self.write(replace(step, error=self._seal(step, encode(describe(error)))))
+        self.write(replace(step, error=self._seal(step, encode(describe(error) | notes))))
 
     def write(self, step: Step) -> None:
         """Store a step as it is. Without a result, a replay runs it again."""

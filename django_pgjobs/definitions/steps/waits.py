@@ -26,8 +26,8 @@ from ...store.steps import (
     Step,
     Wait,
     begin_wait,
+    check_awaited,
     close_message,
-    find_unfinished,
     read_awaited,
 )
 from ..arguments.payloads import encode
@@ -193,7 +193,7 @@ def _read_outcomes(journal: Journal, step: Step, awaited_id: int) -> tuple[str |
     def read() -> tuple[str, Awaited] | None:
         alias = get_settings().database
         # Planning a query of every history partition takes longer than the rest of a wait.
-        awaited = find_unfinished(connections[alias], journal.job_id, step) or read_awaited(
+        awaited = check_awaited(connections[alias], journal.job_id, step) or read_awaited(
             connections[alias], step, max_bytes=MAX_OUTCOME_BYTES
         )
         return (alias, awaited) if awaited.is_known else None

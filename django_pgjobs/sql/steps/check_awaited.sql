@@ -1,4 +1,4 @@
--- find_unfinished: check whether the job or batch that a job waits for is unfinished.
+-- check_awaited: check whether the job or batch that a job waits for is unfinished.
 --
 -- job_id      bigint  the waiting job
 -- awaited_id  bigint
