@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from datetime import timedelta
 from functools import partial
@@ -34,6 +34,7 @@ from ..store.keys import (
     index_key,
     keep_latest,
     lock_duplicates,
+    probe_sharers,
     replace_jobs,
     supersede_jobs,
     wait_for_duplicates,
@@ -119,7 +120,9 @@ def _attempt(
     unsure = [
         job for index, job in replacing.items() if not _holders(_waiting(taken.get(index, ())))
     ]
-    _await_keys(connection, unsure, [jobs[index] for index in unlocked])
+    _await_keys(connection, probe_sharers, list(replacing.values()))
+    _await_keys(connection, _lock_keys, unsure)
+    _await_keys(connection, enqueue_jobs, [jobs[index] for index in unlocked])
     found = _insert(connection, {index: jobs[index] for index in free}, duplicates)
     if replacing:
         _lock(connection, jobs, taken)
@@ -167,14 +170,13 @@ def _is_latest(enqueued: EnqueuedJob, duplicates: Sequence[Duplicate]) -> bool:
 
 
 def _await_keys(
-    connection: BaseDatabaseWrapper, replacing: Sequence[NewJob], unlocked: Sequence[NewJob]
+    connection: BaseDatabaseWrapper, write: Callable[..., object], jobs: Sequence[NewJob]
 ) -> None:
     """Wait for open transactions that are changing these keys, without keeping a lock."""
-    for write, jobs in ((_lock_keys, replacing), (enqueue_jobs, unlocked)):
-        if jobs:
-            with transaction.atomic(using=connection.alias):
-                write(connection, jobs)
-                transaction.set_rollback(True, using=connection.alias)
+    if jobs:
+        with transaction.atomic(using=connection.alias):
+            write(connection, jobs)
+            transaction.set_rollback(True, using=connection.alias)
 
 
 def _lock_keys(connection: BaseDatabaseWrapper, jobs: Sequence[NewJob]) -> None:

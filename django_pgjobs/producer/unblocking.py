@@ -13,8 +13,8 @@ from typing import Final
 
 from .. import signals
 from ..gate_names import BATCH, GROUP, JOB, LIMIT, SUPERSEDED
-from ..store.administer import cancel_jobs
-from ..store.execute import Executor, open_transaction
+from ..store.administer import CancelledJob, cancel_jobs
+from ..store.execute import Executor, JobId, open_transaction
 from ..store.gates.admission import UnblockedLimit, unblock_groups, unblock_limits
 from ..store.keys import hand_over_dependents
 from .dependents import unblock_dependents
@@ -34,7 +34,11 @@ class Unblocked:
 def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked:
     """Unblock the jobs that may start now. ``gates`` maps each gate to its last served tenant."""
     if SUPERSEDED in gates:
-        gates = {**dict.fromkeys(_cancel_superseded(connection), 0), **gates}
+        with open_transaction(connection):
+            cancelled, held_up = cancel_superseded(connection)
+        if ids := [job.id for job in cancelled]:
+            signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
+        gates = {**dict.fromkeys(held_up, 0), **gates}
     limits = {gate: tenant for gate, tenant in gates.items() if gate.startswith(LIMIT)}
     groups = [gate for gate in gates if gate.startswith(GROUP)]
     parents = [gate for gate in gates if gate.startswith((JOB, BATCH))]
@@ -47,16 +51,13 @@ def unblock_waiting(connection: Executor, gates: Mapping[str, int]) -> Unblocked
     return Unblocked(queues, opened)
 
 
-def _cancel_superseded(connection: Executor) -> list[str]:
-    """Cancel superseded jobs, which is no failure. Return the gates that they held up."""
-    with open_transaction(connection):
-        jobs = hand_over_dependents(connection)
-        if not jobs:
-            return []
-        ids = [job.id for job in jobs]
-        names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
-        cancel_jobs(
-            connection, ids, reason=[f"Superseded by {name}." for name in names], unneeded=ids
-        )
-    signals.jobs_cancelled.send_robust(None, job_ids=ids, reason="superseded")
-    return [gate for job in jobs for gate in job.gates]
+def cancel_superseded(
+    connection: Executor, among: list[JobId] | None = None
+) -> tuple[list[CancelledJob], list[str]]:
+    """Cancel superseded jobs in the open transaction. Return them, and the gates they held up."""
+    jobs = hand_over_dependents(connection, among)
+    ids = [job.id for job in jobs]
+    names = [f"job {job.successor_id}" if job.successor_id else "a newer job" for job in jobs]
+    reasons = [f"Superseded by {name}." for name in names]
+    cancelled = cancel_jobs(connection, ids, reason=reasons, unneeded=ids) if ids else []
+    return cancelled, [gate for job in jobs for gate in job.gates]

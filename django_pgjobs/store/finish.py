@@ -142,7 +142,18 @@ def complete_jobs(
         "worker_id": worker_id,
         "now": now,
     }
-    return list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
+    ended = list(starmap(EndedJob, run(connection, "finish/complete_jobs", params)))
+    if len(ended) == len(successes):
+        return ended
+    # Only the jobs that were asked to stop still pass the fencing check.
+    endings = [
+        Ending(id=one.id, fence_token=one.fence_token, outcome=Outcome.CANCELLED, log=one.log)
+        for one in successes
+    ]
+    zero = timedelta(0)
+    return ended + end_attempts(
+        connection, endings, worker_id=worker_id, backoff_base=zero, backoff_cap=zero, now=now
+    )
 
 
 def record_job(

@@ -89,6 +89,12 @@ def share_keys(connection: Executor, jobs: Mapping[JobId, NewJob]) -> None:
     execute(connection, "keys/share_keys", params)
 
 
+def probe_sharers(connection: Executor, jobs: Sequence[NewJob]) -> None:
+    """Fail if the snapshot misses a job that shares a key. See sql/keys/probe_sharers.sql."""
+    gates = [replace(job, idempotency_key=key_gate(job)) for job in jobs]
+    execute(connection, "keys/probe_sharers", _keys(gates))
+
+
 def find_sharers(connection: Executor, jobs: Sequence[NewJob]) -> dict[int, JobId | None]:
     """Return the holders of shared keys by position. See sql/keys/find_sharers.sql."""
     params = {**_keys_and_gates(jobs), "have_parents": [bool(job.shared_key) for job in jobs]}
@@ -147,9 +153,9 @@ def find_superseded(connection: Executor, ids: Iterable[JobId]) -> list[JobId]:
     return fetch_values(connection, "keys/find_superseded", {"ids": bigints(ids)})
 
 
-def hand_over_dependents(connection: Executor) -> list[Superseded]:
+def hand_over_dependents(connection: Executor, ids: list[JobId] | None) -> list[Superseded]:
     """Prepare superseded jobs for their cancellation. See sql/keys/hand_over_dependents.sql."""
-    return fetch_rows(connection, "keys/hand_over_dependents", {}, Superseded)
+    return fetch_rows(connection, "keys/hand_over_dependents", {"ids": ids}, Superseded)
 
 
 def replace_jobs(connection: Executor, changes: Mapping[JobId, NewJob]) -> list[Replaced]:

@@ -11,6 +11,7 @@ from typing import Final
 from django.db import transaction
 
 from ... import signals
+from ...producer.unblocking import cancel_superseded
 from ...states import JobStatus
 from ...store.administer import CancelledJob, cancel_jobs, keep_cancelled
 from ...store.execute import JobId
@@ -102,7 +103,8 @@ def _cancel(actor: Actor, ids: list[JobId], text: str, reason: str) -> list[Canc
     with transaction.atomic(using=connection().alias):
         found = cancel_jobs(connection(), ids, reason=text)
         if others := sorted(set(ids) - {job.id for job in found}):
-            found += keep_cancelled(connection(), others, reason=text)
+            superseded, _ = cancel_superseded(connection(), others)
+            found += superseded + keep_cancelled(connection(), others, reason=text)
         if found:
             record(
                 actor,

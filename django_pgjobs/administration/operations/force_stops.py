@@ -12,7 +12,9 @@ from django.db import DatabaseError, transaction
 from ...conf import get_settings
 from ...definitions.attempts.inspections import inspection_of
 from ...exceptions import LeaseLost, OperationError
+from ...gate_names import SUPERSEDED
 from ...models import ActiveJob
+from ...producer.unblocking import cancel_superseded
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
 from ...store.administer import cancel_jobs
@@ -59,7 +61,7 @@ def force_stop(actor: Actor, job_id: int, *, reason: str = "") -> bool:
             if _stop(actor, JobId(job_id), text, reason):
                 transaction.on_commit(end_its_sessions, using=connection().alias)
                 return True
-            if not ActiveJob.objects.filter(pk=job_id).exists():
+            if not ActiveJob.objects.filter(pk=job_id).exclude(held_by=SUPERSEDED).exists():
                 return False
             if tries == _TRIES_BEFORE_ENDING_SESSIONS:
                 end_its_sessions()
@@ -87,6 +89,7 @@ def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
             return False
         if job := find_running(None, job_id):
             _end_attempt(job, text)
+            cancel_superseded(connection(), [job_id])
         record(actor, "force stop job", ids=[job_id], tenants=[found[0].tenant_id], reason=reason)
         send_cancelled([job_id])
     return True

@@ -8,6 +8,7 @@ from typing import Final
 
 from django.db import transaction
 
+from ...producer.unblocking import cancel_superseded
 from ...store.administer import AffectedJob, purge_jobs
 from ...store.execute import JobId
 from ..actors import Actor, require
@@ -69,6 +70,7 @@ def iter_purges(actor: Actor, wanted: JobFilter, *, reason: str = "") -> Iterato
 def _purge(actor: Actor, ids: list[JobId], reason: str) -> list[AffectedJob]:
     """Delete the jobs that aren't locked. Each try is one transaction, which frees its locks."""
     with transaction.atomic(using=connection().alias):
+        cancel_superseded(connection(), ids)
         found = purge_jobs(connection(), ids)
         if found:
             record(

@@ -21,6 +21,7 @@ WITH found AS MATERIALIZED (
             jobs_active.status
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
+            AND (%(error_class)s::text IS NOT NULL OR wanted.id = ANY (%(unneeded)s::bigint[]) OR NOT @needs_handover(jobs_active))
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),

@@ -24,6 +24,7 @@ WITH unfinished AS MATERIALIZED (
         FROM jobs_active
         WHERE jobs_active.id = wanted.id
             AND jobs_active.status <> 'running'
+            AND NOT @needs_handover(jobs_active)
         LIMIT 1
         FOR UPDATE SKIP LOCKED
     ) AS job

@@ -2,7 +2,7 @@
 --
 -- job_id  bigint
 --
--- A batch contributes all its members, from the history or from the outcomes saved when they were deleted.
+-- A batch contributes the members that were needed, from the history or from their saved outcomes.
 --
 -- Returns `id`, `name`, `status`, `result` (JSON text or null) and `error` of each, in any order.
 -- The status is null if a job is no longer in the history and its outcome was not saved.
@@ -30,6 +30,7 @@ CROSS JOIN LATERAL (
         NULL
     FROM pgjobs_batch_outcomes AS kept
     WHERE kept.batch_id = job_dependencies.parent_id
+        AND NOT @is_unneeded(kept)
     UNION ALL
     SELECT member.id,
         member.job_name,
@@ -39,5 +40,6 @@ CROSS JOIN LATERAL (
     FROM jobs_completed AS member
     WHERE member.batch_id = job_dependencies.parent_id
         AND job_dependencies.is_batch
+        AND NOT @is_unneeded(member)
 ) AS parent
 WHERE job_dependencies.job_id = %(job_id)s::bigint

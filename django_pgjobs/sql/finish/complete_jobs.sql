@@ -8,9 +8,9 @@
 -- now           timestamptz  null for the server's clock; only tests pass a value
 --
 -- Only the owner of a running attempt can move its job. If cancellation was requested in the meantime,
--- the job finishes as cancelled and gets a row in job_attempts.
+-- the job is left to end_attempts, unless it is atomic and has already committed.
 --
--- Returns `id`, `status` (completed or cancelled) and `batch_id` (null if it cannot have dependents)
+-- Returns `id`, `status` (completed) and `batch_id` (null if it cannot have dependents)
 -- of each job that was moved. For the others, see resolve_attempts.
 -- Locks   the jobs' rows, waiting, in ascending id order if the plan preserves it.
 -- Index   jobs_active_pkey
@@ -30,22 +30,15 @@ WITH finished AS (
         ORDER BY unordered.id
     ) AS given
     WHERE @is_owned_by(jobs_active, given, %(worker_id)s::text)
+        AND (NOT jobs_active.cancel_requested OR @receipt(jobs_active.id) IS NOT NULL)
     RETURNING @kept_columns(jobs_active),
-        CASE WHEN @ends_cancelled(jobs_active) THEN 'cancelled' ELSE 'completed' END AS status,
+        'completed' AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         NULL AS error_class,
-        CASE WHEN @ends_cancelled(jobs_active) THEN jobs_active.cancel_reason END AS error_message,
+        NULL AS error_message,
         NULL AS fingerprint,
-        CASE WHEN NOT @ends_cancelled(jobs_active) THEN given.result END AS result,
+        given.result,
         given.log
-),
-recorded AS (
-    INSERT INTO job_attempts (@attempt_targets(), finished_at, outcome)
-    SELECT @attempt_columns(finished),
-        finished.finished_at,
-        'cancelled'
-    FROM finished
-    WHERE finished.status = 'cancelled'
 )
 @move_to_history(finished)
 RETURNING id,

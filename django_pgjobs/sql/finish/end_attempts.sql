@@ -24,8 +24,8 @@
 -- now             timestamptz null for the server's clock; only tests pass a value
 --
 -- The first matching rule gives the job's new status:
---     cancel was requested, or outcome is cancelled    -> cancelled  (history)
 --     superseded by newer arguments                    -> blocked, until cancel_superseded
+--     cancel was requested, or outcome is cancelled    -> cancelled  (history)
 --     released after its only attempt started          -> dead       (history)
 --     released without a delay                         -> pending, attempt not counted
 --     snoozed, released                                -> retryable, attempt not counted
@@ -119,7 +119,7 @@ WITH given AS MATERIALIZED (
 ),
 owned AS MATERIALIZED (
     SELECT @attempt_columns(job),
-        CASE WHEN verdict.is_interrupted THEN 'lost' ELSE given.outcome END AS outcome,
+        CASE WHEN job.cancel_requested THEN 'cancelled' WHEN verdict.is_interrupted THEN 'lost' ELSE given.outcome END AS outcome,
         given.delay,
         given.backoff_base,
         given.backoff_cap,
@@ -141,8 +141,8 @@ owned AS MATERIALIZED (
         given.max_attempts,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         CASE
-            WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
             WHEN job.is_superseded THEN 'blocked'
+            WHEN job.cancel_requested OR given.outcome = 'cancelled' THEN 'cancelled'
             WHEN verdict.is_interrupted THEN 'dead'
             WHEN given.outcome = 'released' AND given.delay = interval '0' THEN 'pending'
             WHEN given.outcome IN ('snoozed', 'released') THEN 'retryable'
@@ -198,7 +198,7 @@ recorded AS (
     )
     SELECT @attempt_columns(owned),
         owned.finished_at,
-        CASE owned.status WHEN 'cancelled' THEN 'cancelled' ELSE owned.outcome END,
+        owned.outcome,
         owned.error_class,
         owned.error_message,
         owned.traceback,
@@ -244,6 +244,7 @@ waiting AS (
         payload = coalesce(owned.payload::jsonb, jobs_active.payload),
         max_attempts = coalesce(owned.max_attempts, jobs_active.max_attempts),
         is_probe = false,
+        cancel_requested = false,
         @clear_lease()
     FROM owned
     WHERE @is_owned_by(jobs_active, owned, %(worker_id)s::text)

@@ -6,9 +6,6 @@
 -- receipt(job_id): what save_receipt has stored for an atomic job that has committed; otherwise null.
 (SELECT job_cursors.cursor -> '$receipt' FROM job_cursors WHERE job_cursors.job_id = @job_id)
 
--- ends_cancelled(job): whether a success counts as cancelled. After the commit, a request is too late.
-(@job.cancel_requested AND @receipt(@job.id) IS NULL)
-
 -- is_other_session(session): whether a row of pg_stat_activity is another client with this database and login.
 (@session.datname = current_database() AND @session.usename = session_user
     AND @session.backend_type = 'client backend' AND @session.pid <> pg_backend_pid())

@@ -90,6 +90,13 @@ coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
 -- is_superseded(job): whether a job must not start another attempt.
 ((@job.meta ? 'former_key') IS TRUE OR @successor_of(@job) IS NOT NULL)
 
+-- needs_handover(job): whether a superseded job has had its last attempt. Only cancel_superseded may end it.
+(@job.held_by IS NOT DISTINCT FROM @superseded_gate()
+    OR @job.status <> 'running' AND @job.started_at IS NOT NULL AND @is_superseded(@job))
+
+-- marker_slots(): each `slot` in which a transaction can mark a key as shared: see share_keys.
+generate_series(0, 15) AS slot
+
 -- redriven_key(job): the key that a row of jobs_completed gets in the unique index when it is redriven.
 coalesce(@job.idempotency_key, @key_of(@job))
 

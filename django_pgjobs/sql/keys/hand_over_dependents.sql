@@ -1,9 +1,11 @@
 -- hand_over_dependents: make the jobs and batches that wait for superseded jobs wait for their successors.
 --
+-- ids  bigint[]  the jobs to check; null for up to 500 at the superseded gate
+--
 -- The caller cancels the superseded jobs in the same transaction. A successor joins a batch as an outsider,
 -- because it may be in another batch, or have finished.
 --
--- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for up to 500 superseded jobs.
+-- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for each superseded job.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, and the jobs' rows of job_dependencies, until commit.
 -- Index   jobs_active_lines, job_dependencies_parent
 WITH found AS MATERIALIZED (
@@ -13,8 +15,8 @@ WITH found AS MATERIALIZED (
         -- A replace by an older release has recorded no successor.
         coalesce(@successor_of(job), nullif(@unfinished_holder(job.tenant_id, job.job_name, @key_of(job)), job.id)) AS successor_id
     FROM jobs_active AS job
-    WHERE job.held_by = @superseded_gate()
-    LIMIT 500
+    WHERE job.id = ANY (coalesce(%(ids)s::bigint[], ARRAY(SELECT id FROM jobs_active WHERE held_by = @superseded_gate() LIMIT 500)))
+        AND @needs_handover(job)
     FOR UPDATE SKIP LOCKED
 ),
 memberships AS MATERIALIZED (

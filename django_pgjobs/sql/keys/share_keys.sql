@@ -7,7 +7,7 @@
 -- The job's `meta` gets a copy of both, which stays with it in the history.
 --
 -- Returns nothing.
--- Locks   only rows that the caller has written or locked.
+-- Locks   rows that the caller has written or locked; a slot and its job_keys rows, until commit.
 -- Index   jobs_active_pkey
 WITH given AS MATERIALIZED (
     SELECT shared.gate,
@@ -22,6 +22,19 @@ copied AS (
     FROM given
     WHERE jobs_active.id = given.id
         AND jobs_active.meta ->> 'key_gate' IS NULL
+    RETURNING jobs_active.tenant_id, jobs_active.job_name, given.gate, given.shared_key
+),
+-- Only a unique index shows probe_sharers what its snapshot hides. Each transaction takes a free slot, so that
+-- jobs with different parents don't wait for each other.
+marked AS (
+    INSERT INTO job_keys (@key_columns())
+    SELECT DISTINCT ON (copied.gate) copied.tenant_id, copied.job_name,
+        copied.gate || '/' || coalesce((SELECT slot FROM @marker_slots() WHERE pg_try_advisory_xact_lock(1785881963, slot) LIMIT 1), 0),
+        0, statement_timestamp(), statement_timestamp() + interval '1 day'
+    FROM copied
+    WHERE copied.shared_key IS NOT NULL
+    ORDER BY copied.gate
+    ON CONFLICT (tenant_id, job_name, idempotency_key) DO UPDATE SET expires_at = excluded.expires_at
 )
 INSERT INTO job_places (gate, job_id)
 SELECT given.gate,

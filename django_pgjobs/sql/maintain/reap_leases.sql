@@ -6,8 +6,8 @@
 -- has_shards    boolean      workers may also have been running jobs of other shards, invisible here
 -- now           timestamptz  null for the server's clock
 --
---     cancellation requested    -> cancelled  (history)
 --     superseded                -> blocked, until cancel_superseded
+--     cancellation requested    -> cancelled  (history)
 --     a suspect that ran alone  -> dead       (history)
 --     the last attempt          -> dead       (history)
 --     otherwise                 -> failed: retried immediately until two attempts are used, then with backoff
@@ -68,8 +68,8 @@ expired AS MATERIALIZED (
         found.is_unstarted,
         verdict.is_uncounted OR found.is_superseded AS is_uncounted,
         CASE
-            WHEN found.cancel_requested THEN 'cancelled'
             WHEN found.is_superseded THEN 'blocked'
+            WHEN found.cancel_requested THEN 'cancelled'
             WHEN found.losses >= 2 AND NOT owners.had_company THEN 'dead'
             WHEN verdict.is_uncounted THEN 'failed'
             WHEN found.attempt >= found.max_attempts THEN 'dead'
@@ -114,6 +114,7 @@ waiting AS (
         END,
         losses = jobs_active.losses + 1,
         is_probe = false,
+        cancel_requested = false,
         scheduled_at = expired.finished_at + random() * make_interval(
             secs => least(
                 extract(epoch FROM %(backoff_cap)s::interval),
