@@ -17,6 +17,7 @@ from ..administration.bulk import KINDS, Pace, ask
 from ..administration.bulk.requests import describe
 from ..administration.filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..administration.operations import count_matching
+from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
 from ..administration.operations.selection import BATCH, find_batches
 from ..administration.system_actors import SystemActor
@@ -71,8 +72,6 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         has_filter = any(options[name] for name in self.filters)
         if bool(options["id"]) + has_filter + options["all"] != 1:
             raise CommandError("Specify exactly one of: job ids, filters such as --job, or --all.")
-        if options["id"] and options["dry_run"]:
-            raise CommandError("--dry-run works with filters or --all, not with job ids.")
         check_reason(options["reason"])
         check_period(options)
         check_queues(options["queue"], self.warn)
@@ -93,7 +92,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         totals = {one: count_matching(None, one) for one in self._make_filters(options)}
         total = sum(totals.values())
         if options["dry_run"]:
-            self._report_dry_run(totals, options)
+            self._report_dry_run(self._find_batches(totals, options), total, options)
             return
         if total and self.needs_confirmation(options):
             self._ask_about(total)
@@ -117,11 +116,14 @@ class MatchingCommand(ShardCommand, Generic[Result]):
 
     def _apply_to_ids(self, options: dict[str, Any]) -> None:
         unknown = find_unknown_ids(options["id"])
-        total = len(options["id"]) - len(unknown)
-        if total and self.needs_confirmation(options):
-            self._ask_about(total)
-        with uninterrupted():
-            self.report([self.apply(options["id"], options)], options)
+        known = sorted(set(options["id"]).difference(unknown))
+        if options["dry_run"]:
+            self._report_dry_run([known], len(known), options)
+        else:
+            if known and self.needs_confirmation(options):
+                self._ask_about(len(known))
+            with uninterrupted():
+                self.report([self.apply(options["id"], options)], options)
         refuse_unknown_ids(unknown)
 
     def _apply_to_matches(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
@@ -171,14 +173,16 @@ class MatchingCommand(ShardCommand, Generic[Result]):
         size = max(1, round(options.get("rate") or BATCH))
         return chain.from_iterable(find_batches(self.actor, one, size=size) for one in filters)
 
-    def _report_dry_run(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
-        batches, total = self._find_batches(totals, options), sum(totals.values())
-        skips = list(KINDS[self.verb].foresee(batches, **self.action_options(options)))
+    def _report_dry_run(self, batches: Batches, total: int, options: dict[str, Any]) -> None:
+        forecast = KINDS[self.verb].forecast(batches, **self.action_options(options))
+        skips, notes = map(list, forecast)
         lines = [
             f"would {self.verb}: {max(0, total - len(skips))}",
             *list_reasons("would refuse", skips),
+            *list_reasons("note", notes),
         ]
-        self.write({"matching": total} | self.summarize_skips(skips), lines, options)
+        data = {"matching": total} | self.summarize_skips(skips)
+        self.write(data | ({"notes": notes} if notes else {}), lines, options)
 
     def _request_bulk_actions(self, totals: dict[JobFilter, int], options: dict[str, Any]) -> None:
         totals = {one: n for one, n in totals.items() if n} or dict([totals.popitem()])

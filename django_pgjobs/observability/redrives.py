@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Final
 
 from django.db import connections
 from django.utils.translation import gettext as _
@@ -11,17 +10,8 @@ from django.utils.translation import gettext as _
 from ..administration.operations import forecasts
 from ..conf import get_settings
 from ..definitions.steps.values import Owner
-from ..exceptions import (
-    EncryptionKeyMissing,
-    JobInterrupted,
-    JobTimeout,
-    LeaseLost,
-    PoisonPill,
-    ProcessDied,
-    UndecodablePayload,
-)
+from ..exceptions import EncryptionKeyMissing, UndecodablePayload
 from ..models import ActiveJob, CompletedJob
-from ..models.internal import JobDependency
 from ..models.jobs import BaseJob
 from ..states import JobStatus
 from ..store.administer import check_redrives
@@ -29,17 +19,10 @@ from ..store.execute import JobId
 from ..store.gates.dependencies import find_busy_fallbacks, find_unmet
 from .steps import find_failed_step, steps_of
 
-#: After these errors, it is unknown how far the handler got.
-_INTERRUPTIONS: Final = frozenset(
-    f"{error.__module__}.{error.__qualname__}"
-    for error in (JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied)
-)
 
-
-def warn_of_work(error_class: str | None, *, was_stopped: bool = False) -> str:
-    """Warn if a handler was interrupted by this error, or stopped. Otherwise return nothing."""
-    text = _("The handler may already have done its work. Check that before you redrive.")
-    return text if was_stopped or error_class in _INTERRUPTIONS else ""
+def warn_of_work(error_class: str | None) -> str:
+    """Warn if a handler was interrupted by this error. Otherwise return nothing."""
+    return _(forecasts.INTERRUPTED) if error_class in forecasts.INTERRUPTIONS else ""
 
 
 def advise_redrive(job: CompletedJob) -> str:
@@ -51,11 +34,7 @@ def advise_redrive(job: CompletedJob) -> str:
             "The Celery task was already running, and may have finished. Don't redrive it if its "
             "result is SUCCESS: the tasks that follow it would run twice."
         )
-    # A redrive clears started_at, but not the claims.
-    has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
-    warning = warn_of_work(
-        job.error_class, was_stopped=job.status == JobStatus.CANCELLED and has_run
-    )
+    warning = _(forecasts.INTERRUPTED) if forecasts.was_interrupted(job) else ""
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
     advice = _advise_step(job) or _advise_failed_step(job, again) or again
     return " ".join(filter(None, (warning, _warn_of_fallback(job), advice)))
@@ -63,17 +42,9 @@ def advise_redrive(job: CompletedJob) -> str:
 
 def _warn_of_fallback(job: CompletedJob) -> str:
     """Warn if an ``after_failed`` job has started, and so may have done this job's work."""
-    # A hook's dependency has a status.
-    edges = JobDependency.objects.filter(parent_id=job.pk, wants="failure", status__isnull=True)
-    ids = list(edges.values_list("job_id", flat=True)[:100])
-    for model in (ActiveJob, CompletedJob) if ids else ():
-        started = model.objects.filter(pk__in=ids, started_at__isnull=False)
-        if fallback := started.values_list("pk", flat=True).first():
-            text = _(
-                "Job #%(job)d has run because this one failed. Check that before you redrive."
-            )
-            return text % {"job": fallback}
-    return ""
+    fallback = forecasts.find_started_fallbacks([job]).get(job.pk)
+    text = _("Job #%(job)d has run because this one failed. Check that before you redrive.")
+    return text % {"job": fallback} if fallback else ""
 
 
 def _advise_step(job: CompletedJob) -> str:
@@ -134,7 +105,7 @@ def explain_refusal(job: BaseJob) -> str:
         return f"{_(forecasts.UNMET)} {then % {'job': failed_id}}"
     if check.holder_id:
         text = (
-            _("It was superseded by job #%(job)d, so it can't be redriven.")
+            _("A superseded job can't be redriven. The latest job with its key is #%(job)d.")
             if check.is_superseded
             else _("Job #%(job)d holds its idempotency key, so it can't be redriven now.")
         )

@@ -30,7 +30,7 @@ def test_jobs_are_redriven_by_id():
 
     assert run("pgjobs_redrive", dead.id, completed.id) == [
         "redriven: 1",
-        f"skipped (erased, dependency not met, or neither dead nor cancelled): 1: {completed.id}",
+        f"skipped: 1 ({completed.id}). The job is neither dead nor cancelled.",
     ]
     assert ActiveJob.objects.get().id == dead.id
 
@@ -52,7 +52,7 @@ def test_jobs_are_redriven_by_filter_at_a_rate():
 
     assert run("pgjobs_redrive", "--job", "a", "--rate", 1000) == [
         "redriven: 1",
-        f"conflicting (another job holds the idempotency key): 1: {jobs[1].id}",
+        f"conflicting: 1 ({jobs[1].id}). Another job holds its idempotency key.",
     ]
 
 
@@ -113,7 +113,6 @@ def test_jobs_are_cancelled_by_id_and_by_filter():
         ([], CHOOSE),
         (["1", "--job", "a"], CHOOSE),
         (["--all", "--job", "a"], CHOOSE),
-        (["1", "--dry-run"], "--dry-run .*ids"),
         (["0"], "id: .*0"),
         (["--job", ""], "--job: .*''"),
         (["--since", "soon"], "--since: .*'soon'"),

@@ -14,6 +14,7 @@ from django.utils.translation import gettext as _
 from django.utils.translation import ngettext
 
 from ...administration.bulk import Preview
+from ...administration.operations.forecasts import CANCELLED_AGAIN
 from ...conf import get_settings
 from ...models import CompletedJob, JobAttempt
 from ...observability.durations import duration
@@ -61,7 +62,7 @@ def explain_cancel(seen: Preview) -> str:
 def explain_redrive(seen: Preview) -> str:
     """Describe the effects of redriving the matching jobs."""
     effect = _("Each job will run again with a full set of attempts.")
-    return _explain(seen, (seen.affected, effect))
+    return _explain(seen, (0 if seen.notes[CANCELLED_AGAIN] else seen.affected, effect))
 
 
 def explain_reschedule(seen: Preview) -> str:
@@ -133,6 +134,9 @@ def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
     for why, jobs in seen.skipped.items():
         text = ngettext("%(count)s job will be skipped:", "%(count)s jobs will be skipped:", jobs)
         sentences.append((jobs, f"{text} {_(why)}"))
+    for note, jobs in seen.notes.items():
+        text = ngettext("Note on %(count)s job:", "Note on each of %(count)s jobs:", jobs)
+        sentences.append((jobs, f"{text} {_(note)}"))
     if not seen.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
     return " ".join(text % {"count": format_count(count)} for count, text in sentences if count)

@@ -32,6 +32,12 @@ class Kind:
     options: tuple[str, ...] = ()
     is_watched: bool = False
 
+    def forecast(self, batches: forecasts.Batches, **options: Any) -> tuple[forecasts.Skips, ...]:
+        """Return the jobs that ``run`` would skip, and notes on those that it would run again."""
+        if self.run is redrives.redrive:
+            return forecasts.plan_redrive(batches)
+        return self.foresee(batches, **options), iter(())
+
 
 KINDS: Final[Mapping[str, Kind]] = {
     "cancel": Kind(

@@ -49,6 +49,7 @@ class Preview:
             finished ones, how many the action would skip.
         samples: the ids of the newest jobs found.
         skipped: how many of the jobs the action would skip, by a sentence that says why.
+        notes: likewise, the dependents that a redrive brings back, and the jobs to check first.
         is_checked: False if there was no time to check every job, so it may skip more.
     """
 
@@ -58,6 +59,7 @@ class Preview:
     exceptions: int
     samples: list[JobId]
     skipped: Counter[str] = field(default_factory=Counter)
+    notes: Counter[str] = field(default_factory=Counter)
     is_checked: bool = True
 
     @property
@@ -75,6 +77,7 @@ class Preview:
             exceptions=sum(part.exceptions for part in parts),
             samples=[job_id for part in parts for job_id in part.samples],
             skipped=sum((part.skipped for part in parts), Counter()),
+            notes=sum((part.notes for part in parts), Counter()),
             is_checked=all(part.is_checked for part in parts),
         )
 
@@ -115,9 +118,10 @@ def preview_shard(
                     return
         checked = seen.count
 
-    skipped = Counter(why for _, why in KINDS[action].foresee(filter(None, batches()), **options))
-    exceptions = skipped.total() if action == "redrive" else seen.exceptions
-    return replace(seen, exceptions=exceptions, skipped=skipped, is_checked=checked >= seen.count)
+    forecast = KINDS[action].forecast(filter(None, batches()), **options)
+    skipped, notes = (Counter(why for _, why in jobs) for jobs in forecast)
+    seen = replace(seen, skipped=skipped, notes=notes, is_checked=checked >= seen.count)
+    return replace(seen, exceptions=skipped.total()) if action == "redrive" else seen
 
 
 def count_jobs(actor: Actor, wanted: JobFilter) -> Preview:

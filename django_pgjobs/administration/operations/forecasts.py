@@ -10,18 +10,26 @@ from collections.abc import Iterable, Iterator
 from datetime import datetime
 from typing import Final, TypeAlias
 
+from django.db import InterfaceError, InternalError, OperationalError
 from django.utils.translation import gettext_noop
 
-from ...models import ActiveJob
+from ...exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
+from ...models import ActiveJob, CompletedJob
+from ...models.internal import JobDependency
 from ...models.waits import current_waits
 from ...states import JobStatus
 from ...store.administer import check_redrives, find_expiring_jobs
 from ...store.execute import JobId
-from ...store.gates.dependencies import find_busy_fallbacks, find_dependents, find_unmet
+from ...store.gates.dependencies import (
+    find_busy_fallbacks,
+    find_contended,
+    find_dependents,
+    find_unmet,
+)
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS
-from .selection import connection
+from .selection import BATCH, batched, connection
 
 #: Job ids on the current shard, in the batches in which the action gets them.
 Batches: TypeAlias = Iterable[list[JobId]]
@@ -41,11 +49,28 @@ BUSY_FALLBACK: Final = gettext_noop("Its fallback is under way.")
 UNMET: Final = gettext_noop(
     "A redrive would not run it, because its dependencies are still not met."
 )
+DEPENDENT: Final = gettext_noop("It is a dependent that comes back too, and waits again.")
+CANCELLED_AGAIN: Final = gettext_noop("It won't run: an unmet dependency cancels it again.")
+FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you redrive.")
+INTERRUPTED: Final = gettext_noop(
+    "The handler may already have done its work. Check that before you redrive."
+)
+
+#: After these errors, it is unknown how far the handler got. Django raises its own in an outage.
+INTERRUPTIONS: Final = frozenset(
+    f"{error.__module__}.{error.__qualname__}"
+    for error in {JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied}
+    | {InterfaceError, InternalError, OperationalError}
+)
 
 
 def foresee_cancel(batches: Batches) -> Skips:
     """Yield the jobs that it is too late to cancel."""
-    return ((pk, why) for ids in batches for pk, why in _not_waiting(ids) if why == FINISHED)
+    for ids in batches:
+        finished = {pk for pk, why in _not_waiting(ids) if why == FINISHED}
+        # A job that its parents have cancelled can still be kept from coming back.
+        finished -= find_contended(connection(), finished).keys()
+        yield from ((pk, FINISHED) for pk in sorted(finished))
 
 
 def foresee_purge(batches: Batches) -> Skips:
@@ -76,9 +101,16 @@ def foresee_move(batches: Batches, queue: str | None = None, job: str | None = N
 
 def foresee_redrive(batches: Batches) -> Skips:
     """Yield the jobs that ``redrive`` would not bring back, not even with a parent."""
+    return plan_redrive(batches)[0]
+
+
+def plan_redrive(batches: Batches) -> tuple[Skips, Skips]:
+    """Return the jobs that ``redrive`` would skip, and notes on those that it would bring back."""
+    selected: set[JobId] = set()
     returned: dict[JobId, str | None] = {}
     skipped: dict[JobId, str] = {}
     for batch in batches:
+        selected.update(batch)
         ids = [pk for pk in batch if pk not in returned]
         unmet = dict.fromkeys(find_unmet(connection(), ids), UNMET)
         parents, refused = _check([pk for pk in ids if pk not in unmet], returned)
@@ -93,7 +125,43 @@ def foresee_redrive(batches: Batches) -> Skips:
                 break
             missed |= left
         skipped |= {pk: missed.get(pk, why) for pk, why in (unmet | refused).items()}
-    return ((pk, why) for pk, why in skipped.items() if pk not in returned)
+    skips = ((pk, why) for pk, why in skipped.items() if pk not in returned)
+    return skips, _notes(set(returned), selected)
+
+
+def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
+    runnable = set(returned)
+    for ids in batched(sorted(returned), BATCH):
+        for pk, failed_id in sorted(find_unmet(connection(), ids, manual=True).items()):
+            if failed_id not in runnable:
+                runnable.remove(pk)
+                yield pk, CANCELLED_AGAIN
+        yield from ((pk, DEPENDENT) for pk in ids if pk in runnable and pk not in selected)
+        jobs = list(CompletedJob.objects.filter(pk__in=ids).defer("payload", "meta", "log"))
+        yield from ((job.pk, INTERRUPTED) for job in jobs if was_interrupted(job))
+        yield from ((pk, FALLBACK_RAN) for pk in find_started_fallbacks(jobs))
+
+
+def was_interrupted(job: CompletedJob) -> bool:
+    """Return whether a job's handler was cut short, perhaps after it had done its work."""
+    # A redrive clears started_at, but not the claims.
+    has_run = job.started_at is not None or (job.generation > 0 and job.claims > 0)
+    return job.error_class in INTERRUPTIONS or (job.status == JobStatus.CANCELLED and has_run)
+
+
+def find_started_fallbacks(jobs: list[CompletedJob]) -> dict[JobId, int]:
+    """Return the jobs whose failure, or that of their batch, has started a job, with its id."""
+    parents = [(job.pk, parent) for job in jobs for parent in (job.batch_id, job.pk) if parent]
+    # A hook's dependency has a status.
+    edges = JobDependency.objects.filter(wants="failure", status__isnull=True)
+    edges = edges.filter(parent_id__in={parent for _, parent in parents})
+    pairs = list(edges.values_list("parent_id", "job_id")[:MAX_DEPENDENTS])
+    started: set[int] = set()
+    for model in (ActiveJob, CompletedJob):
+        found = model.objects.filter(pk__in=[pk for _, pk in pairs], started_at__isnull=False)
+        started.update(found.values_list("pk", flat=True))
+    fallbacks = {parent: pk for parent, pk in pairs if pk in started}
+    return {pk: fallbacks[parent] for pk, parent in parents if parent in fallbacks}
 
 
 def _check(

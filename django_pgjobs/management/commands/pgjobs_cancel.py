@@ -42,8 +42,8 @@ class Command(MatchingCommand[Cancellation]):
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if options["force"] and options["background"]:
             raise CommandError("--force can't be combined with --background.")
-        if options["children"] and not options["id"]:
-            raise CommandError("--children works with job ids, not with filters or --all.")
+        if options["children"] and (options["dry_run"] or not options["id"]):
+            raise CommandError("--children works with job ids, not filters, --all or --dry-run.")
         return super().prepare(options)
 
     def needs_confirmation(self, options: dict[str, Any]) -> bool:

@@ -6,8 +6,11 @@ from argparse import ArgumentParser
 from typing import Any
 
 from ...administration.operations import Redrive
+from ...administration.operations.forecasts import CANCELLED_AGAIN, KEY_HELD, foresee_redrive
+from ...administration.operations.selection import BATCH, batched, connection
+from ...store.gates.dependencies import find_unmet
 from ..arguments import above_zero, add_period_options
-from ..job_selection import MatchingCommand
+from ..job_selection import MatchingCommand, list_reasons
 from ..names import list_ids
 from ..options import Many
 
@@ -34,11 +37,14 @@ class Command(MatchingCommand[Redrive]):
     def report(self, results: list[Redrive], options: dict[str, Any]) -> None:
         done = Redrive.sum(results)
         lines = [f"redriven: {len(done.redriven)}"]
-        for label, ids in (
-            ("dependents (they wait for those again)", done.dependents),
-            ("conflicting (another job holds the idempotency key)", done.conflicting),
-            ("skipped (erased, dependency not met, or neither dead nor cancelled)", done.skipped),
+        if ids := done.dependents:
+            lines.append(f"dependents (they wait for those again): {len(ids)}: {list_ids(ids)}")
+        for label, ids, default in (
+            ("conflicting", done.conflicting, KEY_HELD),
+            ("skipped", done.skipped, "The job, its key or its fallback was locked. Try again."),
         ):
-            if ids:
-                lines.append(f"{label}: {len(ids)}: {list_ids(ids)}")
+            reasons = dict(foresee_redrive(batched(ids, BATCH)))
+            lines += list_reasons(label, ((pk, reasons.get(pk, default)) for pk in ids))
+        unmet = find_unmet(connection(), done.redriven + done.dependents, manual=True)
+        lines += list_reasons("note", ((pk, CANCELLED_AGAIN) for pk in unmet))
         self.write(done, lines, options)
