@@ -7,7 +7,7 @@
 --
 -- Returns `id`, `successor_id` (null if unknown) and the `gates` that it holds up, for each superseded job.
 -- Locks   jobs_active and job_batches rows, SKIP LOCKED, and the jobs' rows of job_dependencies, until commit.
--- Index   jobs_active_lines, job_dependencies_parent
+-- Index   jobs_active_pkey, job_dependencies_parent
 WITH found AS MATERIALIZED (
     SELECT job.id,
         job.batch_id,
