@@ -181,7 +181,7 @@ def test_waiting_jobs_are_rescheduled():
     assert later == [
         "rescheduled: 1",
         f"would have expired by then: 1: {expiring.id}",
-        f"skipped (running, finished, not found or locked): 1: {running.id}",
+        f"skipped (running, suspended, finished, not found or locked): 1: {running.id}",
     ]
     assert ActiveJob.objects.get(pk=waiting.id).scheduled_at.year == 2100
     assert run("pgjobs_reschedule", waiting.id) == ["rescheduled: 1"]
