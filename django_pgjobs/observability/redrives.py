@@ -42,7 +42,7 @@ def advise_redrive(job: CompletedJob) -> str:
 
 def _warn_of_fallback(job: CompletedJob) -> str:
     """Warn if an ``after_failed`` job has started, and so may have done this job's work."""
-    fallback = forecasts.find_started_fallbacks([job]).get(job.pk)
+    fallback = forecasts.find_started_fallbacks([job]).get(JobId(job.pk))
     text = _("Job #%(job)d has run because this one failed. Check that before you redrive.")
     return text % {"job": fallback} if fallback else ""
 

@@ -161,7 +161,7 @@ def find_started_fallbacks(jobs: list[CompletedJob]) -> dict[JobId, int]:
         found = model.objects.filter(pk__in=[pk for _, pk in pairs], started_at__isnull=False)
         started.update(found.values_list("pk", flat=True))
     fallbacks = {parent: pk for parent, pk in pairs if pk in started}
-    return {pk: fallbacks[parent] for pk, parent in parents if parent in fallbacks}
+    return {JobId(pk): fallbacks[parent] for pk, parent in parents if parent in fallbacks}
 
 
 def _check(
