@@ -81,7 +81,7 @@ coalesce(starts_with(@job.meta ->> 'key_gate', @DEBOUNCE_GATE), false)
             WHEN @job.meta ? 'former_key' THEN true
             -- Its arguments can change until it starts or gets a message.
             WHEN @is_debounced(@job) AND @job.generation = 0
-                THEN (latest.taken_at, latest.job_id) > (coalesce(@job.started_at, @job.scheduled_at), @job.id)
+                THEN (latest.taken_at, latest.job_id) > (coalesce(@job.started_at, @job.created_at), @job.id)
                     OR latest.job_id > @job.id AND @has_message(@job)
             ELSE (latest.taken_at, latest.job_id) > (@job.created_at, @job.id)
         END
