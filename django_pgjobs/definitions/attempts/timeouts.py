@@ -5,6 +5,7 @@ from __future__ import annotations
 import time
 from collections.abc import Callable
 from functools import partial
+from inspect import unwrap
 from types import CodeType
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -22,13 +23,13 @@ MAY_INTERRUPT: Final[dict[CodeType, bool]] = {}
 
 def uninterruptible(function: Function) -> Function:
     """Delay JobTimeout while a thread is in this function. The grace period still applies."""
-    MAY_INTERRUPT[function.__code__] = False
+    MAY_INTERRUPT[unwrap(function).__code__] = False
     return function
 
 
 def interruptible(function: Function) -> Function:
     """Allow JobTimeout in this function, although an uninterruptible one has called it."""
-    MAY_INTERRUPT[function.__code__] = True
+    MAY_INTERRUPT[unwrap(function).__code__] = True
     return function
 
 

@@ -25,7 +25,11 @@ from traceback import walk_stack
 from types import FrameType
 from typing import Any, Final
 
-from ...definitions.attempts.timeouts import MAY_INTERRUPT, uninterruptible
+import psycopg
+from django.db.backends.base.base import BaseDatabaseWrapper
+from django.db.transaction import Atomic
+
+from ...definitions.attempts.timeouts import MAY_INTERRUPT, interruptible, uninterruptible
 from ..watchdog import frame_of_thread
 
 #: Seconds between looks at a thread's stack.
@@ -43,6 +47,12 @@ uninterruptible(logging.Handler.handle)
 uninterruptible(threading.Condition.__enter__)
 uninterruptible(threading.Condition.__exit__)
 uninterruptible(Popen.poll)
+# Django would lose track of the transaction, and a handler that goes on would lose its writes.
+uninterruptible(Atomic.__enter__)
+uninterruptible(Atomic.__exit__)
+uninterruptible(BaseDatabaseWrapper.connect)
+interruptible(psycopg.Connection.connect)
+interruptible(BaseDatabaseWrapper.run_and_clear_commit_hooks)
 
 
 @dataclass(frozen=True, slots=True)
