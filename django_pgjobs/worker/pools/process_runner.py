@@ -146,6 +146,9 @@ class ProcessRunner:
         finally:
             with self._lock:
                 self._attempt = None
+            if attempt.is_lost:
+                # The handler may have returned just before its process was told.
+                process.end_leftovers(attempt.context)
 
     def recycle_if_needed(self, attempt: Attempt) -> None:
         """Close the process if it should be replaced after ``attempt``."""

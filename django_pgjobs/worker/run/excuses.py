@@ -39,7 +39,9 @@ def excused(attempt: Attempt, failure: Ending, error: BaseException) -> Ending:
     used[kind] = used.get(kind, 0) + 1
     if used[kind] > _LIMITS[kind]:
         return failure
-    message = "A database error interrupted a job, which is requeued: id=%s error=%s"
+    message = (
+        "A database error interrupted a job, which is requeued unless cancelled: id=%s error=%s"
+    )
     log(logging.WARNING, message, failure.id, failure.error_class)
     return replace(
         failure,
