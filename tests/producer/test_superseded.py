@@ -365,3 +365,22 @@ def test_the_first_attempt_of_a_debounced_job_can_be_superseded(connection, decl
     run_jobs(raise_errors=False)
 
     assert CompletedJob.objects.get(pk=old.id).status == "cancelled"
+
+
+@pytest.mark.parametrize("is_redriven", [False, True])
+@pytest.mark.parametrize("delay", [0, DAY])
+def test_any_start_of_a_debounced_job_supersedes_cancelled_ones(
+    connection, declare, delay, is_redriven
+):
+    @declare(unique_by="document", debounce=DAY)
+    def index(document: int, version: int): ...
+
+    old = index.using(delay=delay).enqueue(7, 1)
+    old.cancel()
+    new = index.using(delay=0).enqueue(7, 2)
+    if is_redriven:
+        new.cancel()
+        new.redrive()
+    run_jobs()
+
+    assert operations.redrive(old).conflicting == [old.id]
