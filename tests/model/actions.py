@@ -60,7 +60,9 @@ class OperatedQueue(Queue):
         if job.status == "running":
             job.is_asked_to_stop = True
             return "requested"
-        if job.status == "waiting":
+        if job.status == "waiting" and job.has_run and self.successor(job):
+            self.hand_over(job)
+        elif job.status == "waiting":
             self.end(job, "cancelled")
         elif job.is_cancelled_by_parents and not job.is_deleted:
             # It no longer comes back with its parent.
@@ -104,7 +106,9 @@ class OperatedQueue(Queue):
     def purge(self, job):
         if job.status == "running" or job.is_deleted:
             return "skipped"
-        if job.status == "waiting":
+        if job.status == "waiting" and job.has_run and self.successor(job):
+            self.hand_over(job)
+        elif job.status == "waiting":
             # No hook runs.
             job.status = "cancelled"
         job.is_deleted = True

@@ -148,10 +148,8 @@ class Game:
                 "the handler's input", (job.amount, job.meta or {}), (seen["amount"], seen["meta"])
             )
             if not job.has_run:
-                parents = {one.name: one.status for one in self.model.expand(job.parents)}
-                agree(
-                    "context.parents", parents, seen["parents"] and self._by_name(seen["parents"])
-                )
+                parents = seen["parents"] and self._by_name(seen["parents"])
+                agree("context.parents", self.model.parent_statuses(job), parents)
             self.model.start(job, saves_checkpoint=script.saves_checkpoint)
             self.endings[job.name] = script.ending
         return job
@@ -237,7 +235,7 @@ class Game:
     def force_stop(self, job):
         agree("force_stop()", job in self.endings, operations.force_stop(self.ids[job]))
         if self.endings.pop(job, None):
-            self.model.end(self.model.jobs[job], "cancelled")
+            self.model.finish(self.model.jobs[job], "cancel")
             # The handler's outcome arrives late, and must be ignored.
             self.product.finish(self.ids[job], crashes=False)
 

@@ -73,8 +73,7 @@ class Product:
         self.idle = InlineWorker(get_settings(), registry)
         # Otherwise replace would wait, to see whether a job that was just claimed really starts.
         query(
-            "UPDATE jobs_active SET locked_at = locked_at - interval '5s', "
-            "started_at = started_at - interval '5s' WHERE id = %s",
+            "UPDATE jobs_active SET locked_at = locked_at - interval '5s' WHERE id = %s",
             [attempt.job.id],
         )
         return attempt.job.id
@@ -89,9 +88,13 @@ class Product:
 
     def settle(self):
         """Run maintenance until it has nothing left to do."""
+        self._check_changed_gates()
         if query(_OVERDUE):
             self.idle.maintain()
             GateKeeper(listen=False).run_once(self.session.connection, batch_size=_ALL)
+            self._check_changed_gates()
+
+    def _check_changed_gates(self):
         while query("SELECT gate FROM pgjobs_gate_changes LIMIT 1"):
             self.watcher.run_once(self.session.connection, batch_size=_ALL)
 

@@ -220,6 +220,14 @@ class Queue:
         names = {*parents, *self.outsiders(parents)}
         return [job for job in self.jobs.values() if job.name in names or job.batch in names]
 
+    def parent_statuses(self, job):
+        """Return ``context.parents``, which leaves out a batch's members that weren't needed."""
+        named = {*job.parents, *self.outsiders(job.parents)}
+        parents = self.expand(job.parents)
+        return {
+            one.name: one.status for one in parents if one.name in named or not one.is_unneeded
+        }
+
     def verdict(self, job):
         """Return what a job's parents mean for it: "wait", "run", "unmet" or "unneeded"."""
         if any(parent.is_unfinished for parent in self.expand(job.parents)):
@@ -240,11 +248,15 @@ class Queue:
 
     def settle(self):
         """Do what happens by itself, soon after any call."""
+        self.judge_dependents()
         for job in self.unfinished():
             if job.expires_at is not None and job.expires_at <= self.now and not job.has_run:
                 self.end(job, "cancelled")
             elif self.successor(job) and job.status == "waiting" and not job.declared.debounce:
                 self.hand_over(job)
+        self.judge_dependents()
+
+    def judge_dependents(self):
         while decided := [
             (job, verdict)
             for job in self.unfinished()
@@ -294,12 +306,12 @@ class Queue:
         job.attempts += 1
 
     def finish(self, job, ending):
-        if job.is_asked_to_stop or ending == "cancel":
-            self.end(job, "cancelled")
-        elif ending == "succeed":
+        if ending == "succeed" and not job.is_asked_to_stop:
             self.end(job, "completed")
         elif self.successor(job):
             self.hand_over(job)
+        elif ending == "cancel" or job.is_asked_to_stop:
+            self.end(job, "cancelled")
         elif ending == "snooze":
             job.status, job.due_at, job.attempts = "waiting", self.now + 1, job.attempts - 1
         elif ending == "die" or job.attempts >= job.max_attempts:
