@@ -1,0 +1,45 @@
+"""The process that imports the package under test. Its arguments and its report are JSON."""
+
+from __future__ import annotations
+
+import faulthandler
+import inspect
+import json
+import sys
+from collections import Counter
+
+import django
+from django.core.management import call_command
+from django.db import connection
+
+import django_pgjobs
+from tests.replays.programs import draw_program
+
+#: After this many seconds in one program, print the stacks and exit.
+HUNG_AFTER = 300
+
+
+def main(seed, programs, singly=False):
+    django.setup()
+    from tests.replays.checks import describe, differences_of, plays_of, shrunk
+    from tests.replays.product import FAULTS
+
+    call_command("migrate", verbosity=0)
+    with connection.cursor() as cursor:
+        cursor.execute("CREATE TABLE effects (key text)")
+    has_full_api = "max_attempts" in inspect.signature(django_pgjobs.JobContext.step).parameters
+    runs, faults, cases = 0, Counter(), []
+    for number in programs:
+        faulthandler.dump_traceback_later(HUNG_AFTER, exit=True)
+        program = draw_program(seed, number, has_full_api=has_full_api)
+        for play in plays_of(program, FAULTS, singly=singly):
+            runs += 1
+            faults += {play.fault: play.faults}
+            if differences_of(play):
+                cases.append(f"--seed {seed} --only {number}: {describe(shrunk(play))}")
+                break
+    return {"package": django_pgjobs.__path__[0], "runs": runs, "faults": faults, "cases": cases}
+
+
+if __name__ == "__main__":
+    json.dump(main(**json.load(sys.stdin)), sys.stdout)

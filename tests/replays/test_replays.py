@@ -1,0 +1,69 @@
+"""A few generated workflows; ``make replays`` runs many."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.model.run import run_driver
+from tests.releases.catalog import RELEASES, extract
+from tests.replays.memory import run_in_memory
+from tests.replays.programs import Program, Statement, draw_program
+
+DRIVER = "tests.replays.driver"
+SEED = 1
+PROGRAMS = [1, 2]
+
+
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(600)
+def test_interrupted_workflows_take_the_same_path():
+    report = run_driver(driver=DRIVER, seed=SEED, programs=PROGRAMS)
+
+    if report["cases"]:
+        pytest.fail("\n\n".join(report["cases"]), pytrace=False)
+    assert set(report["faults"]) >= {"suspension", "crash", "shutdown", "cancellation"}
+
+
+@pytest.mark.thorough
+@pytest.mark.process
+@pytest.mark.slow
+@pytest.mark.timeout(900)
+def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
+    (release,) = [release for release in RELEASES if release.commit.startswith("3188fa1a")]
+
+    cases = run_driver(extract(release, tmp_path), DRIVER, seed=SEED, programs=[6, 12])["cases"]
+
+    # A failed step ran again after the handler had gone past it.
+    assert any("fails=" in case and "effects as a job" in case for case in cases)
+    # A wait until a date failed once that date had come.
+    assert any("must not be negative" in case for case in cases)
+
+
+@pytest.mark.parametrize(
+    ("template", "status", "effects"),
+    [
+        ("if True:\n{}\n{}", "completed", ["check.1", "transfer.1"]),
+        ("try:\n{}\nexcept Declined:\n{}", "completed", ["check.1"]),
+        ("try:\n{}\nfinally:\n{}", "dead", ["check.1"]),
+    ],
+)
+def test_in_memory_a_failure_is_retried_unless_a_step_follows(template, status, effects):
+    transfer = Statement("await run.step('transfer', atomic=True, fails=1)")
+    check = Statement("await run.step('check', atomic=True)")
+
+    world = run_in_memory(Program((Statement(template, ((transfer,), (check,))),), False))
+
+    assert (world.status, world.effects) == (status, effects)
+
+
+def test_a_seed_gives_the_same_programs():
+    assert draw_program(3, 1) == draw_program(3, 1)
+    assert draw_program(3, 1) != draw_program(4, 1)
+
+
+@pytest.mark.parametrize(
+    "part", ["except ", "finally", "if ", "for ", "gather", "sleep", "receive", "max_attempts"]
+)
+def test_the_short_run_has_every_construct(part):
+    assert any(part in draw_program(SEED, number).source for number in PROGRAMS)
