@@ -11,7 +11,7 @@ from tests.replays.programs import Program, Statement, draw_program
 
 DRIVER = "tests.replays.driver"
 SEED = 1
-PROGRAMS = [1, 2]
+PROGRAMS = [30, 33, 165, 253]
 
 
 @pytest.mark.process
@@ -35,7 +35,7 @@ def test_the_known_bugs_of_an_old_release_are_found(tmp_path):
     cases = run_driver(extract(release, tmp_path), DRIVER, seed=SEED, programs=[6, 12])["cases"]
 
     # A failed step ran again after the handler had gone past it.
-    assert any("fails=" in case and "effects as a job" in case for case in cases)
+    assert any("fails=" in case and "status as a job:  completed" in case for case in cases)
     # A wait until a date failed once that date had come.
     assert any("must not be negative" in case for case in cases)
 
