@@ -81,6 +81,7 @@ def programs_killed(job: JobContext) -> Iterator[None]:
     for pid in pids:
         _signal(pid, signal.SIGSTOP)
         with suppress(OSError):
+            _wait_until_suspended(pid)
             for path in Path(f"/proc/{pid}/task").glob("*/children"):
                 pids.extend(map(int, path.read_bytes().split()))
     try:
@@ -94,6 +95,14 @@ def kill_programs(job: JobContext) -> None:
     """Kill an attempt's programs, which wakes a handler that waits for one."""
     with programs_killed(job):
         pass
+
+
+def _wait_until_suspended(pid: int) -> None:
+    """Let a process finish a fork that it has begun, so that the child is listed."""
+    for _ in range(100):
+        if Path(f"/proc/{pid}/stat").read_bytes().rpartition(b") ")[2][:1] not in b"RD":
+            return
+        sleep(0.005)
 
 
 def _signal(pid: int, number: int) -> None:
@@ -154,7 +163,7 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
         start(program, *args, **kwargs)
         _owners[program] = job.id, job._fence_token
         if is_cut_off(job):
-            _signal(program.pid, signal.SIGKILL)
+            kill_programs(job)
         return None
 
     return tracked
