@@ -494,3 +494,51 @@ def test_a_failure_that_a_branch_catches_is_recorded_when_its_group_suspends(dec
         await in_group(branch(), context.asleep("pause", 60))
 
     assert (finish(handler.enqueue()), calls) == ([], ["a"])
+
+
+@pytest.mark.parametrize("loser", ["step", "wait"])
+def test_a_race_has_the_same_winner_in_a_replay(declare, loser):
+    winners = []
+
+    @declare
+    async def handler(context: JobContext) -> None:
+        decided = asyncio.Event()
+
+        async def fast():
+            await context.astep("b", int)
+            return await context.astep("c", lambda: "fast")
+
+        slow = context.astep("a", decided.wait) if loser == "step" else context.asleep("a", 1)
+        tasks = [asyncio.create_task(one) for one in (slow, fast())]
+        done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+        winners.extend(task.result() for task in done)
+        decided.set()
+        tasks[0].cancel()
+        await context.asleep("pause", 60)
+
+    assert (finish(handler.enqueue()), winners) == ([], ["fast"] * 2)
+
+
+def test_wrapping_a_final_failure_gives_the_step_no_more_attempts(declare, calls):
+    @declare
+    def handler(context: JobContext) -> None:
+        try:
+            context.step("a", calls.of("a", 9), max_attempts=2)
+        except Declined as error:
+            raise RuntimeError from error
+
+    assert (finish(handler.enqueue()), len(calls)) == ([RuntimeError], 2)
+
+
+@pytest.mark.parametrize("returns", [False, True])
+def test_a_failed_step_does_not_run_again_with_its_siblings_retry(declare, calls, returns):
+    @declare
+    async def handler(context: JobContext) -> None:
+        with suppress(Declined):
+            await asyncio.gather(
+                context.astep("a", calls.of("a", 2), max_attempts=3),
+                context.astep("b", calls.of("b", 1)),
+                return_exceptions=returns,
+            )
+
+    assert (finish(handler.enqueue()), sorted(calls)) == ([], ["a", "a", "a", "b"])

@@ -1,19 +1,23 @@
 """The concurrent steps and waits of an async handler, as in ``asyncio.gather()``.
 
-Each call runs in its own task, so that cancelling its caller doesn't abandon it. An exception is
-held back until no call is running. Which one the handler sees first then depends on the journal,
-and not on how long the calls took.
+Each call runs in its own task, so that cancelling its caller doesn't abandon it. The handler gets
+new results one by one, as they are recorded. Stored results and all exceptions are held back until
+no call is running, and then released in the journal's order, so a race always has the same winner.
 """
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final, TypeVar, cast
 
 from ...outcomes import Suspended
 
 T = TypeVar("T")
+
+#: Orders outcomes. Those with the same first two numbers are released together.
+Rank = tuple[int, int, int]
+NEW_RESULT, OLD_RESULT, OLD_FAILURE, NEW_WORK, NEW_ERROR, SUSPENSION = range(6)
 
 #: Iterations of the event loop in which an outcome passes through nested gathers and task groups.
 _TURNS: Final = 16
@@ -28,42 +32,40 @@ class Branches:
 
     Args:
         is_late: Tells whether the job has timed out, so that a cancellation can't wait.
-        rank: Orders exceptions. Those with the lowest first number are raised together.
     """
 
-    def __init__(
-        self, is_late: Callable[[], bool], rank: Callable[[object], tuple[int, int]]
-    ) -> None:
-        self._rank = rank
+    def __init__(self, is_late: Callable[[], bool]) -> None:
         self._is_late = is_late
-        # Each call's task, and the future that releases its exception.
-        self._calls: dict[asyncio.Task[Any], asyncio.Future[None]] = {}
+        self._calls: set[asyncio.Task[Any]] = set()
+        self._held: dict[asyncio.Future[None], Rank] = {}
+        self._is_concurrent = self._is_releasing = False
         self._closer: asyncio.Task[Any] | None = None
         self._is_aborted = self._has_raised = False
 
-    async def run(self, call: Callable[[], Awaitable[T]]) -> T:
+    async def run(self, call: Callable[[], Awaitable[T]], rank: Callable[[object], Rank]) -> T:
         """Await a step or a wait. A cancellation takes effect at the caller's next ``await``."""
         # Don't begin if a cancellation is due, or an exception is about to end the handler.
         await _take_turns(_TURNS if self._has_raised else 1)
         if self._is_aborted or self._closer not in {None, asyncio.current_task()}:
             raise asyncio.CancelledError
         task = asyncio.create_task(_capture(call))
-        release = self._calls[task] = task.get_loop().create_future()
-        task.add_done_callback(lambda _: self._release(_TURNS))
+        self._calls.add(task)
+        self._is_concurrent |= len(self._calls) > 1
         was_cancelled = False
         try:
             was_cancelled = await self._outlast(task)
-            result, error = task.result()
+            result, error = (None, asyncio.CancelledError()) if task.cancelled() else task.result()
+            if self._is_concurrent or error is not None:
+                was_cancelled |= await self._outlast(self._hold(rank(error)))
             if error is None:
-                return result  # type: ignore[no-any-return]
-            was_cancelled |= await self._outlast(release)
+                return cast("T", result)
             if was_cancelled and isinstance(error, Suspended | Deferred):
                 was_cancelled = False
                 raise asyncio.CancelledError
             self._has_raised = True
             raise error
         finally:
-            del self._calls[task]
+            self._calls.remove(task)
             if was_cancelled:
                 task.get_loop().call_soon(_cancel_again, asyncio.current_task())
 
@@ -95,20 +97,24 @@ class Branches:
                     self.abort()
         return was_cancelled
 
+    def _hold(self, rank: Rank) -> asyncio.Future[None]:
+        release = asyncio.get_running_loop().create_future()
+        self._held[release] = rank
+        if not self._is_releasing:
+            self._is_releasing = True
+            self._release(2 * _TURNS)
+        return release
+
     def _release(self, turns: int) -> None:
-        """Once no call has run for some turns, raise the exceptions of the lowest rank."""
-        if not self._calls or not all(task.done() for task in self._calls):
-            return
+        """Release the outcomes in order, and let the handler react to each."""
         if not turns:
-            held = {
-                release: self._rank(task.cancelled() or task.result()[1])
-                for task, release in self._calls.items()
-                if not release.done()
-            }
-            ordered = sorted(held, key=held.__getitem__)
-            for release in ordered:
-                if held[release][0] == held[ordered[0]][0]:
-                    release.set_result(None)
+            first = min(self._held.values(), default=None)
+            if first is None or (first[0] != NEW_RESULT and len(self._held) < len(self._calls)):
+                self._is_releasing = False
+                return
+            together = [one for one, rank in self._held.items() if rank[:2] == first[:2]]
+            for release in sorted(together, key=self._held.pop):
+                release.set_result(None)
         asyncio.get_running_loop().call_soon(self._release, turns - 1 if turns else 2 * _TURNS)
 
 

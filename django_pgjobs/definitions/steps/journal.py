@@ -11,6 +11,7 @@ any other step runs and is added. An exception that a step or a wait raises is o
 
 from __future__ import annotations
 
+import itertools
 import sys
 import time
 from collections.abc import Awaitable, Callable, Iterator
@@ -25,10 +26,11 @@ from asgiref.sync import sync_to_async
 from django.db import Error
 
 from ...exceptions import JobTimeout, LeaseLost, StepError
-from ...outcomes import Cancel, Suspended, suspension_in
+from ...outcomes import Cancel, Retry, Suspended, suspension_in
 from ...store.steps import Step
 from ..attempts.errors import chain_of
 from ..attempts.timeouts import has_timed_out
+from . import branches
 from .branches import Branches, Deferred
 from .failures import rebuild
 from .records import Records
@@ -83,6 +85,9 @@ class Journal(Records):
         self._halt: tuple[BaseException, str] | None = None
         self._branches: Branches | None = None
         self._has_paused_step = False
+        # The stored steps that the handler has yet to get, in the order in which they finished.
+        self._past: dict[str, int] = {}
+        self._sequence = itertools.count()
 
     @property
     def is_in_step(self) -> bool:
@@ -96,12 +101,13 @@ class Journal(Records):
 
     async def acall(self, name: str, function: Callable[[], Awaitable[T]]) -> T:
         """Async version of ``call``."""
-        self._branches = self._branches or Branches(self.is_late, self._rank)
+        self._branches = self._branches or Branches(self.is_late)
+        rank = partial(self._rank, name)
         with self._watching(name):
             try:
                 with suppress(Deferred):
-                    return await self._branches.run(partial(_deferrable, function))
-                return await self._branches.run(function)
+                    return await self._branches.run(partial(_deferrable, function), rank)
+                return await self._branches.run(function, rank)
             except Exception as error:
                 # The handler must not react to a failure while a sibling has tries left.
                 is_new = any(one.step.result is None for one in self._failures_with(error))
@@ -119,6 +125,10 @@ class Journal(Records):
         self._check_call(name)
         if not self._is_current:
             self.persist(self._load)
+            past = (
+                one for one in self._steps.values() if one.result and one.name not in self._used
+            )
+            self._past = {one.name: index for index, one in enumerate(past)}
         self._go_past(self._unrecorded())
         step = self._find(self._stored_name(name), kind, awaited_id)
         if step.result is None:
@@ -158,7 +168,7 @@ class Journal(Records):
     def settle(self, error: BaseException | None) -> None:
         """Store the remaining failures, after the handler has returned or raised ``error``."""
         error, failures = suspension_in(error) or error, self._unrecorded()
-        if isinstance(error, Suspended):
+        if self._suspension and isinstance(error, Suspended | None):
             self._hold_failures()
         causes = set() if error is None else set(map(id, chain_of(error)))
         is_interrupted = self.is_late() or not isinstance(error, Exception | Suspended | None)
@@ -176,9 +186,12 @@ class Journal(Records):
         else:
             self._go_past(failures)
         raised = error.exceptions if isinstance(error, BaseExceptionGroup) else (error,)
-        for one in self._failures.values():
-            if one.is_final and any(one.error is other for other in raised):
-                self.context._final_error = error
+        final = set(map(id, raised))
+        if error is not None and not (is_interrupted or isinstance(error, Retry)):
+            # The handler may have wrapped a failure in an error of its own.
+            final |= {id(error.__cause__)} | causes & {id(one.error) for one in failures}
+        if any(one.is_final and id(one.error) in final for one in self._failures.values()):
+            self.context._final_error = error
         if error is None:
             self.check_not_suspended()
 
@@ -218,27 +231,34 @@ class Journal(Records):
             failures = self._failures_with(error)
             for one in failures:
                 one.has_reached_handler = True
+                self._past.pop(one.step.name, None)
             # A timeout is final by itself.
             if not (failures or self._halt or isinstance(error, JobTimeout)):
                 self._halt = error, name
             raise
+        self._past.pop(self._stored_name(name), None)
 
     def _failures_with(self, error: object) -> list[_Failure]:
         return [one for one in list(self._failures.values()) if one.error is error]
 
-    def _rank(self, error: object) -> tuple[int, int]:
-        """Order concurrent exceptions: the past, then new work, its errors, and suspensions."""
+    def _rank(self, name: str, error: object) -> branches.Rank:
+        if error is None:
+            if (index := self._past.get(self._stored_name(name))) is not None:
+                return branches.OLD_RESULT, index, 0
+            return branches.NEW_RESULT, next(self._sequence), 0
         for one in self._failures_with(error):
-            return 0 if one.step.result else 2, one.step.position
-        return 1 if isinstance(error, Deferred) else 3 if isinstance(error, Suspended) else 2, 0
+            return (
+                branches.OLD_FAILURE if one.step.result else branches.NEW_ERROR,
+                0,
+                one.step.position,
+            )
+        if isinstance(error, Deferred):
+            return branches.NEW_WORK, 0, 0
+        return branches.SUSPENSION if isinstance(error, Suspended) else branches.NEW_ERROR, 0, 0
 
     def _unrecorded(self) -> list[_Failure]:
         failures = list(self._failures.values())
         return [one for one in failures if one.has_reached_handler and one.step.result is None]
-
-    def _has_failures_to_replay(self) -> bool:
-        raised = {name for name, one in self._failures.items() if one.has_reached_handler}
-        return any(one.result == FAILED and one.name not in raised for one in self._steps.values())
 
     def _hold_failures(self) -> None:
         """Keep the failures that the handler hasn't seen, for the next attempt to raise."""
@@ -309,7 +329,7 @@ class Journal(Records):
 
     def _check_may_begin(self, step: Step) -> None:
         context = self.context
-        if _may_defer.get() and self._has_failures_to_replay():
+        if _may_defer.get() and self._past:
             raise Deferred
         if self._cancel_requested or context.is_cancelled:
             raise Cancel(f"The job was cancelled before step {step.name!r}.")

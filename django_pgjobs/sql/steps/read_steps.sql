@@ -4,7 +4,7 @@
 --
 -- Run take_cursor first, which waits for a step that an earlier attempt is committing.
 --
--- Returns the fields of store.steps.Step for each step.
+-- Returns the fields of store.steps.Step for each step, in the order in which they finished.
 -- Index   pgjobs_steps_pkey
 SELECT step.name,
     step.kind,
@@ -21,3 +21,4 @@ SELECT step.name,
     true AS is_stored
 FROM pgjobs_steps AS step
 WHERE step.job_id = %(job_id)s::bigint
+ORDER BY step.finished_at, step.position
