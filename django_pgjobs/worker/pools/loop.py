@@ -147,10 +147,11 @@ class LoopPool:
 
     def abandon(self, attempt: Attempt) -> str | None:
         """Free the attempt's slot. Return its task's stack, or None if it has finished."""
-        task, _ = self._running.pop(attempt, (None, None))
-        if task is None:
+        task, lane = self._running.pop(attempt, (None, None))
+        if task is None or lane is None:
             return None
         self._abandoned.add(attempt)
+        self.call(lane.clean_if_needed)
         self.call(self._fill)
         return stack_of_task(task, self._thread.ident)
 

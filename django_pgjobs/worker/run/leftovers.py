@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
+import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -112,6 +113,10 @@ def _signal(pid: int, number: int) -> None:
 
 def _started(job: JobContext, kind: type) -> list[Any]:
     owner = job.id, job._fence_token
+    # The garbage collector clears the weak references to a Popen before that moves to this list.
+    for dropped in list(getattr(subprocess, "_active", None) or ()):
+        if getattr(dropped, "pgjobs_attempt", None) == owner:
+            _owners[dropped] = owner
     # keyrefs() is safe while other threads add keys.
     found = [key() for key in _owners.keyrefs()]
     return [one for one in found if isinstance(one, kind) and _owners[one] == owner]
@@ -161,7 +166,7 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
             return start(program, *args, **kwargs)
         check_not_cut_off(job)
         start(program, *args, **kwargs)
-        _owners[program] = job.id, job._fence_token
+        _owners[program] = program.pgjobs_attempt = job.id, job._fence_token
         if is_cut_off(job):
             kill_programs(job)
         return None
