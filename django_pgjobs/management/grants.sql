@@ -156,9 +156,9 @@ GRANT SELECT (key, is_success, expires_at) ON pgjobs_celery_results TO :"reader"
 GRANT SELECT ON pgjobs_celery_revocations TO :"reader";
 GRANT SELECT (job_name, job_names, paused_at, paused_by, paused_until) ON pgjobs_job_pauses TO :"reader";
 GRANT SELECT ON pgjobs_job_periods TO :"reader";
-GRANT SELECT (job_id, tenant_id, sent_at, is_new, topic, key, position) ON pgjobs_messages TO :"reader";
+GRANT SELECT (job_id, tenant_id, sent_at, is_new, position) ON pgjobs_messages TO :"reader";
 GRANT SELECT (job_id, since, is_starving, expires_at) ON pgjobs_reservations TO :"reader";
-GRANT SELECT (job_id, tenant_id, started_at, finished_at, deadline, awaited_id, position, claim, timed_out, is_watched, kind, error, retries, topics, message) ON pgjobs_steps TO :"reader";
+GRANT SELECT (job_id, tenant_id, started_at, finished_at, deadline, awaited_id, position, claim, timed_out, is_watched, kind, retries) ON pgjobs_steps TO :"reader";
 GRANT SELECT (queue_name, paused, paused_at, paused_by, paused_until, priority_aging, target) ON queue_config TO :"reader";
 GRANT SELECT ON queue_minutes TO :"reader";
 GRANT SELECT ON tenant_config TO :"reader";
