@@ -24,12 +24,12 @@ _ALL = 10_000
 _JOBS = " UNION ALL ".join(
     f"""
     SELECT id, status::text, job_name AS kind, queue_name AS queue, tenant_id AS tenant, priority,
-        (payload ->> 'amount')::int AS amount, attempt AS attempts,
+        (payload ->> 'amount')::int AS amount, attempt AS attempts, {gate} AS gate,
         greatest(0, round(extract(epoch FROM scheduled_at - now()) / 604800))::int AS due_in,
         round(extract(epoch FROM expires_at - now()) / 604800)::int AS expires_in
     FROM {table}
     """
-    for table in ("jobs_active", "jobs_completed")
+    for table, gate in (("jobs_active", "coalesce(held_by, '')"), ("jobs_completed", "''"))
 )
 
 _OVERDUE = """

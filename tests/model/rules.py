@@ -144,7 +144,7 @@ class Queue:
         for job in self.duplicates(new):
             if not job.has_started and not job.is_redriven:
                 self.give_arguments(job, new)
-                job.position = new.position
+                job.position, job.has_turn = new.position, False
                 if not new.replace:
                     latest = max(job.created_at + job.declared.debounce_at_most, job.due_at)
                     job.due_at = min(new.due_at, latest)
@@ -155,7 +155,7 @@ class Queue:
     def give_arguments(self, job, new):
         job.account, job.amount = new.account, new.amount
         if new.group and new.group != job.group:
-            job.group, job.position = new.group, self.last_position()
+            job.group, job.position, job.has_turn = new.group, self.last_position(), False
 
     def write(self, job):
         if any((self.jobs | self.batches)[parent].is_deleted for parent in job.parents):
