@@ -33,6 +33,10 @@ TABLES = (
     "job_attempts",
     "effects",
 )
+
+#: What a new process must not inherit. Without a stored run, a reaper grants a grace period.
+TRACES = {WORKER: ["job_workers"], MAINTENANCE: ["maintenance_leader", "database_state"]}
+
 UNLOGGED = "SELECT relname FROM pg_class WHERE relpersistence = 'u' AND relkind = 'r'"
 
 
@@ -54,7 +58,7 @@ class Site:
         """Start a process unless it is running."""
         if name not in self.processes:
             self.injectors[name].is_starting = True
-            self._empty(["maintenance_leader" if name == MAINTENANCE else "job_workers"])
+            self._empty(TRACES[name])
             log = self.folder / f"{name}.log"
             environment = {"PGPORT": str(self.injectors[name].port), VARIABLE: str(self.ledger)}
             self.processes[name] = Process(Forked(self._commands[name], environment, log), log)
