@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+from contextlib import suppress
 from importlib import import_module
 from time import sleep
 from typing import Any
@@ -107,6 +108,20 @@ def hang() -> None:
 async def hang_async() -> None:
     """Never return, in an event loop."""
     await asyncio.Event().wait()
+
+
+@task
+def swallow() -> None:
+    """Catch the timeout, and return."""
+    with suppress(Exception):
+        hang.func()
+
+
+@task
+async def swallow_async() -> None:
+    """Catch the timeout's cancellation, and return."""
+    with suppress(asyncio.CancelledError):
+        await hang_async.func()
 
 
 @task

@@ -130,6 +130,16 @@ def test_a_task_has_a_timeout(told, task):
     assert told[-1] == ("finished", "FAILED", 1, JobTimeout)
 
 
+@pytest.mark.parametrize("task", [tasks.swallow, tasks.swallow_async])
+def test_a_task_that_swallows_its_timeout_fails(told, task):
+    with options(max_attempts=1, timeout=timedelta(seconds=1)):
+        result = run(task)
+
+    assert result.status == TaskResultStatus.FAILED
+    assert [error.exception_class for error in result.errors] == [JobTimeout]
+    assert [one for one in told if one[0] == "finished"] == [("finished", "FAILED", 1, JobTimeout)]
+
+
 @pytest.mark.parametrize(
     ("name", "error"),
     [("function", TypeError), ("nan", InvalidPayload), ("large", PayloadTooLarge)],
