@@ -15,7 +15,7 @@ from .steps import JobStep
 def current_waits(**lookups: Any) -> QuerySet[JobStep]:
     """Return the matching steps that their jobs are suspended at. See sql/fragments/waits.sql."""
     job = ActiveJob.objects.filter(pk=OuterRef("job_id"), status=JobStatus.RETRYABLE)
-    steps = JobStep.objects.filter(finished_at=None, claim=Subquery(job.values("claims")))
+    steps = JobStep.objects.filter(finished_at=None, claim=Subquery(job.values("claims")[:1]))
     return steps.filter(**lookups)
 
 
