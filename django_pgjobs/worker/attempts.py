@@ -28,6 +28,7 @@ class Attempt:
             alone. The first one represents all of them in the pool.
         is_lost: The lease is lost, so the database will reject the outcome.
         is_force_stopped: It was ended without waiting for its handler. See pools/force_stops.py.
+        is_being_stopped: A thread has begun to carry out that force stop.
         has_begun: The handler may have been called.
         has_ended: An outcome has been submitted. Only the first one counts.
         has_result: That outcome is more than a requeue.
@@ -42,6 +43,7 @@ class Attempt:
     chunk: Sequence[Attempt] = ()
     is_lost: bool = False
     is_force_stopped: bool = False
+    is_being_stopped: bool = False
     has_begun: bool = False
     has_ended: bool = False
     has_result: bool = False

@@ -40,6 +40,8 @@ running_aside: Final[set[Future[None]]] = set()
 #: The loops that must make progress for the process to pass its liveness probe.
 vital_loops: Final[list[StallDetector]] = []
 
+_pausing_gc: Final = threading.RLock()
+
 
 def empty_context() -> dict[str, Any]:
     """Return the arguments for a thread that starts without its parent's context variables.
@@ -138,13 +140,14 @@ class StallDetector:
 def frame_of_thread(ident: int | None) -> FrameType | None:
     """Return a thread's innermost frame, or None if the thread is not running."""
     # Python 3.11 can deadlock if it collects garbage during this call.
-    if pauses := sys.version_info < (3, 12) and gc.isenabled():
-        gc.disable()
-    try:
-        return sys._current_frames().get(ident or 0)
-    finally:
-        if pauses:
-            gc.enable()
+    with _pausing_gc:
+        if pauses := sys.version_info < (3, 12) and gc.isenabled():
+            gc.disable()
+        try:
+            return sys._current_frames().get(ident or 0)
+        finally:
+            if pauses:
+                gc.enable()
 
 
 def stack_of_thread(ident: int | None) -> str:

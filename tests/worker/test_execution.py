@@ -52,7 +52,8 @@ def run():
             max_result_bytes=1000,
             worker_id="worker-a",
         )
-        return execution.run(attempt_of(payload, claims=claims, attempt=attempt, version=version))
+        run.attempt = attempt_of(payload, claims=claims, attempt=attempt, version=version)
+        return execution.run(run.attempt)
 
     yield run
     watch.stop()
@@ -91,6 +92,16 @@ def test_what_a_handler_returns_is_its_result(run):
 
 def lambda_free_return():
     return {"total": 3}
+
+
+def test_a_return_after_a_force_stop_is_not_logged_as_completed(run, caplog):
+    def handler():
+        run.attempt.is_lost = run.attempt.is_force_stopped = True
+
+    with caplog.at_level("INFO", "django_pgjobs"):
+        run(handler)
+
+    assert [line.partition(":")[0] for line in caplog.messages] == ["job cancelled"]
 
 
 def test_no_result_is_none(run):

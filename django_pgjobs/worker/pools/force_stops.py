@@ -7,8 +7,9 @@ timeout. In the first two cases the database rejects the outcome, which only fre
 from __future__ import annotations
 
 import logging
+import threading
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from ...store.finish import Ending
 from ..attempts import Attempt
@@ -30,15 +31,19 @@ class ForceStops:
     pools: Mapping[str, Pool]
     finish: Callable[[Attempt, Ending], None]
     after_stop: Callable[[Attempt], None]
+    _lock: threading.Lock = field(default_factory=threading.Lock, init=False)
 
     def stop(self, attempt: Attempt) -> None:
         """End an attempt now, and stop its handler. May block for seconds.
 
         A chunk has one handler for all of its jobs, so the others are requeued.
         """
-        if attempt.has_ended:
-            return
         job, first, pool = attempt.job, attempt.together[0], self.pools[attempt.pool]
+        # A second exception would hit the thread while it cleans up after the first.
+        with self._lock:
+            if attempt.has_ended or first.is_being_stopped:
+                return
+            first.is_being_stopped = True
         stack = ""
         with leftovers_ended(first.running):
             for one in attempt.together:

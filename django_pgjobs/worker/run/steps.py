@@ -24,6 +24,7 @@ from ...definitions.attempts.middleware import GetResult
 from ...definitions.definition import JobDefinition
 from ...definitions.registry import Registry
 from ...exceptions import NewerPayload, StorageUnavailable, UnknownJob
+from ...outcomes import Cancel
 from ...store.finish import Ending, Success
 from ..attempts import Attempt
 from ..capacity import RunTime
@@ -133,6 +134,10 @@ class Steps:
         attempt.seconds = duration
         if not is_success_observed():
             return None
+        if attempt.is_force_stopped:
+            # The handler has returned too late for its success to count.
+            ending = classify(definition, attempt, Cancel())
+            return AttemptEnd(definition, attempt.context, ending, None, duration)
         return AttemptEnd(definition, attempt.context, None, None, duration)
 
     def _measure_failure(
