@@ -67,6 +67,7 @@ _TABLES = (
     "pgjobs_celery_chords",
     "pgjobs_celery_chord_parts",
     "pgjobs_celery_revocations",
+    "pgjobs_celery_bus",
 )
 
 #: Resets the sequences, which no transaction rolls back.

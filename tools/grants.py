@@ -156,7 +156,8 @@ class Rights:
 def statements_of(role: str) -> set[str]:
     """Return the names of the statements that the processes of a role execute."""
     by_function = _statements_by_function()
-    found: set[str] = set()
+    # Every role may send Celery's events and Broadcast tasks. Reading also allows remote control.
+    found = {"celery_bus/write_bus"} | (set() if role == "producer" else {"celery_bus/read_bus"})
     paths = {path for package in ROLES[role][1] for path in (PACKAGE / package).rglob("*.py")}
     # A role that sends Celery tasks may start a chord, revoke tasks, and read or delete results.
     paths |= {*(PACKAGE / "celery").glob("result*.py"), PACKAGE / "celery" / "revoking.py"}

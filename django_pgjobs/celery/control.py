@@ -1,4 +1,4 @@
-"""Remote control without a broadcast: the caller answers Celery's commands from the tables."""
+"""Remote control of ``pgjobs_worker``: the caller answers Celery's commands from the tables."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Any, Final
 
-from django.db.models import QuerySet
+from django.db.models import Q, QuerySet
 from django.db.models.functions import Now
 from kombu.matcher import match
 from kombu.utils.functional import maybe_list
@@ -29,8 +29,8 @@ from .messages import STAMP_PREFIX, read_call, task_id_of
 #: The most tasks that a reply lists from each shard.
 _LISTED_AT_MOST: Final = 1_000
 
-#: The commands that Celery's workers send by themselves while they drain the old broker.
-_IGNORED: Final = frozenset({"hello", "heartbeat"})
+#: The commands that Celery's workers and monitors send by themselves.
+_IGNORED: Final = frozenset({"hello", "heartbeat", "enable_events"})
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,24 +45,58 @@ class _Node:
     is_first: bool
 
 
+@dataclass(slots=True)
+class Answer:
+    """What the tables say to a command.
+
+    Attributes:
+        replies: One for each host with a responsive ``pgjobs_worker`` and no ``celery worker``.
+        is_for_celery: Whether Celery's own workers are running, and need the command too.
+        waiting: The tasks that no worker holds, if the command asks and no reply has them.
+    """
+
+    replies: list[dict[str, Any]]
+    is_for_celery: bool
+    waiting: Any = None
+
+    def add_waiting(self, reply: Any) -> Any:
+        """Add the waiting tasks to the first reply of Celery's workers."""
+        waiting, self.waiting = self.waiting, None
+        if type(waiting) is not type(reply):
+            return reply
+        return reply + waiting if isinstance(reply, list) else waiting | reply
+
+
 def answer(command: dict[str, Any]) -> list[dict[str, Any]]:
-    """Carry out a command, and return the reply of each host that has a responsive worker.
+    """Carry out a command, and return the replies from the tables."""
+    return carry_out(command).replies
+
+
+def carry_out(command: dict[str, Any]) -> Answer:
+    """Carry out a command, as far as the tables can.
 
     Raises:
-        OperationError: Our workers have nothing like this command.
+        OperationError: It needs Celery's worker, and this role can't reach one or only ours run.
     """
     method, arguments = command["method"], command.get("arguments") or {}
-    if method in _IGNORED:
-        return []
+    is_allowed = revoking.may_broadcast()
+    workers = _on_all_shards(_read_workers) if is_allowed or "reply_to" in command else []
+    is_for_celery = is_allowed and any(revoking.is_celery_worker(one.worker_id) for one in workers)
+    nodes = _list_nodes(command, workers) if "reply_to" in command else []
+    found = Answer([], is_for_celery)
     if method in _ACTIONS:
         done = _ACTIONS[method](**arguments)
-        return [{node.name: done} for node in _list_nodes(command)]
-    if method not in _QUESTIONS:
+        found.replies = [{node.name: done} for node in nodes]
+    elif method in _QUESTIONS:
+        found.replies = [{node.name: _QUESTIONS[method](node, **arguments)} for node in nodes]
+        if method in {"scheduled", "query_task"} and is_for_celery and not nodes:
+            found.waiting = _QUESTIONS[method](_Node("", [], is_first=True), **arguments)
+    elif method not in _IGNORED and not is_for_celery and (workers or not is_allowed):
         raise OperationError(
-            f"The Celery command {method!r} does not work with django-pgjobs. These do: "
-            f"{', '.join([*_ACTIONS, *_QUESTIONS])}. For the rest, use the admin."
+            f"The command {method!r} needs a running celery worker, and the privileges of the "
+            f"worker or admin role. pgjobs_worker knows {', '.join([*_ACTIONS, *_QUESTIONS])}."
         )
-    return [{node.name: _QUESTIONS[method](node, **arguments)} for node in _list_nodes(command)]
+    return found
 
 
 def count(queue: str) -> int:
@@ -74,13 +108,18 @@ def _on_all_shards(read: Callable[[], Iterable[Any]]) -> list[Any]:
     return [row for rows in ask_each(lambda: list(read())).values() for row in rows]
 
 
-def _list_nodes(command: dict[str, Any]) -> list[_Node]:
-    if "reply_to" not in command:
-        return []
+def _read_workers() -> QuerySet[JobWorker]:
     since = Now() - get_settings().unresponsive_after
+    return JobWorker.objects.annotate(is_alive=Q(heartbeat_at__gte=since))
+
+
+def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:
+    # Celery's worker replies by itself, by default under the same name.
+    taken = {one.hostname for one in workers if revoking.is_celery_worker(one.worker_id)}
     by_name: defaultdict[str, dict[str, JobWorker]] = defaultdict(dict)
-    for worker in _on_all_shards(lambda: JobWorker.objects.filter(heartbeat_at__gte=since)):
-        by_name[f"celery@{worker.hostname}"][worker.worker_id] = worker
+    for worker in workers:
+        if worker.is_alive and worker.hostname not in taken:
+            by_name[f"celery@{worker.hostname}"][worker.worker_id] = worker
     wanted, pattern = command.get("destination"), command.get("pattern")
     names = [
         name

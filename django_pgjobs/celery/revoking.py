@@ -10,11 +10,12 @@ from django.db import connections, transaction
 from django.db.models import QuerySet
 
 from .. import operations
-from ..conf import get_settings
+from ..conf import get_settings, get_shards
 from ..exceptions import OperationError
 from ..models import ActiveJob
 from ..shards import ask_each
 from ..states import JobStatus
+from ..store.celery_bus import may_command
 from ..store.celery_tasks import find_task_jobs, prune_revocations, revoke_tasks
 from ..store.roles import may_cancel
 from . import internals
@@ -22,6 +23,19 @@ from .messages import STAMPS, TASK_ID, hash_stamps, task_id_of
 
 #: How many jobs to cancel in one transaction.
 _BATCH: Final = 1_000
+
+#: Ends the worker id of a ``celery worker``.
+CELERY_WORKER_SUFFIX: Final = ":celery"
+
+
+def is_celery_worker(worker_id: str | None) -> bool:
+    """Return whether a worker is Celery's own, which receives commands through the bus."""
+    return (worker_id or "").endswith(CELERY_WORKER_SUFFIX)
+
+
+def may_broadcast() -> bool:
+    """Return whether this database role may send commands to Celery's own workers."""
+    return may_command(connections[next(iter(get_shards()))])
 
 
 def task_jobs() -> QuerySet[ActiveJob]:
@@ -81,12 +95,17 @@ def _stop(jobs: QuerySet[ActiveJob], *, terminate: bool) -> list[str]:
         _cancel(jobs.exclude(status=JobStatus.RUNNING), "The task was revoked.")
     running = list(jobs.filter(status=JobStatus.RUNNING).values_list("id", "meta"))
     if terminate:
-        if running and not is_operator:
+        ours = [job_id for job_id, _ in running]
+        if ours and may_broadcast():
+            # Celery's worker gets the command, and sends the signal that the caller has chosen.
+            holders = jobs.filter(pk__in=ours).values_list("id", "locked_by")
+            ours = [job_id for job_id, holder in holders if not is_celery_worker(holder)]
+        if ours and not is_operator:
             raise OperationError(
-                f"This database role can't terminate the running job {running[0][0]}. Omit "
+                f"This database role can't terminate the running job {ours[0]}. Omit "
                 "terminate=True, or use a role with the privileges of pgjobs_roles --admin."
             )
-        for job_id, _ in running:
+        for job_id in ours:
             operations.force_stop(job_id, reason="The task was revoked with terminate=True.")
     return [task_id for _, meta in running if (task_id := task_id_of(meta))]
 

@@ -1,4 +1,4 @@
-"""Delete the expired results of Celery tasks."""
+"""Delete the expired results of Celery tasks, and the old messages of the bus."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, Final
 
 import psycopg
 
+from ..store.celery_bus import prune_bus
 from ..store.celery_results import prune_chords, prune_results
 from .service import Report
 
@@ -26,4 +27,5 @@ class ResultPruner:
         """Remove one batch of each."""
         results = prune_results(connection, limit=batch_size)
         chords = prune_chords(connection, limit=_MAX_CHORDS)
-        return Report(is_full=results >= batch_size or chords >= _MAX_CHORDS)
+        messages = prune_bus(connection, limit=batch_size)
+        return Report(is_full=max(results, messages) >= batch_size or chords >= _MAX_CHORDS)

@@ -46,3 +46,17 @@ class CeleryRevocation(InternalModel):
 
     class Meta(InternalModel.Meta):
         db_table = "pgjobs_celery_revocations"
+
+
+class CeleryBusMessage(InternalModel):
+    pk = models.CompositePrimaryKey("exchange", "transaction_id", "position")
+    exchange = models.TextField()
+    transaction_id = models.BigIntegerField()
+    position = models.IntegerField()
+    routing_key = models.TextField()
+    sender = models.TextField()
+    sent_at = models.DateTimeField()
+    payload = models.TextField()
+
+    class Meta(InternalModel.Meta):
+        db_table = "pgjobs_celery_bus"

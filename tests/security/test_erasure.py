@@ -69,10 +69,14 @@ ERASED = {
     "queue_config.pause_reason",
 }
 
+#: Columns whose rows the maintenance process deletes within minutes.
+TRANSIENT = {"pgjobs_celery_bus.payload"}
+
 #: Columns that hold only names of code, processes and operators, or our own text.
 NAMES = re.findall(
     r"\S+",
     "pgjobs_celery_results.key pgjobs_celery_revocations.key group_id task_id "
+    "exchange routing_key sender "
     "act actor arguments asked_by catch_up changed_by channel cron_expression error_class "
     "fingerprint hook_name hostname idle_queues job_name job_names keyed_by kind leader_id "
     "limits.name locked_by maintenance_leader.name muted_by options origin outcome overlap "
@@ -147,7 +151,9 @@ def test_every_text_column_is_erased_or_has_no_personal_data(connection):
         [our_relations()],
     ).fetchall()
 
-    assert {".".join(row) for row in rows if row[1] not in NAMES} - set(NAMES) == ERASED
+    assert {".".join(row) for row in rows if row[1] not in NAMES} - set(
+        NAMES
+    ) == ERASED | TRANSIENT
 
 
 def test_a_person_is_found_by_a_tag_or_an_argument(tables, capsys):

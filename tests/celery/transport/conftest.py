@@ -1,9 +1,13 @@
 from __future__ import annotations
 
+import threading
+
 import pytest
 
+from django_pgjobs.celery import bus
 from django_pgjobs.celery.definitions import register
 from django_pgjobs.definitions.registry import registry
+from tests.fix_workers import wait_until
 
 from . import tasks
 
@@ -15,3 +19,14 @@ def app(declare, settings):
     register(tasks.app, registry, list(tasks.app.tasks))
     tasks.events.clear()
     return tasks.app
+
+
+@pytest.fixture
+def quiet_bus(tables, monkeypatch):
+    """Let the threads of the bus end with the test."""
+    monkeypatch.setattr(bus, "_LINGER", 0)
+    monkeypatch.setattr(bus, "_POLL_EVERY", 0.05)
+    yield
+    wait_until(
+        lambda: all(one.name != "pgjobs-bus" for one in threading.enumerate()), "the threads end"
+    )

@@ -1,0 +1,3 @@
+-- 0013_celery_bus, backwards.
+
+DROP TABLE pgjobs_celery_bus;

@@ -1,0 +1,49 @@
+"""The table of Celery's commands, replies, events and Broadcast tasks."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from .execute import Executor, execute, fetch_values, run
+
+CHANNEL: Final = "pgjobs_celery_bus"
+
+
+class BusMessage(NamedTuple):
+    """A message to write. Receivers are notified of an urgent one, and poll for the others."""
+
+    exchange: str
+    routing_key: str
+    payload: str
+    is_urgent: bool
+
+
+def write_bus(connection: Executor, messages: Sequence[BusMessage]) -> None:
+    """Publish messages. See sql/celery_bus/write_bus.sql."""
+    params = {
+        "exchanges": [one.exchange for one in messages],
+        "routing_keys": [one.routing_key for one in messages],
+        "payloads": [one.payload for one in messages],
+        "channel": CHANNEL if any(one.is_urgent for one in messages) else None,
+    }
+    execute(connection, "celery_bus/write_bus", params)
+
+
+def read_bus(
+    connection: Executor, exchange: str, pattern: str, since: str | None
+) -> tuple[str, list[str]]:
+    """Return the next ``since``, and the new payloads. See sql/celery_bus/read_bus.sql."""
+    params = {"exchange": exchange, "pattern": pattern, "since": since}
+    ((snapshot, payloads),) = run(connection, "celery_bus/read_bus", params)
+    return snapshot, payloads
+
+
+def prune_bus(connection: Executor, *, limit: int) -> int:
+    """Delete old messages, and return their number. See sql/celery_bus/prune_bus.sql."""
+    return len(run(connection, "celery_bus/prune_bus", {"limit": limit}))
+
+
+def may_command(connection: Executor) -> bool:
+    """Return whether Celery's workers obey this role. See sql/celery_bus/may_command.sql."""
+    return any(fetch_values(connection, "celery_bus/may_command", {}))
