@@ -16,7 +16,9 @@ from django.db import (
     transaction,
 )
 
+from django_pgjobs.testing import run_jobs
 from django_pgjobs.testing.connections import worker_connections
+from django_pgjobs.worker.run.connection_cleanup import QueryMonitor
 
 
 @pytest.fixture(
@@ -41,6 +43,20 @@ def undone():
 
 def names():
     return sorted(Group.objects.values_list("name", flat=True))
+
+
+def test_a_workers_monitor_in_the_same_process_leaves_the_session_open(declare):
+    @declare()
+    def change_session():
+        with connections["default"].cursor() as cursor:
+            cursor.execute("RESET work_mem")
+
+    change_session.enqueue()
+
+    with connection.execute_wrapper(QueryMonitor(comments=False).execute):
+        run_jobs()
+
+    assert not connection.connection.closed
 
 
 def test_a_failed_query_does_not_break_later_ones():

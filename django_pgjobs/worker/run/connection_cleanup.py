@@ -307,6 +307,8 @@ class QueryMonitor:
         connection_created.connect(self._watch, weak=False, dispatch_uid="pgjobs-query-monitor")
 
     def _watch(self, connection: BaseDatabaseWrapper, **kwargs: Any) -> None:
+        if _is_borrowed(connection):
+            return
         _watched[id(connection)] = connection
         # An embedded worker shares its process with the threads that serve requests.
         if running_job() or _thread.kept is not None or _thread.is_shared:
@@ -325,10 +327,9 @@ class QueryMonitor:
         context: Mapping[str, Any],
     ) -> Any:
         """Execute a query. This is a Django execute wrapper."""
-        job = running_job()
-        if job is None:
+        job, connection = running_job(), context["connection"]
+        if job is None or _is_borrowed(connection):
             return execute(sql, params, many, context)
-        connection = context["connection"]
         if isinstance(sql, str):
             _note_session_state(connection, sql, job)
             if self._comments and not _prepares_statements(connection):
@@ -379,6 +380,11 @@ def _warn_of_shared_session(job_name: str) -> None:
         "transaction, or declare the job with pool='threads'.",
         job_name,
     )
+
+
+def _is_borrowed(connection: BaseDatabaseWrapper) -> bool:
+    # run_jobs() lends handlers the test's own session, which must never be closed.
+    return hasattr(connection, "_lender")
 
 
 def _sets_schema_itself(connection: BaseDatabaseWrapper) -> bool:
