@@ -113,7 +113,7 @@ class Reaper:
         extended = grant_grace(connection, grace=grace, now=clock.now)
         self._waits_until = until if expired and not self._has_restarted(clock) else None
         self._pauses_until = until if set(expired) - set(extended) else None
-        return Report(notes={"grace": len(extended)})
+        return Report(notes={"grace": len(extended)} if extended else {})
 
     def _reap(self, connection: psycopg.Connection[Any], now: datetime, batch_size: int) -> Report:
         reaped = reap_leases(

@@ -102,7 +102,7 @@ def explain_refusal(job: BaseJob) -> str:
             then = _("It comes back with job #%(job)d.")
         else:
             then = _("Redrive job #%(job)d first.")
-        return f"{_(forecasts.UNMET)} {then % {'job': failed_id}}"
+        return _(forecasts.UNMET) + " " + then % {"job": failed_id}
     if check.holder_id:
         text = (
             _("A superseded job can't be redriven. The latest job with its key is #%(job)d.")

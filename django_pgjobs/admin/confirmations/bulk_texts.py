@@ -133,10 +133,10 @@ def _explain(seen: Preview, *effects: tuple[int, str]) -> str:
     sentences = [*effects, (seen.tenants, tenants)]
     for why, jobs in seen.skipped.items():
         text = ngettext("%(count)s job will be skipped:", "%(count)s jobs will be skipped:", jobs)
-        sentences.append((jobs, f"{text} {_(why)}"))
+        sentences.append((jobs, text + " " + _(why)))
     for note, jobs in seen.notes.items():
         text = ngettext("Note on %(count)s job:", "Note on each of %(count)s jobs:", jobs)
-        sentences.append((jobs, f"{text} {_(note)}"))
+        sentences.append((jobs, text + " " + _(note)))
     if not seen.is_checked:
         sentences.append((1, _("There was no time to check every job, so more may be skipped.")))
     return " ".join(text % {"count": format_count(count)} for count, text in sentences if count)
