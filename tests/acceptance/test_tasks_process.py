@@ -91,7 +91,7 @@ def test_a_worker_that_reports_a_crash_keeps_no_connection(processes):
 def test_maintenance_reports_a_task_whose_worker_has_died(processes):
     result = tasks.hang.using(backend="reports").enqueue()
     maintenance, worker = processes.maintenance(), processes.worker()
-    processes.wait_for_status(int(result.id), "running")
+    wait_until(lambda: states(worker, result) == ["RUNNING"], "the task starts")
 
     worker.kill()
 

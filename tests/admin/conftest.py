@@ -104,12 +104,8 @@ def operator(client_of):
 
 
 @pytest.fixture(autouse=True)
-def definitions():
+def definitions(monkeypatch):
     """Register two jobs and no others, in the queues default and email."""
-    before = dict(registry._definitions)
-    registry._definitions.clear()
+    monkeypatch.setattr(registry, "_definitions", {})
     registry.add(JobDefinition(name="tests.noop", function=noop))
     registry.add(JobDefinition(name="tests.mail", function=noop, queue="email"))
-    yield
-    registry._definitions.clear()
-    registry._definitions.update(before)

@@ -127,6 +127,8 @@ def handle_steps(context, *, label, key, account, endings, hold, spawns, reads_p
     except BaseException as error:
         # Only a suspension is not an Exception.
         _note("end", context, ending="fail" if isinstance(error, Exception) else "snooze")
+        if not isinstance(error, Exception):
+            _note("suspended", context)
         raise
     if error := _work(context):
         raise error

@@ -21,7 +21,7 @@ def fill(connection, jobs: int, *, analyze: bool = True) -> None:
     )
     if analyze:
         # Otherwise the planner mistakes dead rows left by other tests for a thousand limits.
-        connection.execute("ANALYZE jobs_active, limits")
+        connection.execute("ANALYZE jobs_active, job_places, limits")
 
 
 def test_every_statement_is_planned_well(connection):

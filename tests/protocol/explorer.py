@@ -15,6 +15,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
+from itertools import permutations
 from typing import Any
 
 import psycopg
@@ -186,6 +187,12 @@ class Explorer:
         """
         report, frontier = Report(), [[]]
         with replaced_statements(self._statement):
+            if stop_at_failure:
+                # A sample can miss the few schedules in which the operations don't overlap.
+                for order in permutations(range(len(scenario.operations))):
+                    self._run(scenario, [], serial := Report(), order)
+                    if serial.failures:
+                        return serial
             while frontier and report.schedules < limit:
                 prefix = frontier.pop(self._random.randrange(len(frontier)))
                 choices = self._run(scenario, prefix, report)
@@ -201,7 +208,9 @@ class Explorer:
     def _statement(self, name: str) -> str:
         return paused(name, self._mutations.get(name, []))
 
-    def _run(self, scenario: Scenario, prefix: list[int], report: Report) -> list[Any]:
+    def _run(
+        self, scenario: Scenario, prefix: list[int], report: Report, order: Sequence[int] = ()
+    ) -> list[Any]:
         empty_rows(self._control)
         env = scenario.prepare(self._control)
         runners = []
@@ -216,7 +225,7 @@ class Explorer:
             "FROM generate_series(1, %s) AS operation, generate_series(1, %s) AS number",
             [len(runners), MOST_PAUSES],
         )
-        trace, choices = self._interleave(runners, prefix)
+        trace, choices = self._interleave(runners, prefix, order)
         self._control.execute("SELECT pg_advisory_unlock_all()")
         for runner in runners:
             if runner.broken is not None:
@@ -230,7 +239,7 @@ class Explorer:
         return choices
 
     def _interleave(
-        self, runners: list[Runner], prefix: list[int]
+        self, runners: list[Runner], prefix: list[int], order: Sequence[int]
     ) -> tuple[list[str], list[tuple[int, list[int]]]]:
         trace: list[str] = []
         choices: list[tuple[int, list[int]]] = []
@@ -247,6 +256,7 @@ class Explorer:
                     raise TimeoutError(f"No operation can continue: {states} after {trace}")
                 continue
             wanted = prefix[len(choices)] if len(choices) < len(prefix) else None
+            wanted = next((index for index in order if index in runnable), wanted)
             pick = wanted if wanted in runnable else self._choice(choices, runnable)
             choices.append((pick, runnable))
             trace.append(f"{runners[pick].operation.name} from {states[pick]}")

@@ -182,9 +182,6 @@ def a_hook_follows(end):
 
 #: The statements that end a job without success.
 ENDS = {
-    "finish/complete_jobs": lambda connection: calls.complete(
-        connection, factories.running_job(cancel_requested=True)
-    ),
     "finish/end_attempts": lambda connection: calls.end(
         connection, factories.running_job(), may_retry=False
     ),

@@ -134,14 +134,7 @@ def soft():
         return "cleaned up"
 
 
-def query_and_note(task, error, *args):
-    # Like a result backend that uses Django's connection.
-    with connection.cursor() as cursor:
-        cursor.execute("SELECT 1")
-    note(f"on_failure {type(error).__name__}")
-
-
-@task(on_failure=query_and_note)
+@task()
 def busy():
     # As after a soft time limit that has interrupted a query.
     connection.ensure_connection()

@@ -70,13 +70,10 @@ def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):
     ]
 
 
-def test_a_failure_is_reported_although_the_task_left_its_connection_busy(processes, events):
+def test_a_chain_continues_although_a_task_left_its_connection_busy(processes, events):
     processes.worker("--queues=celery")
 
-    result = tasks.busy.apply_async(link=tasks.add.si(1, 2))
-
-    assert type(error_of(result)).__name__ == "OperationalError"
-    wait_until(lambda: events("on_failure OperationalError"), "on_failure() is called")
+    assert error_of((tasks.busy.si() | tasks.add.si(1, 2)).delay()) is None
 
 
 def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import defaultdict
-from itertools import permutations
+from itertools import pairwise, permutations
 
 from tests.combinations.plan import LIMITS
 
@@ -44,7 +44,9 @@ def concurrency_limit_is_never_exceeded(history):
 
 def rate_limit_is_never_exceeded(history):
     """In no period do more jobs begin than the limit allows, whenever that period begins."""
-    for limit, runs in _runs_by_limit(history):
+    resumed = {run for life in history.lives for run in _resumed_runs(history, life)}
+    for limit, all_runs in _runs_by_limit(history):
+        runs = [run for run in all_runs if run not in resumed]
         for first in runs if "per_second" in limit else ():
             window = [
                 r for r in runs if first.claimed <= r.claimed and r.started < first.claimed + 1
@@ -70,6 +72,15 @@ def _pairs_in_groups(history):
 
 def _enqueues_of_call(history, life):
     return [e for e in history.enqueues if e.job == life.job and e.call == life.creator.call]
+
+
+def _resumed_runs(history, life):
+    """Return the runs that follow a suspension. A rate limit has counted them already."""
+    return [
+        run
+        for earlier, run in pairwise(life.runs)
+        if history.events("suspended", job=earlier.job, claim=earlier.claim)
+    ]
 
 
 def _runs_by_limit(history):
