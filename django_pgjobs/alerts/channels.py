@@ -46,18 +46,20 @@ def _send_signal(alert: Alert) -> None:
 
 def _send_email(alert: Alert) -> None:
     title, body = _wording(alert)
+    # shorten() also removes line breaks, which a header must not have.
+    subject = shorten(title, _LONGEST_SUBJECT, placeholder=" …")
     EmailMessage(
-        # shorten() also removes line breaks, which a header must not have.
-        project.EMAIL_SUBJECT_PREFIX + shorten(title, _LONGEST_SUBJECT, placeholder=" …"),
-        f"{title}\n\n{body}\n",
+        f"{project.EMAIL_SUBJECT_PREFIX}{subject} ({alert.site})",
+        f"{title}\n\n{body}\n\n{alert.url or alert.site}\n",
         project.SERVER_EMAIL,
         get_settings().alert_emails,
     ).send()
 
 
 def _post_webhook(alert: Alert) -> None:
+    title, body = _wording(alert)
     # Slack reads <…> as a link or a mention.
-    text = escape("\n".join(_wording(alert)), quote=False)
+    text = escape(f"{title} ({alert.site})\n{body}\n{alert.url}".rstrip(), quote=False)
     request(str(get_settings().alert_webhook_url), json.dumps({"text": text}).encode())
 
 

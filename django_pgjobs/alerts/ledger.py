@@ -95,7 +95,9 @@ class Ledger:
             ongoing: the keys of everything that is still wrong. These don't end.
             is_urgent: whether to alert without waiting to see if the problems last.
         """
-        causes = {_hashed(problem.key): problem for problem in problems}
+        causes: dict[str, Problem] = {}
+        for problem in sorted(problems, key=lambda one: one.grace):
+            causes.setdefault(_key_of(problem), problem)
         present = {*causes, *map(_hashed, ongoing)}
         for one in self.incidents.values():
             if one.alert and (sequels := present.intersection(one.sequels)):
@@ -115,28 +117,38 @@ class Ledger:
         for key, problem in causes.items():
             incident = self.incidents[key]
             if not incident.alert and (is_urgent or self._is_due(key, problem, now, interval)):
-                alerts.append(_alert_of(problem, incident.started_at, database))
+                alerts.append(_alert_of(problem, incident, database))
                 incident.alert = dataclasses.replace(alerts[-1], detail="")
         return alerts
+
+    def resume(self, now: datetime, interval: timedelta) -> None:
+        """Forget the problems without an alert from before an outage, which may have ended."""
+        for key, one in list(self.incidents.items()):
+            if not one.alert and now - one.seen_at > _BEGIN_AFTER * interval:
+                del self.incidents[key]
 
     def _watch(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> None:
         incident = self.incidents.setdefault(
             key, Incident(started_at=now, seen_at=now, is_relapse=key in self.recovered)
         )
-        symptoms = [_hashed(one.key) for one in problem.consequences]
+        symptoms = [_key_of(one) for one in problem.consequences]
         for symptom in symptoms:
             told = self.incidents.get(symptom)
             is_recent = told is not None and now - told.started_at < _CAUSE_WITHIN * interval
             if is_recent and not incident.alert:
                 incident = self.incidents[key] = self.incidents.pop(symptom)
         incident.symptoms = sorted({*incident.symptoms, *symptoms})
-        incident.sequels = sorted(map(_hashed, problem.sequels))
+        # Once the problem is a symptom of another, only its own key is among the ongoing ones.
+        own = [problem.key] if problem.alert_key else []
+        incident.sequels = sorted(map(_hashed, [*problem.sequels, *own]))
 
     def _is_due(self, key: str, problem: Problem, now: datetime, interval: timedelta) -> bool:
+        age = now - self.incidents[key].started_at
+        if age < problem.grace:
+            return False
         if problem.kind is Kind.UNRESPONSIVE_WORKER:
             # It has already missed two heartbeats, and is only reported until its leases expire.
             return True
-        age = now - self.incidents[key].started_at
         is_aftermath = any(
             one.seen_at < now and (key in one.symptoms or problem.kind in _BACKLOGS)
             for one in self.incidents.values()
@@ -199,9 +211,19 @@ def _hashed(key: str) -> str:
     return sha256(key.encode()).hexdigest()[:16]
 
 
-def _alert_of(problem: Problem, started_at: datetime, database: str) -> Alert:
-    text, detail = problem.text, problem.detail
+def _key_of(problem: Problem) -> str:
+    return _hashed(problem.alert_key or problem.key)
+
+
+def _alert_of(problem: Problem, incident: Incident, database: str) -> Alert:
+    text, detail, started_at = problem.text, problem.detail, incident.started_at
+    if problem.kind is Kind.UNRESPONSIVE_WORKER and problem.age:
+        # Only one check may see it. The bound leaves time for the delivery.
+        started_at = incident.seen_at - min(problem.age, _DELIVER_WITHIN / 2)
     for value in sorted(filter(None, problem.private), key=len, reverse=True):
+        if value.endswith("."):
+            # A whole sentence is left out.
+            detail = detail.replace(f". {value}", ".", 1)
         # Whole words only, or a key such as "e" would garble the sentence.
         pattern = rf"(?<!\w){re.escape(value)}(?!\w)"
         text, detail = re.sub(pattern, "…", text), re.sub(pattern, "…", detail)

@@ -29,7 +29,7 @@ from django.utils.translation import gettext as _
 
 from ..conf import PgJobsSettings, get_shards
 from ..observability.disruptions import find_write_problem
-from ..observability.health import Symptoms, read_symptoms
+from ..observability.health import read_symptoms
 from ..observability.problems import Kind, Problem
 from ..observability.schema import first_line
 from ..shards import on_shard
@@ -44,7 +44,7 @@ from .ledger import Ledger
 logger = logging.getLogger("django_pgjobs.alerts")
 
 #: In intervals: the term of the lease, the pause after losing it, the time between heartbeats, and
-#: how long workers get to reconnect after an outage.
+#: how long workers get to send a heartbeat after an outage or a restart.
 _TERM: Final = 2
 _YIELD_FOR: Final = 12
 _HEARTBEAT_EVERY: Final = 6
@@ -65,6 +65,9 @@ class Watcher:
         self._interval = settings.alert_interval
         self._seconds = self._interval.total_seconds()
         self._term = max(_TERM * self._interval, _SHORTEST_TERM)
+        self._reconnect_within = max(
+            _RECONNECT_WITHIN * self._seconds, settings.heartbeat_interval.total_seconds()
+        )
         self._id = new_process_id()
         self._session = Session(
             settings.database, "pgjobs alerts", SessionOptions.from_settings(settings)
@@ -81,7 +84,9 @@ class Watcher:
         self._other: tuple[datetime | None, float] = (None, 0.0)
         self._outages = Ledger()
         self._failures = 0
-        self._check_at = self._heartbeat_at = self._reconnected_at = 0.0
+        self._check_at = self._heartbeat_at = 0.0
+        #: When to begin trusting the list of workers. None until the database has responded.
+        self._reconnected_at: float | None = None
 
     def run(self) -> None:
         """Check for problems until ``stop`` is called."""
@@ -126,7 +131,8 @@ class Watcher:
     def _check(self) -> None:
         connection = self._session.connection
         lease = self._take_lease()
-        pause = self._interval
+        self._reconnected_at = self._reconnected_at or monotonic() + self._reconnect_within
+        pause, is_settling = self._interval, monotonic() < self._reconnected_at
         if lease is None or lease.state is None:
             self._ledger = None
             self._session.close()
@@ -134,8 +140,13 @@ class Watcher:
                 pause = max(min(lease.expires_at - lease.now, _TERM * pause), pause / 10)
         else:
             self._ledger = Ledger.from_json(lease.state)
+            if is_settling:
+                self._ledger.resume(lease.now, self._interval)
             symptoms = read_symptoms(connection, self._settings)
-            self._note(self._ledger, self._trusted(symptoms), ongoing_keys(symptoms), lease.now)
+            problems = problems_to_alert(symptoms)
+            if is_settling:
+                problems = [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
+            self._note(self._ledger, problems, ongoing_keys(symptoms), lease.now)
             if symptoms.vitals.leader_id is not None:
                 self._send_heartbeat()
         self._check_at = monotonic() + pause.total_seconds()
@@ -155,13 +166,6 @@ class Watcher:
             self._other = (lease.expires_at, monotonic() + 3 * self._term.total_seconds())
         return lease
 
-    def _trusted(self, symptoms: Symptoms) -> list[Problem]:
-        """Return the problems, except for workers that an outage has kept from their heartbeat."""
-        problems = problems_to_alert(symptoms)
-        if monotonic() >= self._reconnected_at:
-            return problems
-        return [one for one in problems if one.kind is not Kind.UNRESPONSIVE_WORKER]
-
     def _save(self, term: timedelta) -> bool:
         if self._ledger is None:
             return False
@@ -177,7 +181,7 @@ class Watcher:
     def _note_failure(self, error: psycopg.Error) -> None:
         self._failures += 1
         self._check_at = monotonic() + self._seconds / 2
-        self._reconnected_at = monotonic() + _RECONNECT_WITHIN * self._seconds
+        self._reconnected_at = None
         if self._failures == 1:
             logger.warning(
                 "Cannot check for alerts, will retry: %s database=%s",

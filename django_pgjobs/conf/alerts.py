@@ -30,6 +30,7 @@ def check_alerts(values: PgJobsSettings) -> None:
     for key, url in (
         ("ALERT_WEBHOOK_URL", values.alert_webhook_url),
         ("ALERT_HEARTBEAT_URL", values.alert_heartbeat_url),
+        ("ALERT_ADMIN_URL", values.alert_admin_url),
     ):
         if url and not _is_url(url):
             # Not quoted, because such a URL is a secret.

@@ -177,6 +177,9 @@ class PgJobsSettings:
     alert_webhook_url: str | None = dataclasses.field(default=None, repr=False)
     #: URL that is requested once a minute while maintenance runs, for an outside monitor.
     alert_heartbeat_url: str | None = dataclasses.field(default=None, repr=False)
+    #: URL of the admin's home page, for the site's name and the link in alerts. Defaults to
+    #: HTTPS on the first domain in ``ALLOWED_HOSTS``.
+    alert_admin_url: str | None = None
     #: Time between checks for problems. An alert is sent after three intervals, and its recovery
     #: after six.
     alert_interval: timedelta = timedelta(seconds=10)

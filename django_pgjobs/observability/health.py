@@ -63,6 +63,7 @@ from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
 from .site_problems import (
+    STRAYS_AT_MOST,
     late_schedule_problem,
     problems_of_breakers,
     problems_of_database,
@@ -75,9 +76,6 @@ from .stuck_problems import blocked_problem, cancelled_dependents_problem, missi
 
 #: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
 READ_AT_MOST: Final = 1_000
-
-#: The most rows to count in a default partition.
-STRAYS_AT_MOST: Final = 1_000
 
 #: How long a dead job is reported as a problem, unless it is redriven.
 DEAD_WITHIN: Final = timedelta(days=1)
@@ -170,7 +168,7 @@ class Symptoms:
             *(unresponsive_worker_problem(worker, self.queues) for worker in self.silent),
             *(late_schedule_problem(schedule, self.vitals) for schedule in self.late),
             *problems_of_breakers(self.breakers, self.held, backlog.failures),
-            *problems_of_partitions(self.strays),
+            *problems_of_partitions(self.strays, self.vitals),
             *(tenant_move_problem(tenant, age) for tenant, age in self.moving.items()),
             *problems_of_database(self.database),
             *problems_of_clock(self.stalls),

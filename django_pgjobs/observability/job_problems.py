@@ -47,7 +47,8 @@ def problems_of_queues(
             _("Start one with manage.py pgjobs_worker."),
             kind=Kind.NO_WORKERS,
             is_error=True,
-            tenants=max(queue.tenants for queue, _age in unpaused),
+            # The queues' counts can't be combined, because a tenant may use several.
+            tenants=0 if unpaused[1:] else unpaused[0][0].tenants,
             age=max(age for _queue, age in unpaused),
         )
         return
@@ -202,9 +203,9 @@ def dead_jobs_problem(jobs: DeadJobs, latest: Failures | None = None) -> Problem
         "%(jobs)s %(name)s jobs are dead: %(error)s.",
         jobs.jobs,
     )
-    error = error_name(jobs.error_class)
+    count, error = counted(jobs.jobs, has_more=jobs.has_more), error_name(jobs.error_class)
     return describe(
-        text % {"jobs": counted(jobs.jobs), "name": jobs.job_name, "error": error},
+        text % {"jobs": count, "name": jobs.job_name, "error": error},
         _("The latest one died %(time)s ago.") % {"time": duration(jobs.last_age)}
         if jobs.jobs > 1 and duration(jobs.last_age) != duration(jobs.first_age)
         else "",
@@ -241,7 +242,7 @@ def unrunnable_jobs_problem(jobs: RefusedJobs) -> Problem:
         jobs.jobs,
     )
     return describe(
-        text % {"jobs": counted(jobs.jobs), "name": jobs.job_name},
+        text % {"jobs": counted(jobs.jobs, has_more=jobs.has_more), "name": jobs.job_name},
         # A worker's message about an unknown name goes on to list every name that it knows.
         jobs.reason.partition(" Check that its app")[0],
         _("Fix the storage for large arguments. The jobs will then continue automatically.")

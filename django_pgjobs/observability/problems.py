@@ -101,6 +101,8 @@ class Problem:
         job_id: the job to look at, if any.
         message: the error's message, which may contain private data and is not in ``str()``.
         private: the parts of ``text`` and ``detail`` that come from the arguments of jobs.
+        grace: how long it may take to fix itself. Its alert waits at least that long.
+        alert_key: shared by the problems that get one alert together; empty if it gets its own.
     """
 
     text: str
@@ -118,6 +120,8 @@ class Problem:
     message: str = ""
     private: tuple[str, ...] = ()
     sequels: tuple[str, ...] = ()
+    grace: timedelta = timedelta(0)
+    alert_key: str = ""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "key", self.key or self.kind.value)
@@ -142,9 +146,9 @@ def describe(text: str, *sentences: str, kind: Kind, **fields: Any) -> Problem:
     return replace(problem, detail=" ".join(filter(None, [extent, *sentences])))
 
 
-def counted(jobs: int) -> str:
-    """Return a bounded count, as in ``9,107`` or ``10,000+``."""
-    return grouped(jobs) if jobs < COUNT_AT_MOST else f"{grouped(COUNT_AT_MOST)}+"
+def counted(jobs: int, *, has_more: bool = False) -> str:
+    """Return a bounded count, as in ``9,107`` or ``10,000+``. ``has_more`` forces the plus."""
+    return grouped(min(jobs, COUNT_AT_MOST)) + ("+" if has_more or jobs >= COUNT_AT_MOST else "")
 
 
 def problems_as_dict(problems: Sequence[Problem]) -> dict[str, Any]:

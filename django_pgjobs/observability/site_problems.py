@@ -25,10 +25,23 @@ from .holds import reason_of
 from .job_problems import error_name, in_release
 from .problems import Kind, Problem, Subject, counted, describe, key_of
 from .server_checks import STALE_AFTER, check_locks, check_server
-from .table_checks import check_tables
+from .table_checks import advice_on_partitions, check_tables
 
-#: How many of a breaker's keys a problem lists.
-_KEYS_NAMED: Final = 3
+#: How many of a breaker's keys, or of a worker's job names, a problem lists.
+_NAMED: Final = 3
+
+#: The most rows to count in a default partition, and the bound in read_vitals.sql.
+STRAYS_AT_MOST: Final = 1_000
+_OVERDUE_AT_MOST: Final = 1_000
+
+#: Outlasts a default lease, and the time between two checks of the database.
+_GRACE: Final = timedelta(seconds=90)
+
+#: Maintenance retries after a lock timeout, and meanwhile the DEFAULT partition takes the rows.
+_PARTITIONS_GRACE: Final = timedelta(minutes=5)
+
+#: One moment can fail these checks of the database. The others measure something that has lasted.
+_GRACE_OF_CHECKS: Final = {"partitions": _PARTITIONS_GRACE, "connections": _GRACE}
 
 #: An error from longer before a breaker opened is not the reason.
 _ERROR_BEFORE: Final = timedelta(minutes=1)
@@ -48,7 +61,7 @@ def problems_of_maintenance(vitals: Vitals) -> Iterator[Problem]:
             vitals.overdue,
         )
         yield describe(
-            text % {"jobs": grouped(vitals.overdue)},
+            text % {"jobs": counted(vitals.overdue, has_more=vitals.overdue >= _OVERDUE_AT_MOST)},
             _("Check that a worker or the maintenance process is running, and read its log."),
             kind=Kind.OVERDUE_JOBS,
             cause=Kind.MAINTENANCE,
@@ -69,6 +82,7 @@ def unresponsive_worker_problem(
     start = _("No other worker serves %(queues)s. Start one with manage.py pgjobs_worker.")
     return describe(
         text % values,
+        _("In flight: %(names)s.") % {"names": _first_of(worker.job_names)},
         again % {"time": duration(worker.lease_left)}
         if worker.lease_left
         else _("Its jobs will be retried automatically."),
@@ -77,6 +91,9 @@ def unresponsive_worker_problem(
         kind=Kind.UNRESPONSIVE_WORKER,
         sequels=(Kind.NO_WORKERS, *(key_of("queue", one) for one in unserved)) if unserved else (),
         key=key_of("worker", worker.worker_id),
+        alert_key=key_of("host", worker.hostname),
+        # A restart needs no operator. If a job keeps causing one, it is reported when it is dead.
+        grace=_GRACE if worker.is_replaced else timedelta(0),
         # Without maintenance, nothing recovers the jobs once their leases have expired.
         cause="" if worker.lease_left else Kind.MAINTENANCE,
         subject=Subject.WORKER,
@@ -84,6 +101,12 @@ def unresponsive_worker_problem(
         tenants=worker.tenants,
         age=worker.silence,
     )
+
+
+def _first_of(names: Iterable[str]) -> str:
+    distinct = list(dict.fromkeys(names))
+    more = f" (+{grouped(len(distinct) - _NAMED)})" if distinct[_NAMED:] else ""
+    return ", ".join(distinct[:_NAMED]) + more
 
 
 def late_schedule_problem(schedule: LateSchedule, vitals: Vitals) -> Problem:
@@ -137,7 +160,7 @@ def _open_keys(
     declared: str, opened: Sequence[BreakerState], held: Mapping[str, HeldJobs]
 ) -> Problem:
     jobs = sum(held[key.name].jobs for key in opened if key.name in held)
-    first = ", ".join(key.name.partition("/")[2] for key in opened[:_KEYS_NAMED])
+    first = _first_of(key.name.partition("/")[2] for key in opened) + "."
     text = ngettext(
         "Breaker '%(name)s' is open for %(keys)s key. Blocked jobs: %(jobs)s.",
         "Breaker '%(name)s' is open for %(keys)s keys. Blocked jobs: %(jobs)s.",
@@ -145,7 +168,7 @@ def _open_keys(
     )
     return describe(
         text % {"name": declared, "keys": grouped(len(opened)), "jobs": counted(jobs)},
-        f"{first} …" if len(opened) > _KEYS_NAMED else f"{first}.",
+        first,
         kind=Kind.BREAKER,
         private=(first,),
         subject=Subject.BREAKER,
@@ -185,14 +208,19 @@ def _open_breaker(breaker: BreakerState, counts: Mapping[str, HeldJobs]) -> Prob
     )
 
 
-def problems_of_partitions(strays: Mapping[str, int | None]) -> Iterator[Problem]:
+def problems_of_partitions(strays: Mapping[str, int | None], vitals: Vitals) -> Iterator[Problem]:
     """Yield a problem for each table whose default partition is missing or should be empty."""
+    missing = key_of(Kind.DATABASE, "partitions")
+    cause = missing if vitals.leader_id else Kind.MAINTENANCE
     for table, rows in strays.items():
-        if rows is None or (rows and get_settings().maintenance_ddl is not False):
+        if rows is None:
             yield _strays_of(table, rows)
+        elif rows and get_settings().maintenance_ddl is not False:
+            problem = _strays_of(table, counted(rows, has_more=rows >= STRAYS_AT_MOST))
+            yield replace(problem, cause=cause, alert_key=missing, grace=_PARTITIONS_GRACE)
 
 
-def _strays_of(table: str, rows: int | None) -> Problem:
+def _strays_of(table: str, rows: str | None) -> Problem:
     if rows is None:
         text = _(
             "%(table)s has no DEFAULT partition. Jobs cannot finish on a day without a partition."
@@ -200,10 +228,7 @@ def _strays_of(table: str, rows: int | None) -> Problem:
         fix = _("The maintenance process should recreate it. Check its log for errors.")
     else:
         text = _("%(rows)s rows of %(table)s are in the DEFAULT partition instead of a daily one.")
-        fix = _(
-            "The maintenance process should create the daily partition and move them. Check its "
-            "log for errors."
-        )
+        fix = advice_on_partitions()
     return describe(
         text % {"table": table, "rows": rows},
         fix,
@@ -221,9 +246,14 @@ def problems_of_database(state: DatabaseState | None) -> Iterator[Problem]:
     then %= {"time": duration(state.age)}
     for check in (*check_server(state), *check_tables(state)):
         for number, finding in enumerate(check.findings):
-            key = key_of(Kind.DATABASE, check.id) + (f":{number + 1}" if number else "")
-            detail = f"{finding.detail} {then}"
-            yield Problem(finding.text, detail, Subject.DATABASE, kind=Kind.DATABASE, key=key)
+            yield Problem(
+                finding.text,
+                f"{finding.detail} {then}",
+                Subject.DATABASE,
+                kind=Kind.DATABASE,
+                key=key_of(Kind.DATABASE, check.id) + (f":{number + 1}" if number else ""),
+                grace=_GRACE_OF_CHECKS.get(check.id, timedelta(0)),
+            )
 
 
 def problems_of_locks(state: ServerState) -> Iterator[Problem]:

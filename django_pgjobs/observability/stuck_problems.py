@@ -28,6 +28,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
     """Report the running jobs of one name that are late, the longest running first."""
     first = runs[0]
     values = {"id": first.id, "name": first.job_name, "time": duration(first.age)}
+    others = counted(len(runs) - 1, has_more=first.has_more)
     more = ngettext(
         "%(jobs)s more job with this name is also running long.",
         "%(jobs)s more jobs with this name are also running long.",
@@ -38,11 +39,12 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         _("It usually takes %(time)s.") % {"time": duration(usual.median)}
         if usual
         else _("It has no recent runs to compare with. If it needs this long, set a timeout."),
-        more % {"jobs": grouped(len(runs) - 1)} if runs[1:] else "",
+        more % {"jobs": others} if runs[1:] else "",
         in_release(first.release),
         _(
             "See where it is with manage.py pgjobs_show %(id)d --stack. If it hangs, force stop "
-            "it: manage.py pgjobs_cancel --force %(id)d"
+            "it: manage.py pgjobs_cancel --force %(id)d. That also cancels the jobs that need it, "
+            "unless you add --run-again."
         )
         % values,
         kind=Kind.LONG_RUNNING,
@@ -65,7 +67,7 @@ def failing_problem(failures: stuck.Failures) -> Problem:
     name = failures.job_name
     values = {"name": name, "error": error_name(failures.error_class)}
     return describe(
-        text % {"jobs": grouped(failures.jobs), **values},
+        text % {"jobs": counted(failures.jobs, has_more=failures.has_more), **values},
         _("Failed attempts of one job: up to %(attempts)d.") % {"attempts": failures.attempts},
         in_release(failures.release),
         _(
@@ -96,7 +98,7 @@ def _blocked(blocked: Blocked, text: str, *sentences: str, **fields: Any) -> Pro
         *sentences,
         **fields,
         is_error=True,
-        tenants=max(jobs.tenants for jobs in blocked),
+        tenants=len({tenant for jobs in blocked for tenant in jobs.tenant_ids} - {0}),
         age=first.age,
     )
 
@@ -104,8 +106,7 @@ def _blocked(blocked: Blocked, text: str, *sentences: str, **fields: Any) -> Pro
 def _count(blocked: Blocked) -> tuple[int, str]:
     """Return how many jobs were read, and that number for display."""
     count = sum(jobs.jobs for jobs in blocked)
-    is_partial = any(jobs.has_more for jobs in blocked)
-    return count, counted(count).removesuffix("+") + "+" if is_partial else counted(count)
+    return count, counted(count, has_more=any(jobs.has_more for jobs in blocked))
 
 
 def limit_problem(

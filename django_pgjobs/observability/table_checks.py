@@ -50,13 +50,21 @@ def _check_dead_rows(state: DatabaseState) -> Check:
     )
 
 
+def advice_on_partitions() -> str:
+    """Say what to do about daily partitions that are missing."""
+    return _(
+        "The maintenance process creates partitions, but has to wait while a backup or an open "
+        "transaction uses the job history. If there is none, check its log for errors."
+    )
+
+
 def _check_partitions(state: DatabaseState) -> Check:
     days = {"days": max(state.days_ahead, 0)}
     finding = Finding(
         _("The job history has no partition for today.")
         if state.days_ahead < 0
         else _("The job history runs out of partitions within two days."),
-        _("The maintenance process should create them. Check its log for errors."),
+        advice_on_partitions(),
     )
     is_short = state.days_ahead < _FEWEST_DAYS
     return Check(

@@ -173,6 +173,38 @@ def test_names_cannot_break_a_header_or_mention_a_channel(watch, web, mailoutbox
     assert "<!channel> &" in mailoutbox[0].subject
 
 
+@pytest.mark.parametrize(
+    ("given", "admin"),
+    [
+        (None, "https://shop.example/admin/"),
+        ("http://shop.example", "http://shop.example/admin/"),
+        ("https://shop.example/staff", "https://shop.example/staff/"),
+        ("https://shop.example/staff/django_pgjobs/", "https://shop.example/staff/"),
+    ],
+)
+@pytest.mark.usefixtures("watch")
+def test_an_alert_names_the_site_and_links_to_it(web, mailoutbox, settings, given, admin):
+    settings.ALLOWED_HOSTS = ["*", "localhost", "10.0.0.1", ".shop.example"]
+    settings.PGJOBS = settings.PGJOBS | {"ALERT_ADMIN_URL": given}
+
+    for channel in channels_of(get_settings()).values():
+        channel(ALERT)
+
+    assert "(shop.example)" in mailoutbox[0].subject
+    assert "(shop.example)" in web.texts[0]
+    assert web.texts[0].split()[-1] == mailoutbox[0].body.split()[-1] == f"{admin}django_pgjobs/"
+
+
+def test_an_alert_is_sent_without_a_link_if_the_urlconf_is_broken(watch, web, settings):
+    settings.ALLOWED_HOSTS, settings.ROOT_URLCONF = ["shop.example"], "no.such.module"
+    warnings = StringIO()
+
+    call_command("pgjobs_test_alert", stdout=StringIO(), stderr=warnings)
+
+    assert "https:" not in web.texts[0]
+    assert "ALERT_ADMIN_URL" in warnings.getvalue()
+
+
 def test_nothing_runs_without_a_setting_or_a_receiver():
     assert watchers_of([PgJobsSettings()]) == []
 
@@ -201,6 +233,7 @@ def test_the_test_alert_needs_a_channel():
         ("ALERT_WEBHOOK_URL", "https://me:hunter2@example.com/"),
         ("ALERT_HEARTBEAT_URL", "https://example.com/hunter2 x"),
         ("ALERT_HEARTBEAT_URL", "https://example.com:hunter2/"),
+        ("ALERT_ADMIN_URL", "/admin/"),
         ("ALERT_INTERVAL", timedelta(days=1)),
     ],
 )

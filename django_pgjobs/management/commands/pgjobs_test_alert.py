@@ -38,6 +38,8 @@ class Command(PrintingCommand):
                 "No alerts are configured. Set PGJOBS['ALERT_EMAILS'] or "
                 "PGJOBS['ALERT_WEBHOOK_URL'], or connect a receiver to problem_started."
             )
+        if not alert.url:
+            self.stderr.write("Alerts have no link to the admin. Set PGJOBS['ALERT_ADMIN_URL'].")
         failures = []
         for name, send in sends.items():
             try:

@@ -53,7 +53,7 @@ SELECT gates.gate,
     part.queue_name,
     part.jobs,
     part.read >= (SELECT share.jobs FROM share) AS has_more,
-    part.tenants,
+    part.tenant_ids,
     part.job_id,
     statement_timestamp() - part.due_at AS age,
     coalesce(queue_config.target, %(target)s::interval) AS target
@@ -62,7 +62,7 @@ CROSS JOIN LATERAL (
     SELECT job.queue_name,
         count(*)::integer AS jobs,
         max(job.read) AS read,
-        count(DISTINCT nullif(job.tenant_id, 0))::integer AS tenants,
+        array_agg(DISTINCT job.tenant_id) AS tenant_ids,
         min(job.id) AS job_id,
         min(job.scheduled_at) AS due_at
     FROM (

@@ -5,9 +5,7 @@
 -- most     int          read only this many of the latest dead jobs
 -- limit    int          maximum number of groups
 --
--- Returns for each group `fingerprint` (may be null), `job_name`, `error_class`, `jobs`, `tenants` (0 if tenants
--- are not used), `first_age` and `last_age` (the time since the first and the last of the jobs died), and
--- `is_redrivable` (false if each was erased or superseded, or has a duplicate that completed within its unique_for).
+-- Returns one row per group; see DeadJobs for the columns.
 -- Index   jobs_completed_unsuccessful, in every partition
 SELECT dead.fingerprint,
     dead.job_name,
@@ -23,7 +21,8 @@ SELECT dead.fingerprint,
             WHEN @successor_of(dead) IS NOT NULL THEN false
             ELSE @finished_holder(dead.tenant_id, dead.job_name, dead.idempotency_key, %(since)s::timestamptz) IS NULL
         END
-    ) AS is_redrivable
+    ) AS is_redrivable,
+    sum(count(*)) OVER () >= %(most)s::integer AS has_more
 FROM (
     SELECT @kept_columns(jobs_completed),
         jobs_completed.fingerprint,

@@ -15,7 +15,8 @@ SELECT job.id,
     coalesce(job_workers.release, '') AS release,
     job.progress IS NOT NULL AS has_progress,
     statement_timestamp() - job.locked_at AS age,
-    coalesce(queue_config.target, %(target)s::interval) AS target
+    coalesce(queue_config.target, %(target)s::interval) AS target,
+    count(*) OVER () > %(limit)s::integer AS has_more
 FROM jobs_active AS job
 LEFT JOIN queue_config ON queue_config.queue_name = job.queue_name
 LEFT JOIN job_workers ON job_workers.worker_id = job.locked_by

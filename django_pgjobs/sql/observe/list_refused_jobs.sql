@@ -5,16 +5,9 @@
 -- most         int          maximum number of attempts to read
 -- limit        int          maximum number of names
 --
--- Returns for each name `job_name`, `reason` and `error_class` (of the latest attempt), `jobs`, `tenants` (0 if
--- tenants are not used) and `age` (the time since the earliest first claim).
+-- Returns one row per name; see RefusedJobs for the columns.
 -- Index   job_attempts_fingerprint, jobs_active_pkey
-SELECT job.job_name,
-    coalesce((array_agg(refused.error_message ORDER BY refused.finished_at DESC))[1], '') AS reason,
-    (array_agg(refused.error_class ORDER BY refused.finished_at DESC))[1] AS error_class,
-    count(DISTINCT job.id)::integer AS jobs,
-    count(DISTINCT nullif(job.tenant_id, 0))::integer AS tenants,
-    clock_timestamp() - min(coalesce(job.started_at, job.created_at)) AS age
-FROM (
+WITH refused AS (
     SELECT job_attempts.job_id,
         job_attempts.job_name,
         job_attempts.error_class,
@@ -25,7 +18,15 @@ FROM (
         AND job_attempts.finished_at > %(since)s::timestamptz
     ORDER BY job_attempts.finished_at DESC
     LIMIT %(most)s::integer
-) AS refused
+)
+SELECT job.job_name,
+    coalesce((array_agg(refused.error_message ORDER BY refused.finished_at DESC))[1], '') AS reason,
+    (array_agg(refused.error_class ORDER BY refused.finished_at DESC))[1] AS error_class,
+    count(DISTINCT job.id)::integer AS jobs,
+    count(DISTINCT nullif(job.tenant_id, 0))::integer AS tenants,
+    clock_timestamp() - min(coalesce(job.started_at, job.created_at)) AS age,
+    (SELECT count(*) FROM refused) >= %(most)s::integer AS has_more
+FROM refused
 JOIN jobs_active AS job ON job.id = refused.job_id
     -- Not if it has been moved to another name since.
     AND job.job_name = refused.job_name

@@ -11,11 +11,17 @@ SELECT job_workers.worker_id,
     held.running,
     held.tenants,
     clock_timestamp() - job_workers.heartbeat_at AS silence,
-    greatest(interval '0', held.lease_expires - clock_timestamp()) AS lease_left
+    greatest(interval '0', held.lease_expires - clock_timestamp()) AS lease_left,
+    held.job_names,
+    EXISTS (
+        SELECT FROM job_workers AS newer
+        WHERE newer.started_at > job_workers.heartbeat_at AND newer.queues && job_workers.queues
+    ) AS is_replaced
 FROM job_workers
 CROSS JOIN LATERAL (
     SELECT count(*)::integer AS running,
         count(DISTINCT nullif(jobs_active.tenant_id, 0))::integer AS tenants,
+        array_agg(jobs_active.job_name ORDER BY jobs_active.losses DESC, jobs_active.id) AS job_names,
         max(jobs_active.lease_expires) AS lease_expires
     FROM jobs_active
     WHERE @is_running(jobs_active)

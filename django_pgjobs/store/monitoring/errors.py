@@ -18,7 +18,8 @@ class DeadJobs:
         tenants: how many tenants they belong to; 0 if the project has no tenants.
         first_age: the time since the first of them died.
         last_age: the time since the last of them died.
-        is_redrivable: False if each was erased, or a completed job holds its key.
+        is_redrivable: False if each was erased or superseded, or a completed job holds its key.
+        has_more: the bound was reached.
     """
 
     fingerprint: str | None
@@ -29,6 +30,7 @@ class DeadJobs:
     first_age: timedelta
     last_age: timedelta
     is_redrivable: bool = True
+    has_more: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +39,7 @@ class RefusedJobs:
 
     Attributes:
         reason: the error message of the latest attempt.
-        jobs: how many there are, up to a bound.
+        jobs: how many there are, up to a bound, which ``has_more`` says was reached.
         tenants: how many tenants they belong to; 0 if the project has no tenants.
         age: the time since the first of them was claimed.
     """
@@ -48,6 +50,7 @@ class RefusedJobs:
     jobs: int
     tenants: int
     age: timedelta
+    has_more: bool
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ class BlockedJobs:
     queue_name: str
     jobs: int
     has_more: bool
-    tenants: int
+    tenant_ids: list[int]
     job_id: JobId
     age: timedelta
     target: timedelta
@@ -77,6 +77,7 @@ class LongRun:
     has_progress: bool
     age: timedelta
     target: timedelta
+    has_more: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,6 +88,7 @@ class Failures:
 
     Attributes:
         jobs: the unfinished jobs whose latest failure is among them.
+        has_more: the error has more attempts than were read.
         attempts: the most attempts that one of those jobs has used.
         streak: how many of the attempts came after the last success of a job with this name.
         last_age: the time since the last of the attempts.
@@ -100,6 +102,7 @@ class Failures:
     message: str
     release: str
     jobs: int
+    has_more: bool
     tenants: int
     attempts: int
     streak: int

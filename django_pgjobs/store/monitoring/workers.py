@@ -17,6 +17,8 @@ class UnresponsiveWorker:
         tenants: how many tenants they belong to; 0 if the project has no tenants.
         silence: the time since it was last seen.
         lease_left: the time until its last lease expires; None if it has no leases left.
+        job_names: the name of each of its jobs, starting with those that were lost most often.
+        is_replaced: another worker for one of its queues has started since it was last seen.
     """
 
     worker_id: str
@@ -26,6 +28,8 @@ class UnresponsiveWorker:
     tenants: int
     silence: timedelta
     lease_left: timedelta | None
+    job_names: list[str]
+    is_replaced: bool
 
 
 @dataclass(frozen=True, slots=True)
