@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import logging
+from copy import copy
 from typing import Any
+from weakref import ref
 
-from celery import _state, signals, states
+from celery import _state, group, signals, states
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
 from celery.worker import state as worker_state
@@ -104,6 +106,21 @@ def announce_failure(request: Any, error: BaseException, info: Any) -> None:
         request.task, task_id=request.id, exception=error, args=request.args,
         kwargs=request.kwargs, traceback=error.__traceback__, einfo=info,
     )  # fmt: skip
+
+
+def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
+    """Store the failure of a body that was never sent, and call its errbacks."""
+    if isinstance(body, group):
+        # Celery would also revoke the group's tasks, which then couldn't run after a redrive.
+        results, body = body.freeze(), copy(body)
+        results.revoke, body.freeze = lambda: None, lambda: results
+    backend.chord_error_from_stack(body, error)
+
+
+def list_receivers(name: str) -> list[Any]:
+    """Return the receivers of one of Celery's signals, for any sender."""
+    found = (one() if isinstance(one, ref) else one for _, one in getattr(signals, name).receivers)
+    return [one for one in found if one is not None]
 
 
 def has_succeeded(backend: Any, task_id: str) -> bool:

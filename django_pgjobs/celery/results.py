@@ -3,12 +3,14 @@
 A chord has one row for each member that has returned, so a member that runs twice counts once. The
 transaction that counts the last member also enqueues the body and deletes the chord. A member that
 returns after that starts a chord without a size, which never completes.
+
+A chord with a failed member is kept until it expires, so that a redrive can still complete it.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager
 from datetime import timedelta
 from typing import Any, Final
 
@@ -20,7 +22,6 @@ from celery.result import ResultSet, allow_join_result
 from celery.utils.functional import _regen
 from celery.utils.log import get_logger
 from django.db import OperationalError, connections
-from django.db.backends.base.base import BaseDatabaseWrapper
 from kombu.utils.encoding import ensure_bytes
 
 from ..conf import get_shards
@@ -35,15 +36,18 @@ from ..store.celery_results import (
     read_results,
 )
 from ..store.outages import is_unavailable
-from .connections import (
-    without_connecting,
-)
+from . import internals
+from .connections import kept_connection, without_connecting
 from .result_storage import ResultStorage, expiry_of, repaired, results_alias
 
 logger: Final = get_logger(__name__)
 
 #: A chord outlives a short ``result_expires``, because its members may wait in a paused queue.
 _CHORD_KEPT: Final = timedelta(days=7)
+
+
+class _MemberFailed(Exception):
+    """Rolls back the count of a chord's last member. The argument is the chord's error."""
 
 
 class ResultBackend(ResultStorage):
@@ -68,7 +72,7 @@ class ResultBackend(ResultStorage):
             task_id, exc, traceback, request, store_result, call_errbacks, state
         )
         if store_result and state in states.PROPAGATE_STATES:
-            self._end_groups(getattr(request, "chain", None), exc, state, traceback)
+            end_steps(self, getattr(request, "chain", None), exc, state, traceback)
 
     def mark_as_revoked(
         self,
@@ -80,20 +84,7 @@ class ResultBackend(ResultStorage):
     ) -> None:
         super().mark_as_revoked(task_id, reason, request, store_result, state)
         if store_result:
-            self._end_groups(getattr(request, "chain", None), TaskRevokedError(reason), state)
-
-    def _end_groups(
-        self, chain: Any, error: BaseException, state: str, traceback: str | None = None
-    ) -> None:
-        """Store an error for the members of the groups that a chain will never reach.
-
-        Celery leaves them pending, and a group's ``get()`` doesn't look at its parents, so it
-        would wait forever: https://github.com/celery/celery/issues/6437
-        """
-        for step in chain or ():
-            if step.get("subtask_type"):
-                for task_id in _result_ids(step):
-                    self.store_result(task_id, error, state, traceback)
+            end_steps(self, getattr(request, "chain", None), TaskRevokedError(reason), state)
 
     # Chords
 
@@ -124,7 +115,7 @@ class ResultBackend(ResultStorage):
         self._retry(lambda: enlarge_chord(connections[results_alias()], group_id, result.id))
 
     def on_chord_part_return(self, request: Context, state: str, result: Any, **_: Any) -> None:
-        if not (request.id and request.group):
+        if not (request.id and request.group and request.chord):
             return
         part = ChordPart(
             group_id=request.group,
@@ -133,59 +124,84 @@ class ResultBackend(ResultStorage):
             is_success=state == states.SUCCESS,
             result=ensure_bytes(self.encode([state, self.encode_result(result, state)])),
         )
+        if self._retry(lambda: self._count_unless_last(part)):
+            return
         body = maybe_signature(request.chord, app=self.app)
         try:
-            self._retry(lambda: self._count(part, body))
+            try:
+                self._retry(lambda: self._count(part, body))
+            except _MemberFailed as failed:
+                # The member isn't counted yet, so after a crash its next run reports this again.
+                self._fail(part.group_id, body, *failed.args)
+                self._retry(lambda: self._count(part, body, is_reported=True))
         except ChordError as error:
-            logger.exception("Chord %r raised: %r", part.group_id, error)
-            # Error callbacks run here, so no transaction is open. The last member is not counted,
-            # so after a crash its next run fails the chord again.
-            self.chord_error_from_stack(body, error)
-            self._end_groups(body.options.get("chain"), error, states.FAILURE)
+            self._fail(part.group_id, body, error)
             self._retry(lambda: self._delete_chord(part.group_id))
 
-    def _count(self, part: ChordPart, body: Any) -> None:
-        """Count a member, and send the body if it is the last.
+    def _count_unless_last(self, part: ChordPart) -> bool:
+        """Count a member on the lasting connection, if there is one. Return whether it did.
+
+        The last member needs Django's own, because sending the body runs the project's code.
+        """
+        alias = results_alias()
+        if kept_connection(alias) is connections[alias]:
+            return False
+        with without_connecting(alias), self._locked(part.group_id):
+            is_complete, _ = count_chord_part(connections[alias], part)
+            connections[alias].set_rollback(is_complete)
+        return not is_complete
+
+    def _count(self, part: ChordPart, body: Any, *, is_reported: bool = False) -> None:
+        """Count a member, and send the body if all have succeeded.
 
         Raises:
-            ChordError: it is the last, and a member has failed or the body can't be sent.
+            _MemberFailed: all have returned, and the failure of one has yet to be reported.
+            ChordError: the body can't be sent.
         """
-        key = self.get_key_for_chord(part.group_id)
-        with self._locked(part.group_id) as connection:
-            if not count_chord_part(connection, part):
+        connection, key = connections[results_alias()], self.get_key_for_chord(part.group_id)
+        with self._locked(part.group_id):
+            is_complete, is_repeat = count_chord_part(connection, part)
+            if not is_complete:
                 return
-            parts = read_chord_parts(connection, part.group_id)
+            try:
+                with _as_chord_error():
+                    values = self._decode_parts(read_chord_parts(connection, part.group_id))
+            except ChordError as error:
+                if is_reported or is_repeat:
+                    return
+                raise _MemberFailed(error) from error
             shape = read_results(connection, [key]).get(key)
             if len(get_shards()) == 1:
-                self._send_body(body, parts, shape)
+                self._send_body(body, values, shape)
                 delete_chord(connection, part.group_id)
                 return
         # The body may belong on another shard. After a crash, the member's next run sends it.
-        self._send_body(body, parts, shape)
+        self._send_body(body, values, shape)
         self._retry(lambda: self._delete_chord(part.group_id))
 
+    def _fail(self, group_id: str, body: Any, error: ChordError) -> None:
+        """Fail the body and what waits for it. Errbacks run here, so don't hold the lock."""
+        logger.error("Chord %r raised: %r", group_id, error, exc_info=error)
+        internals.fail_chord_body(self, body, error)
+        for task in _awaited_tasks(body):
+            self.on_chord_part_return(task, states.FAILURE, error)
+        end_steps(self, body.options.get("chain"), error, states.FAILURE)
+
     def _delete_chord(self, group_id: str) -> None:
-        with self._locked(group_id) as connection:
-            delete_chord(connection, group_id)
+        with self._locked(group_id):
+            delete_chord(connections[results_alias()], group_id)
 
-    @contextmanager
-    def _locked(self, group_id: str) -> Iterator[BaseDatabaseWrapper]:
+    def _locked(self, group_id: str) -> AbstractContextManager[None]:
         """Lock a chord in a transaction that ``delay()`` joins."""
-        with without_connecting(results_alias()):
-            connection = repaired(connections[results_alias()])
-            with locked_chord(connection, group_id, kept=self._chord_kept):
-                yield connection
+        connection = repaired(connections[results_alias()])
+        return locked_chord(connection, group_id, kept=self._chord_kept)
 
-    def _send_body(self, body: Any, parts: Mapping[str, bytes], shape: bytes | None) -> None:
-        try:
-            body.delay(self._join(parts, self.decode(shape)))
-        except Exception as error:
-            if isinstance(error, ChordError | OperationalError) or is_unavailable(error):
-                raise
-            raise ChordError(f"Callback error: {error!r}") from error
+    def _send_body(self, body: Any, values: Mapping[str, Any], shape: bytes | None) -> None:
+        with _as_chord_error():
+            body.delay(self._join(values, self.decode(shape)))
 
-    def _join(self, parts: Mapping[str, bytes], shape: Any) -> list[Any]:
-        """Return the members' results, nested like the header."""
+    def _decode_parts(self, parts: Mapping[str, bytes]) -> dict[str, Any]:
+        """Return the members' results by task id. Raises ChordError if one has failed."""
         values = {}
         for task_id, part in parts.items():
             state, value = self.decode(part)
@@ -194,6 +210,10 @@ class ResultBackend(ResultStorage):
             if state in states.PROPAGATE_STATES:
                 raise ChordError(f"Dependency {task_id} raised {value!r}") from value
             values[task_id] = value
+        return values
+
+    def _join(self, values: Mapping[str, Any], shape: Any) -> list[Any]:
+        """Return the members' results, nested like the header."""
 
         def fill(shape: Any) -> Any:
             if not isinstance(shape, str):
@@ -207,17 +227,42 @@ class ResultBackend(ResultStorage):
         return list(values.values()) if shape is None else fill(shape)
 
 
+@contextmanager
+def _as_chord_error() -> Iterator[None]:
+    """Let an error fail the chord, unless it is the database's and worth a retry."""
+    try:
+        yield
+    except Exception as error:
+        if isinstance(error, ChordError | OperationalError) or is_unavailable(error):
+            raise
+        raise ChordError(f"Callback error: {error!r}") from error
+
+
 def _shape_of(result: Any) -> Any:
     """Return a task's id, or nested lists of ids for a group."""
     return [_shape_of(m) for m in result.results] if isinstance(result, ResultSet) else result.id
 
 
-def _result_ids(signature: Mapping[str, Any]) -> Iterator[str]:
-    """Yield the ids of the tasks that the result of a signature may wait for."""
+def end_steps(
+    backend: Any, chain: Any, error: BaseException, state: str, traceback: str | None = None
+) -> None:
+    """Store an error for the tasks that a chain will never reach, in any result backend.
+
+    Celery leaves the members of groups pending, and a group's ``get()`` doesn't look at its
+    parents, so it would wait forever: https://github.com/celery/celery/issues/6437
+    """
+    for task in (task for step in chain or () for task in _awaited_tasks(step)):
+        backend.store_result(task.id, error, state, traceback, request=task)
+        # Celery may have counted it already, and other backends would count it twice.
+        if isinstance(backend, ResultBackend):
+            backend.on_chord_part_return(task, state, error)
+
+
+def _awaited_tasks(signature: Mapping[str, Any]) -> Iterator[Context]:
+    """Yield a request for each task that the result of a signature may wait for."""
     kind, inner = signature.get("subtask_type"), signature.get("kwargs") or {}
-    if not kind:
-        yield from filter(None, [signature.get("options", {}).get("task_id")])
-        return
-    for member in [inner.get("body")] if kind == "chord" else inner.get("tasks", ()):
-        if member:
-            yield from _result_ids(member)
+    if kind in {"chain", "chord", "group"}:
+        for member in [inner.get("body")] if kind == "chord" else inner.get("tasks", ()):
+            yield from _awaited_tasks(member or {})
+    elif task_id := (options := signature.get("options", {})).get("task_id"):
+        yield Context({**signature, **options}, id=task_id, group=options.get("group_id"))

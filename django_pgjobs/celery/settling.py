@@ -9,13 +9,13 @@ from __future__ import annotations
 from typing import Any, Final
 
 from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
-from celery import states
+from celery import signals, states
 from celery.app.task import Context
 from celery.exceptions import TaskRevokedError, WorkerLostError
 
 from ..administration.erased_tasks import OUTLINE, REASON, outline_of
 from ..definitions.arguments.encryption import stored_arguments
-from ..definitions.attempts.context import JobContext
+from ..definitions.attempts.context import JobContext, running_job
 from ..definitions.attempts.errors import class_path
 from ..exceptions import EncryptionKeyMissing, JobTimeout, StorageUnavailable
 from ..models import CompletedJob
@@ -24,7 +24,9 @@ from ..shards import on_shard
 from ..states import JobStatus
 from . import internals
 from .delivery import Delivery, report_undecodable
+from .loading import uses_transport
 from .messages import task_id_of
+from .results import end_steps
 
 #: The hook's queue, which every worker serves.
 SETTLE_QUEUE: Final = "pgjobs.celery"
@@ -98,3 +100,21 @@ def _report_death(delivery: Delivery, job: CompletedJob) -> None:
         if delivery.is_requeued:
             # Celery counts on another delivery, but the job has used up its attempts.
             internals.mark_as_failure(request, error)
+
+
+def _end_canvas(sender: Any, request: Any, terminated: bool, expired: bool, **_: Any) -> None:
+    """End the chain of a revoked task and call its errbacks. Celery only tells its chord."""
+    if not (request.chain or request.errbacks) or not (
+        running_job() or uses_transport(sender.app)
+    ):
+        return
+    error = TaskRevokedError("expired" if expired else "terminated" if terminated else "revoked")
+    rest = Context(vars(request), chord=None)
+    sender.backend.mark_as_failure(
+        request.id, error, request=rest, store_result=False, state=states.REVOKED
+    )
+    end_steps(sender.backend, request.chain, error, states.REVOKED)
+
+
+# Both workers send it, whether the task was cancelled, force stopped, revoked or had expired.
+signals.task_revoked.connect(_end_canvas)

@@ -36,6 +36,8 @@ def advise_redrive(job: CompletedJob) -> str:
         )
     warning = _(forecasts.INTERRUPTED) if forecasts.was_interrupted(job) else ""
     again = _("To run it again: manage.py pgjobs_redrive %(job)d") % {"job": job.pk}
+    if forecasts.find_lost_chord_members([JobId(job.pk)]):
+        again = _(forecasts.CHORD_LOST)
     advice = _advise_step(job) or _advise_failed_step(job, again) or again
     return " ".join(filter(None, (warning, _warn_of_fallback(job), advice)))
 

@@ -71,9 +71,9 @@ def locked_chord(
         yield
 
 
-def count_chord_part(connection: Executor, part: ChordPart) -> bool:
-    """Return whether all members have returned. See sql/celery_results/count_chord_part.sql."""
-    return any(fetch_values(connection, "celery_results/count_chord_part", asdict(part)))
+def count_chord_part(connection: Executor, part: ChordPart) -> tuple[bool, bool]:
+    """Return ``is_complete`` and ``is_repeat``. See sql/celery_results/count_chord_part.sql."""
+    return run(connection, "celery_results/count_chord_part", asdict(part))[0]
 
 
 def enlarge_chord(connection: Executor, group_id: str, task_id: str) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from contextlib import closing
 from datetime import timedelta
 from threading import Barrier
 
@@ -16,6 +17,7 @@ from celery.exceptions import ChordError, TaskRevokedError
 from celery.exceptions import TimeoutError as CeleryTimeoutError
 from django.db import DatabaseError, connections, transaction
 
+from django_pgjobs.celery.connections import keep_connections, kept_connection
 from django_pgjobs.maintenance.celery_results import ResultPruner
 from django_pgjobs.models import ActiveJob
 from django_pgjobs.models.celery import CeleryChord, CeleryChordPart, CeleryResult
@@ -239,7 +241,38 @@ class TestChords:
 
         assert isinstance(app.AsyncResult("body").result, ChordError)
         assert bodies() == []
-        assert not CeleryChord.objects.exists()
+        assert CeleryChord.objects.exists() is (cause == "member")
+
+    def test_the_body_is_sent_with_djangos_own_connection(self, app, backend, background):
+        seen = []
+
+        def route(*args, **kwargs):
+            seen.append(getattr(connections["default"], "tenant", None))
+
+        def run():
+            keep_connections()
+            connections["default"].tenant = "acme"
+            with closing(kept_connection("default")):
+                finish(app, 0, "a")
+                assert connections["default"].connection is None
+                finish(app, 1, "b")
+
+        app.conf.task_routes = [route]
+        backend.set_chord_size("header", 2)
+        background(in_thread, run).result()
+
+        assert (seen, bodies()) == (["acme"], [["a", "b"]])
+
+    def test_a_member_may_recover_while_the_errbacks_run(self, app, backend):
+        @app.task(shared=False)
+        def errback(request, error, traceback):
+            finish(app, 0, "a")
+
+        backend.set_chord_size("header", 2)
+        backend.mark_as_failure("m0", KeyError(), request=member(app, 0))
+        finish(app, 1, "b", link_error=[errback.s()])
+
+        assert bodies() == [["a", "b"]]
 
 
 @committing

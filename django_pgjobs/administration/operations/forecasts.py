@@ -13,8 +13,10 @@ from typing import Final, TypeAlias
 from django.db import InterfaceError, InternalError, OperationalError
 from django.utils.translation import gettext_noop
 
+from ...conf import get_shards
 from ...exceptions import JobInterrupted, JobTimeout, LeaseLost, PoisonPill, ProcessDied
 from ...models import ActiveJob, CompletedJob
+from ...models.celery import CeleryChord
 from ...models.internal import JobDependency
 from ...models.waits import current_waits
 from ...states import JobStatus
@@ -26,6 +28,7 @@ from ...store.gates.dependencies import (
     find_dependents,
     find_unmet,
 )
+from ..erased_tasks import outline_of
 from ..renaming import SUPERSEDED
 from .moves import check_destination, movable, plan_moves
 from .redrives import MAX_DEPENDENTS
@@ -52,6 +55,10 @@ UNMET: Final = gettext_noop(
 DEPENDENT: Final = gettext_noop("It is a dependent that comes back too, and waits again.")
 CANCELLED_AGAIN: Final = gettext_noop("It won't run: an unmet dependency cancels it again.")
 FALLBACK_RAN: Final = gettext_noop("Its fallback has already run. Check that before you redrive.")
+CHORD_LOST: Final = gettext_noop(
+    "Its chord has expired or is in another result backend, so a redrive can't be relied on to "
+    "run the body. Send the chord again."
+)
 INTERRUPTED: Final = gettext_noop(
     "The handler may already have done its work. Check that before you redrive."
 )
@@ -140,6 +147,20 @@ def _notes(returned: set[JobId], selected: set[JobId]) -> Skips:
         jobs = list(CompletedJob.objects.filter(pk__in=ids).defer("payload", "meta", "log"))
         yield from ((job.pk, INTERRUPTED) for job in jobs if was_interrupted(job))
         yield from ((pk, FALLBACK_RAN) for pk in find_started_fallbacks(jobs))
+        yield from ((pk, CHORD_LOST) for pk in find_lost_chord_members(ids))
+
+
+def find_lost_chord_members(ids: list[JobId]) -> list[JobId]:
+    """Return the Celery tasks that lead to a chord which our result backend doesn't have."""
+    groups: dict[JobId, str] = {}
+    for job in CompletedJob.objects.filter(pk__in=ids, meta__has_key="celery").defer("log"):
+        task = outline_of(job) or {}
+        for step in (task, *(one["options"] for one in task.get("chain") or ())):
+            if step.get("chord"):
+                groups[JobId(job.pk)] = step.get("group") or step.get("group_id") or ""
+    chords = CeleryChord.objects.using(next(iter(get_shards()))).exclude(size=None)
+    known = set(chords.filter(pk__in=groups.values()).values_list("pk", flat=True))
+    return [pk for pk, group in groups.items() if group not in known]
 
 
 def was_interrupted(job: CompletedJob) -> bool:

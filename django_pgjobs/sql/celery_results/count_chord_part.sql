@@ -6,7 +6,8 @@
 -- is_success  boolean  a success replaces the failure of an earlier run, but not the reverse
 -- result      bytea    as Celery encodes it
 --
--- Returns one row with `is_complete`: whether every member has returned.
+-- Returns one row with `is_complete`: whether every member has returned, and `is_repeat`: whether this
+--         one had returned before.
 -- Index   the primary keys
 WITH stored AS (
     INSERT INTO pgjobs_celery_chord_parts AS part (
@@ -29,20 +30,23 @@ WITH stored AS (
     SET is_success = excluded.is_success,
         result = excluded.result
     WHERE NOT part.is_success
-)
-UPDATE pgjobs_celery_chords AS chord
--- The subquery doesn't see the row that this statement inserts.
-SET returned = chord.returned + 1 - (
-    SELECT count(*)
+),
+-- This doesn't see the row that the statement inserts.
+earlier AS (
+    SELECT count(*) AS parts
     FROM pgjobs_celery_chord_parts AS part
     WHERE part.group_id = %(group_id)s::text
         AND NOT part.is_addition
         AND part.task_id = %(task_id)s::text
 )
+UPDATE pgjobs_celery_chords AS chord
+SET returned = chord.returned + 1 - earlier.parts
+FROM earlier
 WHERE chord.group_id = %(group_id)s::text
 RETURNING chord.size IS NOT NULL AND chord.returned >= chord.size + (
     SELECT count(*)
     FROM pgjobs_celery_chord_parts AS part
     WHERE part.group_id = %(group_id)s::text
         AND part.is_addition
-) AS is_complete
+) AS is_complete,
+    earlier.parts > 0 AS is_repeat
