@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -15,7 +16,6 @@ from time import monotonic
 from typing import Any, Final, TypeVar
 
 from asgiref.sync import AsyncToSync
-from django.core import mail
 from django.db import close_old_connections, connections
 from django.db.backends.base.base import BaseDatabaseWrapper
 
@@ -81,12 +81,18 @@ def _new_connection(alias: str) -> BaseDatabaseWrapper:
 
 @contextmanager
 def without_connecting(alias: str) -> Iterator[None]:
-    """Let the block's queries use the lasting connection, unless Django's own is open."""
+    """Let the block's queries use the lasting connection, unless Django's own is open.
+
+    The block must run only our code. Others keep state on Django's connection, such as a tenant.
+    """
     usual = connections[alias]
     if usual.connection is not None or _kept.pid is None:
         yield
         return
-    connections[alias] = kept_connection(alias)
+    kept = kept_connection(alias)
+    # Connecting runs the receivers of connection_created.
+    kept.ensure_connection()
+    connections[alias] = kept
     try:
         yield
     finally:
@@ -108,6 +114,11 @@ def is_in_test(connection: BaseDatabaseWrapper) -> bool:
     return any(getattr(block, "_from_testcase", False) for block in blocks)
 
 
+def _is_test_run() -> bool:
+    """Return whether a test runner has called ``setup_test_environment()``."""
+    return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
+
+
 def call_blocking(function: Callable[[], T]) -> T:
     """Call a function that runs queries, even from a coroutine, where it commits at once."""
     try:
@@ -117,7 +128,7 @@ def call_blocking(function: Callable[[], T]) -> T:
     else:
         # In tests, use the thread that has called async_to_sync() and has the test's transaction.
         # In production that could deadlock, because the thread may be waiting for this loop.
-        if hasattr(mail, "outbox") and (caller := getattr(AsyncToSync.executors, "current", None)):
+        if _is_test_run() and (caller := getattr(AsyncToSync.executors, "current", None)):
             result: T = caller.submit(copy_context().run, function).result()
             return result
         return call_in_thread(function)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache, partial
@@ -43,6 +43,11 @@ _COMMIT_WITHIN: Final = 0.2
 
 #: How far the clock of a new primary may be ahead of the old one's.
 _CLOCK_SKEW: Final = timedelta(minutes=1)
+
+_MIGRATE_FIRST: Final = (
+    "Run 'manage.py migrate django_pgjobs' before sending a task. If a migration sends it, then "
+    "add the newest migration of django_pgjobs to its dependencies, for new and test databases."
+)
 
 
 class TaskDefinition(JobDefinition):
@@ -118,8 +123,7 @@ class Outgoing:
                 lambda: self._send_once(alias, job, partial(_enqueue_as, tenant, alias))
             )
             return
-        with without_connecting(alias):
-            self._send_once(alias, job, enqueue_one)
+        self._send_once(alias, job, enqueue_one)
         waiting.note_sent(connections[alias], str(self.headers["id"]))
 
     def _send_once(self, alias: str, job: NewJob, enqueue: Callable[[NewJob], object]) -> None:
@@ -129,15 +133,19 @@ class Outgoing:
 
         def send() -> None:
             nonlocal doubt
-            _check_connected(connections[alias])
-            if doubt is not None and self._was_sent(alias, job, started, doubt):
-                return
-            try:
-                enqueue(job)
-            except Error as error:
-                if is_unavailable(error) and not failed_to_connect(error):
-                    doubt = error
-                raise
+            # Tracing calls the project's span processors.
+            with nullcontext() if get_settings().tracing else without_connecting(alias):
+                _check_connected(connections[alias])
+                if doubt is not None and self._was_sent(alias, job, started, doubt):
+                    return
+                try:
+                    enqueue(job)
+                except Error as error:
+                    if is_unavailable(error) and not failed_to_connect(error):
+                        doubt = error
+                    elif isinstance(error.__cause__, psycopg.errors.UndefinedTable):
+                        error.add_note(_MIGRATE_FIRST)
+                    raise
 
         conf = current_app.conf
         call_retrying(

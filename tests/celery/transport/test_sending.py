@@ -12,10 +12,10 @@ import pytest
 from asgiref.sync import async_to_sync
 from celery import group
 from celery.exceptions import TimeoutError as CeleryTimeoutError
-from django.core import mail
 from django.core.exceptions import ImproperlyConfigured
-from django.db import transaction
+from django.db import ProgrammingError, connections, transaction
 from django.db.transaction import TransactionManagementError
+from django.test.utils import _TestState
 from kombu import Connection, Consumer, Queue
 from kombu.common import Broadcast
 
@@ -150,7 +150,7 @@ class TestTransactions:
 
     def test_a_coroutine_can_send_and_revoke_tasks(self, monkeypatch):
         # As in production.
-        monkeypatch.delattr(mail, "outbox")
+        monkeypatch.delattr(_TestState, "saved_data")
 
         async def view():
             tasks.add.delay(1, 2)
@@ -160,6 +160,27 @@ class TestTransactions:
 
         assert "shop.add" in names()
         assert "shop.total" not in names()
+
+    def test_a_mail_outbox_does_not_make_a_process_a_test(self, monkeypatch):
+        monkeypatch.delattr(_TestState, "saved_data")
+
+        async def view():
+            tasks.add.delay(1, 2)
+
+        with transaction.atomic():
+            async_to_sync(view)()
+            transaction.set_rollback(True)
+
+        assert names() == ["shop.add"]
+
+    def test_a_task_that_is_sent_before_our_migrations_gets_advice(self):
+        with transaction.atomic(), connections["default"].cursor() as cursor:
+            cursor.execute("ALTER TABLE jobs_active RENAME TO missing")
+            with pytest.raises(ProgrammingError) as caught:
+                tasks.add.delay(1, 2)
+            transaction.set_rollback(True)
+
+        assert "migrate django_pgjobs" in caught.value.__notes__[0]
 
 
 @pytest.mark.django_db
