@@ -1,11 +1,13 @@
-"""One job definition for each Celery task, under the task's name."""
+"""One job definition for each Celery task, under each of its names."""
 
 from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from datetime import timedelta
 from fractions import Fraction
+from math import ceil
 from typing import Any, Final, cast
 
 from celery.utils.time import rate
@@ -17,6 +19,7 @@ from ..definitions.gates.limits import Limit
 from ..definitions.pools import PROCESSES, THREADS
 from ..definitions.registry import Registry
 from ..exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
+from ..store.gates.admission import DeclaredLimit
 from . import internals
 from .delivery import hold_replacements, run_task
 from .sending import MAX_ATTEMPTS, TaskDefinition
@@ -28,8 +31,22 @@ logger: Final = logging.getLogger("django_pgjobs")
 
 _PERIODS: Final = {"per_second": 1, "per_minute": 60, "per_hour": 3_600, "per_day": 86_400}
 
+#: In seconds. With shorter windows, the time it takes to unblock a job would lower the rate.
+_SHORTEST_WINDOW: Final = Fraction(1, 4)
+
 #: The ``timeout`` that opts out of PGJOBS["DEFAULT_TIMEOUT"]: tasks have Celery's time limits.
 _NO_TIMEOUT: Final = cast(Any, False)
+
+
+class _Spacing(Limit):
+    """A rate whose starts are spread over its period, as Celery spreads them."""
+
+    @property
+    def declared(self) -> DeclaredLimit:
+        """The same rate, in the shortest window that allows a whole number of starts."""
+        rate = sum(Fraction(getattr(self, name) or 0, span) for name, span in _PERIODS.items())
+        count = ceil(rate * _SHORTEST_WINDOW)
+        return DeclaredLimit(self.name, None, count, timedelta(seconds=float(count / rate)))
 
 
 def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
@@ -44,7 +61,7 @@ def register(app: Any, registry: Registry, names: Iterable[str]) -> None:
     for name in names:
         if registry.peek(name) is None:
             try:
-                _add_unless_taken(registry, definition_of(app.tasks[name], hook))
+                _add_unless_taken(registry, definition_of(app.tasks[name], hook, name))
             except InvalidHandler as error:
                 logger.error("The Celery task %r cannot run as a job: %s", name, error)
 
@@ -56,7 +73,7 @@ def _add_unless_taken(registry: Registry, definition: TaskDefinition) -> None:
         registry.add(definition)
 
 
-def definition_of(task: Any, hook: TaskDefinition | None = None) -> TaskDefinition:
+def definition_of(task: Any, hook: TaskDefinition | None = None, name: str = "") -> TaskDefinition:
     """Return the definition of a task's job. Raises InvalidHandler."""
 
     def run(context: JobContext, *, envelope: str, body: str) -> None:
@@ -66,7 +83,7 @@ def definition_of(task: Any, hook: TaskDefinition | None = None) -> TaskDefiniti
     if task.acks_late:
         retry_on = [ProcessDied] if _acks_on_timeout(task) else [ProcessDied, JobTimeout]
     return TaskDefinition(
-        name=task.name,
+        name=name or task.name,
         function=_named_after(task, run),
         queue=_usual_queue(task),
         max_attempts=MAX_ATTEMPTS if task.acks_late else 1,
@@ -131,4 +148,6 @@ def _limits_of(task: Any) -> tuple[Limit, ...]:
     whole = (name for name, seconds in _PERIODS.items() if per_second * seconds % 1 == 0)
     period = next(whole, "per_day")
     count: dict[str, Any] = {period: max(1, int(per_second * _PERIODS[period]))}
-    return (Limit(task.name.replace("/", "."), **count),)
+    name = task.name.replace("/", ".")
+    # Two limits, so that an operator's override of the first counts jobs per whole period.
+    return Limit(name, **count), _Spacing(f"{name[-240:]}:spacing", **count)

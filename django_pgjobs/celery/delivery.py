@@ -256,10 +256,13 @@ def hold_retry(outgoing: Outgoing) -> bool:
     if delivery is None or delivery.retry is not None:
         return False
     running = delivery.request.request_dict
-    is_same = (headers["id"], headers["task"]) == (running["id"], running["task"])
+    # A task that was sent under a second name retries under its own.
+    is_same = (headers["id"], headers["task"]) == (running["id"], delivery.request.task.name)
     # self.replace() keeps the id too.
     if not (is_same and (headers.get("retries") or 0) > (running.get("retries") or 0)):
         return False
+    # The job keeps its name, to which encryption binds the message.
+    headers["task"] = running["task"]
     # Encode it now, so that the task learns of an error.
     job = outgoing.to_job(tenant=delivery.context.tenant_id, claims=delivery.context.claims)
     delivery.retry = outgoing, job.payload

@@ -124,11 +124,15 @@ class TestRunning:
 
         assert result.get() == "found"
 
-    def test_a_rate_limit_holds_tasks_back(self):
+    def test_a_rate_limit_spaces_the_starts(self):
         for _ in range(3):
             tasks.limited.delay()
 
-        assert len(run_jobs()) == 2
+        assert len(run_jobs()) == 1
+        advance(timedelta(minutes=25))
+        assert run_jobs() == []
+        advance(timedelta(minutes=6))
+        assert len(run_jobs()) == 1
 
     @pytest.mark.parametrize(
         ("rate", "period", "count"),
@@ -137,9 +141,11 @@ class TestRunning:
     def test_a_rate_limit_keeps_its_rate(self, monkeypatch, rate, period, count):
         monkeypatch.setattr(tasks.limited, "rate_limit", rate)
 
-        (limit,) = definition_of(tasks.limited).limits
+        limit, spacing = definition_of(tasks.limited).limits
 
         assert getattr(limit, period) == count
+        whole, part = limit.declared, spacing.declared
+        assert part.period / part.per_period == whole.period / whole.per_period
 
     def test_an_invalid_rate_limit_is_refused(self, monkeypatch):
         monkeypatch.setattr(tasks.limited, "rate_limit", "5/week")
@@ -161,6 +167,14 @@ class TestRetries:
         assert [(one.error_class, one.error_message) for one in attempts] == [
             ("builtins.OSError", f"try {number}") for number in range(11)
         ]
+
+    def test_a_task_runs_and_retries_under_a_second_name(self, app, monkeypatch, settings):
+        settings.PGJOBS = {**settings.PGJOBS, "ENCRYPT": True, "ENCRYPTION_KEYS": ["k" * 43 + "="]}
+        monkeypatch.setitem(app.tasks, "shop.old", app.tasks["shop.flaky"])
+        result = app.send_task("shop.old", [2])
+
+        assert [run.name for run in run_for(2)] == ["shop.old"] * 3
+        assert result.get() == 2
 
     def test_a_retry_waits_for_its_countdown(self):
         result = tasks.flaky.delay(1)
