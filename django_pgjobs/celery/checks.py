@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from django.core.checks import CheckMessage, Error, Warning
@@ -41,10 +42,38 @@ def list_problems() -> list[CheckMessage]:
     return [
         *(Error(message, hint, id="pgjobs.E041") for message, hint in _unusable_settings(app)),
         *(Error(message, hint, id="pgjobs.E042") for message, hint in _unusable_tasks(app)),
-        *(Warning(message, hint, id="pgjobs.W040") for message, hint in _rate_limits(app)),
-        *(Warning(message, hint, id="pgjobs.W041") for message, hint in _ignored_settings(app)),
         *(Warning(message, hint, id="pgjobs.W042") for message, hint in _untested_version()),
+        *_traps(app),
     ]
+
+
+def list_worker_problems(app: Any) -> list[CheckMessage]:
+    """Return what pgjobs_worker does differently. It logs these: other sites don't need them."""
+    advice = "Run these tasks with celery worker, and leave their queues out of --queues."
+    return [
+        *(Warning(message, hint, id="pgjobs.W040") for message, hint in _rate_limits(app)),
+        *(Warning(f"In pgjobs_worker, {gap}.", advice, id="pgjobs.W041") for gap in _gaps(app)),
+    ]
+
+
+def _traps(app: Any) -> Iterator[CheckMessage]:
+    from . import traps  # noqa: PLC0415
+    from .differences import EXPLANATIONS  # noqa: PLC0415
+
+    conf = app.conf
+    if conf.task_always_eager and not conf.broker_url:
+        message = "task_always_eager is on, so no task reaches the queue."
+        yield Warning(message, EXPLANATIONS["eager"], id="pgjobs.W043")
+    # E041 reports invalid options.
+    with suppress(ImproperlyConfigured):
+        options = TransportOptions.parse(conf.broker_transport_options)
+        locking = (task.name for task in app.tasks.values() if traps.find_locking_class(task))
+        if names := [name for name in locking if not options.is_immediate(name)]:
+            message = f"These tasks seem to take a lock in apply_async(): {_list(names)}."
+            yield Warning(message, EXPLANATIONS["lock"], id="pgjobs.W044")
+    if "redis" not in str(conf.broker_url).partition("://")[0]:
+        for name in traps.list_missing_urls(app):
+            yield Warning(f"{name} is not set.", EXPLANATIONS["broker_url"], id="pgjobs.W045")
 
 
 def _unusable_settings(app: Any) -> Iterator[tuple[str, str]]:
@@ -78,13 +107,11 @@ def _unusable_queues(app: Any) -> Iterator[tuple[str, str]]:
     names = [getattr(task, "queue", None) for task in app.tasks.values()]
     names += [route.get("queue") for route in _routes(app)]
     for queue in list(app.amqp.queues.values()):
-        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic"}:
-            message = (
-                f"The queue {queue.alias or queue.name!r} has a {queue.exchange.type} exchange."
-            )
-            yield message, "Only direct and topic exchanges work: a job runs in one worker."
-        else:
+        kind = "direct" if queue.exchange is None else queue.exchange.type
+        if kind in {"direct", "topic"}:
             names.append(queue.name)
+        elif kind != "fanout":
+            yield f"The queue {queue.name!r} has a {kind} exchange.", "Use a direct or topic one."
     for name in sorted({name for name in names if isinstance(name, str)}):
         for problem in queue_problems(name):
             yield f"A Celery queue has an invalid name: {problem}", "Rename it."
@@ -127,18 +154,14 @@ def _rate_limits(app: Any) -> Iterator[tuple[str, str]]:
         )
 
 
-def _ignored_settings(app: Any) -> Iterator[tuple[str, str]]:
+def _gaps(app: Any) -> Iterator[str]:
     from .definitions import pool_of  # noqa: PLC0415
+    from .traps import list_worker_gaps  # noqa: PLC0415
 
     conf = app.conf
+    yield from list_worker_gaps(app)
     if conf.worker_send_task_events or conf.task_send_sent_event:
-        yield "Celery's events are not sent, so Flower shows nothing.", "Use the admin."
-    if steps := [str(getattr(one, "name", one)) for kind in app.steps.values() for one in kind]:
-        yield f"Bootsteps don't run: {_list(steps)}.", "Use Celery's worker signals."
-    default = "celery.worker.strategy:default"
-    if names := [name for name, task in app.tasks.items() if task.Strategy != default]:
-        message = f"These tasks run one message at a time, without their Strategy: {_list(names)}."
-        yield message, "For batches, rewrite them with @job(chunk=…)."
+        yield "events are not sent, so Flower shows nothing"
     if pool_of(app) == THREADS:
         limited = [
             name for name, one in app.tasks.items() if one.time_limit or one.soft_time_limit
@@ -146,8 +169,7 @@ def _ignored_settings(app: Any) -> Iterator[tuple[str, str]]:
         if conf.task_time_limit or conf.task_soft_time_limit:
             limited = [name for name in app.tasks if not name.startswith("celery.")]
         if limited:
-            message = f"worker_pool runs tasks in threads, without time limits: {_list(limited)}."
-            yield message, "Remove worker_pool to run them in processes."
+            yield f"time limits need worker_pool = 'prefork': {_list(limited)}"
 
 
 def _untested_version() -> Iterator[tuple[str, str]]:

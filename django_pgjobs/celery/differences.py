@@ -6,12 +6,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any, Final
 
+from django.conf import settings
+
 from ..conf import get_settings
 from ..definitions.definition import queue_problems
 from ..definitions.pools import THREADS
 from ..definitions.registry import registry
 from ..exceptions import InvalidHandler
-from . import internals
+from . import internals, traps
 from .definitions import definition_of, pool_of
 from .options import PRIORITY_ADVICE, TransportOptions
 from .sending import MAX_ATTEMPTS
@@ -21,21 +23,26 @@ EXPLANATIONS: Final = {
     "unsupported": "This doesn't work without a broker, or not as a job. Change it first.",
     "transaction": "delay() joins the open transaction, and a rollback discards the task. To "
     "send it regardless, list it in broker_transport_options['immediate_tasks'].",
-    "rate_limit": "The rate limit applies to all workers together. To keep today's rate, "
+    "lock": "If the task's class takes a lock when it is sent, a rollback discards the task but "
+    "not the lock. List the task in broker_transport_options['immediate_tasks'].",
+    "eager": "Tasks run in the caller while task_always_eager is on. Make sure that your settings "
+    "don't turn it on because the broker's URL is empty.",
+    "broker_url": "An add-on finds Redis by the broker's URL, unless it has its own. Set that.",
+    "worker": "This applies only to pgjobs_worker. Run celery worker to keep today's behavior.",
+    "rate_limit": "With pgjobs_worker, it applies to all workers together. To keep today's rate, "
     "multiply it by the number of your Celery workers.",
     "redelivery": "If its child process or worker is killed, the task runs again, up to "
     f"{MAX_ATTEMPTS} times in all, even without reject_on_worker_lost.",
-    "shutdown": "A worker that is stopping waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
+    "shutdown": "A stopping pgjobs_worker waits only for PGJOBS['SHUTDOWN_TIMEOUT'], where "
     "Celery waits indefinitely. Set it above the run time of your longest task.",
     "throws": "An expected exception makes the job dead, which pgjobs_health and alerts report. "
     "To avoid that, catch it in the task.",
-    "time_limit": "Time limits aren't enforced in threads. Use worker_pool = 'prefork'.",
+    "time_limit": "pgjobs_worker has no time limits in threads. Use worker_pool = 'prefork'.",
     "priority": f"Higher priorities run first. {PRIORITY_ADVICE}",
     "opaque_arguments": "The admin shows only Celery's summary of the arguments, and can't "
     "search them. Use the JSON serializer without compression.",
-    "pool": "Tasks run in threads instead of greenlets. Choose their number with --concurrency.",
-    "events": "No events are sent, so Flower and event-based exporters see nothing. Use the "
-    "admin and the Prometheus metrics.",
+    "pool": "pgjobs_worker has threads instead of greenlets. Set their number with --concurrency.",
+    "events": "pgjobs_worker sends no events. Run celery worker for Flower and exporters.",
 }
 
 
@@ -84,14 +91,14 @@ def _obstacles_of(task: Any, queue: str | None) -> Iterator[str]:
         yield "a job has the same name"
     if queue is not None and queue_problems(queue):
         yield f"the queue name {queue!r}"
-    if task.Strategy != "celery.worker.strategy:default":
-        yield "a custom Strategy"
 
 
 def _compare_task(task: Any, options: TransportOptions) -> Iterator[Difference]:
     conf = task.app.conf
     if not options.is_immediate(task.name):
         yield Difference("transaction")
+        if base := traps.find_locking_class(task):
+            yield Difference("lock", base)
     if task.rate_limit and not conf.worker_disable_rate_limits:
         yield Difference("rate_limit", str(task.rate_limit))
     if task.acks_late:
@@ -128,6 +135,12 @@ def compare_app(app: Any) -> Iterator[Difference]:
         yield Difference("pool", conf.worker_pool)
     if conf.worker_send_task_events or conf.task_send_sent_event:
         yield Difference("events")
+    # While there is a broker, a setting that depends on its URL is still off.
+    if conf.task_always_eager or hasattr(settings, "CELERY_TASK_ALWAYS_EAGER"):
+        yield Difference("eager")
+    yield from (Difference("broker_url", name) for name in traps.list_missing_urls(app))
+    yield from (Difference("worker", gap) for gap in traps.list_worker_gaps(app))
+    yield Difference("worker", "revoke() ignores signal=")
 
 
 def _unsupported_settings(app: Any) -> Iterator[str]:
@@ -136,8 +149,6 @@ def _unsupported_settings(app: Any) -> Iterator[str]:
         yield "the rpc:// result backend"
     if conf.task_protocol == 1:
         yield "task_protocol = 1"
-    if app.steps["worker"] or app.steps["consumer"]:
-        yield "bootsteps"
     for queue in app.amqp.queues.values():
-        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic"}:
+        if queue.exchange is not None and queue.exchange.type not in {"direct", "topic", "fanout"}:
             yield f"the {queue.exchange.type} exchange {queue.exchange.name!r}"

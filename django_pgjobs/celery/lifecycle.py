@@ -23,6 +23,7 @@ from ..worker.extensions import LimitTime, installed
 from ..worker.options import WorkerOptions
 from ..worker.run.connection_cleanup import close_connections
 from . import internals
+from .checks import list_worker_problems
 from .connections import keep_connections
 from .definitions import pool_of, register
 from .delivery import HOSTNAME, process
@@ -70,6 +71,10 @@ class CeleryExtension:
         kilobytes = _count(conf.worker_max_memory_per_child)
         in_processes = pool_of(self._app) == PROCESSES
         concurrency = 1 if conf.worker_pool == "solo" else _count(conf.worker_concurrency)
+        if concurrency and not in_processes and options.is_concurrency_default:
+            # A number that was meant for greenlets may be far too many threads.
+            most = concurrency if "thread" in str(conf.worker_pool) else options.concurrency
+            options = replace(options, concurrency=min(concurrency, most))
         settings = replace(
             own,
             process_concurrency=own.process_concurrency or (concurrency if in_processes else None),
@@ -80,7 +85,7 @@ class CeleryExtension:
         return replace(options, settings=settings)
 
     def worker_starting(self, options: WorkerOptions) -> None:
-        """Send the signals of a starting worker."""
+        """Warn of what only Celery's worker can do, and send the signals of a starting worker."""
         pool = pool_of(self._app)
         self._worker.concurrency = size = options.sizes[pool]
         logger.info(
@@ -89,6 +94,9 @@ class CeleryExtension:
             size,
             "--process-concurrency" if pool == PROCESSES else "--concurrency",
         )
+        for problem in list_worker_problems(self._app):
+            if not problem.is_silenced():
+                logger.warning("%s: %s %s", problem.id, problem.msg, problem.hint)
         self._start()
         signals.celeryd_after_setup.send(HOSTNAME, instance=self._worker, conf=self._app.conf)
         close_connections()

@@ -25,6 +25,7 @@ class WorkerOptions:
         queues: The weight of each queue to serve, or None to serve all queues.
         is_strict: Serve the queues strictly in the given order.
         concurrency: The size of the thread pool.
+        is_concurrency_default: Neither a flag nor a setting has chosen that size.
         async_concurrency: The number of handlers that run concurrently in the event loop.
         pool: The pool for synchronous handlers that do not declare one.
         process_concurrency: The size of the process pool. Defaults to the number of CPUs.
@@ -38,6 +39,7 @@ class WorkerOptions:
     concurrency: int
     async_concurrency: int
     settings: PgJobsSettings
+    is_concurrency_default: bool = False
     pool: str = THREADS
     process_concurrency: int | None = None
     until_empty: bool = False

@@ -58,10 +58,10 @@ def report():
 def test_a_tasks_options_are_reported(app, options, kinds):
     add_task(app, **options)
 
-    assert report() == (["transaction", *kinds], ["shutdown", "priority"])
+    assert report() == (["transaction", *kinds], ["shutdown", "priority", "worker"])
 
 
-@pytest.mark.parametrize("options", [{"queue": "a b"}, {"rate_limit": "x"}, {"Strategy": "a:b"}])
+@pytest.mark.parametrize("options", [{"queue": "a b"}, {"rate_limit": "x"}])
 def test_a_task_that_cannot_run_is_reported(app, options):
     add_task(app, **options)
 
@@ -72,7 +72,7 @@ def test_what_the_transport_options_settle_is_not_reported(app):
     add_task(app, priority=3)
     app.conf.broker_transport_options = {"priorities": "lowest_first", "immediate_tasks": ["s*"]}
 
-    assert report() == ([], ["shutdown"])
+    assert report() == ([], ["shutdown", "worker"])
 
 
 def test_settings_are_reported(app):
@@ -81,12 +81,13 @@ def test_settings_are_reported(app):
         broker_url="amqp://127.0.0.1:1",
         result_backend="rpc://",
         task_queues=[Broadcast("everyone")],
+        task_always_eager=True,
         task_time_limit=1,
         worker_pool="gevent",
         worker_send_task_events=True,
     )
 
-    general = ["unsupported", "unsupported", "shutdown", "pool", "events"]
+    general = ["unsupported", "shutdown", "pool", "events", "eager", "worker", "worker"]
     assert report() == (["transaction", "time_limit"], general)
 
 

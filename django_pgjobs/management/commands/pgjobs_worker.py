@@ -108,6 +108,8 @@ class Command(ParsingCommand):
             queues=_join_weights(options["queues"]),
             is_strict=options["strict"],
             concurrency=options["concurrency"] or settings.concurrency,
+            is_concurrency_default=not options["concurrency"]
+            and "CONCURRENCY" not in getattr(django_settings, "PGJOBS", {}),
             async_concurrency=options["async_concurrency"] or settings.async_concurrency,
             settings=settings,
             pool=options["pool"],

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import celery
 import pytest
-from celery import Celery, bootsteps
-from kombu import Queue
+from celery import Celery, Task, bootsteps, signals
+from celery.worker.control import Panel
+from kombu import Exchange, Queue
 from kombu.common import Broadcast
 
 from django_pgjobs import job
-from django_pgjobs.celery.checks import list_problems
+from django_pgjobs.celery.checks import list_problems, list_worker_problems
 from django_pgjobs.celery.loading import TRANSPORT
 
 from . import tasks
@@ -18,6 +19,14 @@ from . import tasks
 APP = None
 
 REDIS_ORDER = {"priorities": "lowest_first"}
+
+
+class Locking(Task):
+    def apply_async(self, *args, **kwargs):
+        """Take the lock."""
+
+    def after_return(self, *args):
+        """Release it."""
 
 
 @pytest.fixture
@@ -35,7 +44,9 @@ def check(settings, monkeypatch):
         prepare(app)
         monkeypatch.setitem(globals(), "APP", app)
         settings.PGJOBS = {**settings.PGJOBS, "CELERY_APP": f"{__name__}.APP"}
-        return [problem.id.removeprefix("pgjobs.") for problem in list_problems()]
+        general = list_problems()
+        assert not {"pgjobs.W040", "pgjobs.W041"} & {problem.id for problem in general}
+        return [one.id.removeprefix("pgjobs.") for one in general + list_worker_problems(app)]
 
     return check
 
@@ -54,7 +65,12 @@ def check(settings, monkeypatch):
         ({"task_protocol": 1}, {}, ["E041"]),
         ({"result_backend": "rpc://"}, {}, ["E041"]),
         ({"broker_url": "redis+socket:///redis.sock"}, {}, ["E041"]),
-        ({"task_queues": [Queue("celery"), Broadcast("all")]}, {}, ["E041"]),
+        ({"task_queues": [Queue("celery"), Broadcast("all")]}, {}, ["W041"]),
+        ({"task_queues": [Queue("celery", Exchange("all", "headers"))]}, {}, ["E041"]),
+        ({"task_always_eager": True, "broker_url": ""}, {}, ["W043"]),
+        ({"task_always_eager": True, "broker_url": "pgjobs://"}, {}, []),
+        ({}, {"base": Locking}, ["W044"]),
+        ({"broker_transport_options": {"immediate_tasks": ["check*"]}}, {"base": Locking}, []),
         ({"task_routes": {"checked": "no spaces"}}, {}, ["E041"]),
         ({"task_routes": ([("*", {"priority": 1})],)}, {}, ["E041"]),
         ({"broker_transport_options": {"priorities": 1}}, {}, ["E041"]),
@@ -80,7 +96,39 @@ def test_a_job_with_the_name_of_a_task(check):
 
 
 def test_bootsteps(check):
-    assert check({}, prepare=lambda app: app.steps["worker"].add(bootsteps.Step)) == ["W041"]
+    class Probe(bootsteps.Step):
+        pass
+
+    assert check({}, prepare=lambda app: app.steps["worker"].add(Probe)) == ["W041"]
+
+
+def test_a_control_command(check, monkeypatch):
+    monkeypatch.setitem(Panel.data, "refresh", tasks.note)
+
+    assert check({}) == ["W041"]
+
+
+@pytest.mark.parametrize("signal", [signals.celeryd_init, signals.heartbeat_sent])
+def test_a_receiver(check, signal):
+    signal.connect(tasks.note_signal)
+    try:
+        assert check({}) == ["W041"]
+    finally:
+        signal.disconnect(tasks.note_signal)
+
+
+@pytest.mark.parametrize(
+    ("module", "setting"),
+    [("redbeat", "redbeat_redis_url"), ("celery_singleton", "singleton_backend_url")],
+)
+def test_an_add_on_that_reads_the_broker_url(check, monkeypatch, tmp_path, module, setting):
+    (tmp_path / f"{module}.py").touch()
+    monkeypatch.syspath_prepend(tmp_path)
+
+    assert check({}) == ["W045"]
+    assert (
+        check({setting: "redis://localhost"}) == check({"broker_url": "redis://localhost"}) == []
+    )
 
 
 def test_queues_for_a_broker(check, settings):

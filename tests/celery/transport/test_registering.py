@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import replace
 
 import pytest
+from celery import Celery
 
 from django_pgjobs.administration.erased_tasks import SETTLE
-from django_pgjobs.celery.lifecycle import install
+from django_pgjobs.celery.lifecycle import CeleryExtension, install
 from django_pgjobs.definitions.registry import Registry
 from django_pgjobs.worker.options import connections_needed
 from tests.fix_workers import PATIENCE
@@ -39,3 +41,22 @@ def test_the_connection_that_each_child_keeps_is_counted(app):
     install(app, registry)
 
     assert connections_needed(options(), registry, maintains=False) == 4 + 7 + 2 * 3
+
+
+@pytest.mark.parametrize(
+    ("pool", "wanted", "is_default", "expected"),
+    [
+        ("threads", 1, True, 1),
+        ("threads", 50, True, 50),
+        ("threads", 1, False, 7),
+        ("prefork", 1, True, 7),
+        ("gevent", 1, True, 1),
+        ("gevent", 1000, True, 7),
+    ],
+)
+def test_threads_follow_worker_concurrency(pool, wanted, is_default, expected):
+    app = Celery(set_as_current=False, fixups=[])
+    app.conf.update(worker_pool=pool, worker_concurrency=wanted)
+    given = replace(options(), is_concurrency_default=is_default)
+
+    assert CeleryExtension(app).adapt(given).concurrency == expected
