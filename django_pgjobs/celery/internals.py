@@ -7,7 +7,7 @@ from copy import copy
 from typing import Any
 from weakref import ref
 
-from celery import _state, group, signals, states
+from celery import _state, group, signals, states, uuid
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
 from celery.worker import state as worker_state
@@ -110,11 +110,17 @@ def announce_failure(request: Any, error: BaseException, info: Any) -> None:
 
 def fail_chord_body(backend: Any, body: Any, error: BaseException) -> None:
     """Store the failure of a body that was never sent, and call its errbacks."""
-    if isinstance(body, group):
+    if not isinstance(body, group):
+        # Celery 5.5 raises for a chain, which has no id of its own.
+        backend.chord_error_from_stack(body if body.id else body.clone(task_id=uuid()), error)
+    elif hasattr(backend, "_handle_group_chord_error"):
         # Celery would also revoke the group's tasks, which then couldn't run after a redrive.
         results, body = body.freeze(), copy(body)
         results.revoke, body.freeze = lambda: None, lambda: results
-    backend.chord_error_from_stack(body, error)
+        backend.chord_error_from_stack(body, error)
+    else:
+        for member in body.tasks:
+            fail_chord_body(backend, backend.app.signature(member), error)
 
 
 def list_receivers(name: str) -> list[Any]:

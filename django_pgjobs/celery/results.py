@@ -184,6 +184,8 @@ class ResultBackend(ResultStorage):
         logger.error("Chord %r raised: %r", group_id, error, exc_info=error)
         internals.fail_chord_body(self, body, error)
         for task in _awaited_tasks(body):
+            if self.get_state(task.id) == states.PENDING:
+                self.store_result(task.id, error, states.FAILURE)
             self.on_chord_part_return(task, states.FAILURE, error)
         end_steps(self, body.options.get("chain"), error, states.FAILURE)
 
