@@ -139,12 +139,15 @@ def cancel(
     return action(user, read_ids(jobs), reason=reason)
 
 
-def force_stop(job: OneJob, *, reason: str = "", user: Actor = None) -> bool:
+def force_stop(
+    job: OneJob, *, run_again: bool = False, reason: str = "", user: Actor = None
+) -> bool:
     """Cancel a running job at once, even if it is hung. Return False if it isn't running.
 
     A handler's process is killed and its coroutine cancelled. An abandoned thread may still run.
+    With ``run_again``, the job becomes pending instead, and its dependents keep waiting for it.
     """
-    return operations.force_stop(user, read_id(job), reason=reason)
+    return operations.force_stop(user, read_id(job), run_again=run_again, reason=reason)
 
 
 def inspect_job(job: OneJob, *, timeout: Duration = 10, user: Actor = None) -> Inspection:

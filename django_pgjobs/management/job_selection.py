@@ -15,7 +15,8 @@ from django.core.management.base import CommandError
 from ..administration.audit import record
 from ..administration.bulk import KINDS, Pace, ask
 from ..administration.bulk.requests import describe
-from ..administration.filters import JobFilter, UnfinishedFilter, UnsuccessfulFilter
+from ..administration.dependents import describe_dependents
+from ..administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ..administration.operations import count_matching
 from ..administration.operations.forecasts import Batches
 from ..administration.operations.reasons import check_reason
@@ -23,6 +24,7 @@ from ..administration.operations.selection import BATCH, find_batches
 from ..administration.system_actors import SystemActor
 from ..administration.throttle import throttled
 from ..conf import get_settings
+from ..models import ActiveJob
 from ..observability.schema import require_schema
 from ..states import FINAL
 from ..store.execute import JobId
@@ -86,6 +88,7 @@ class MatchingCommand(ShardCommand, Generic[Result]):
     def handle(self, *args: Any, **options: Any) -> None:
         require_schema(get_settings().database)
         self.actor = shell_user()
+        self._warn_of_dependents(options)
         if options["id"]:
             self._apply_to_ids(options)
             return
@@ -100,6 +103,13 @@ class MatchingCommand(ShardCommand, Generic[Result]):
             self._request_bulk_actions(totals, options)
         else:
             self._apply_to_matches(totals, options)
+
+    def _warn_of_dependents(self, options: dict[str, Any]) -> None:
+        """Name the other jobs that the action affects, before it is confirmed."""
+        ids = tuple(options["id"] or ())
+        for wanted in [ChosenJobs(ids)] if ids else self._make_filters(options):
+            for text in describe_dependents(self.verb, wanted, ActiveJob.objects.all()):
+                self.warn(text)
 
     def _ask_about(self, total: int) -> None:
         self.ask(self.question.format(jobs="1 job" if total == 1 else f"{total:,} jobs"))

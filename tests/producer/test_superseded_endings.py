@@ -9,6 +9,7 @@ from django.db import OperationalError, connections, transaction
 from psycopg.errors import SerializationFailure
 
 from django_pgjobs import JobContext, enqueue_batch, operations
+from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt
 from django_pgjobs.states import Outcome
 from django_pgjobs.store.finish import find_force_stopped
@@ -47,6 +48,21 @@ class TestCancellation:
 
         assert done == PAID_ONCE
         assert JobAttempt.objects.get(job_id=old.id).outcome == ("cancelled" if end else "lost")
+
+    def test_a_replaced_job_is_not_run_again(self, pay, done, old):
+        pay.using(replace=True).enqueue(7, 3100)
+
+        with pytest.raises(OperationError, match=str(old.id)):
+            operations.force_stop(old.id, run_again=True)
+
+        assert ActiveJob.objects.get(pk=old.id).status == "running"
+
+    def test_a_job_that_will_run_again_can_be_replaced(self, pay, done, old):
+        assert operations.force_stop(old.id, run_again=True)
+        pay.using(replace=True).enqueue(7, 3100)
+
+        drain()
+        assert done == PAID_ONCE
 
     def test_by_a_force_stop(self, connection, pay, done, old):
         new = pay.using(replace=True).enqueue(7, 3100)

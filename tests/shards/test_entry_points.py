@@ -205,3 +205,19 @@ def test_saving_a_limit_again_updates_a_shard_that_was_down(admin_client):
     post(admin_client, *ACTIONS["limit"].form)
 
     assert ask_each(lambda: Limit.objects.get().per_period_override) == {"home": 0, "eu": 0}
+
+
+@pytest.mark.parametrize("way", ["function", "command", "admin"])
+def test_stop_and_run_again_reaches_the_shard_of_its_job(admin_client, way):
+    with on_shard("eu"):
+        job = factories.running_job(tenant_id=ABROAD)
+
+    if way == "function":
+        ops.force_stop(job.id, run_again=True, reason="Why.")
+    elif way == "command":
+        call_command("pgjobs_cancel", str(job.id), "--run-again", reason="Why.", stdout=StringIO())
+    else:
+        admin_client.post(f"{ADMIN}activejob/{job.id}/run-again/", {"reason": "Why."}, follow=True)
+
+    job.refresh_from_db()
+    assert (job.status, logged()) == ("pending", {"eu": {"Why."}})

@@ -28,6 +28,7 @@ from django.utils.translation import gettext_lazy
 from ...administration import bulk
 from ...administration.bulk import Preview
 from ...administration.bulk.previews import preview_shard
+from ...administration.dependents import describe_dependents
 from ...administration.filters import ChosenJobs, JobFilter, UnfinishedFilter, UnsuccessfulFilter
 from ...administration.operations.selection import find_batches
 from ...conf import get_settings
@@ -144,7 +145,13 @@ class BulkConfirmation(Confirmation[Selection]):
         query = request.GET
         conditions = [f"{key}:{query[key]}" for key in FilterForm.base_fields if query.get(key)]
         title = _("%(action)s?") % {"action": button} if seen.count else _("No matching jobs")
+        dependents, _unreachable = ask_available_shards(
+            lambda: describe_dependents(
+                self.name, selection.wanted, ungrouped(page.get_queryset(request))
+            )
+        )
         return {
+            "paragraphs": [text for alias in dependents for text in dependents[alias]],
             "title": title,
             "button": button,
             "back": admin_url(request, page.opts.model_name, status=query.get("status")),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Final, NamedTuple
 
 from django import forms
@@ -13,7 +13,9 @@ from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
 
 from ...administration import operations
-from ...administration.actors import User
+from ...administration.actors import User, may
+from ...administration.dependents import describe_dependents
+from ...administration.filters import ChosenJobs
 from ...administration.operations.children import cancel_with_children
 from ...administration.operations.cloning import CLONE_JOB, clone
 from ...administration.operations.inspections import VIEW_PAYLOAD, start_inspection
@@ -22,6 +24,7 @@ from ...administration.operations.rescheduling import RESCHEDULE_JOB, reschedule
 from ...celery.messages import task_id_of
 from ...definitions.definition import PRIORITIES
 from ...exceptions import OperationError
+from ...models import ActiveJob
 from ...models.jobs import BaseJob
 from ...observability.redrives import explain_refusal
 from ...observability.steps import steps_of
@@ -104,6 +107,8 @@ class JobAction(Confirmation[BaseJob]):
         return bool(visible_jobs(page.admin_site, request))
 
     def is_allowed(self, request: HttpRequest) -> bool:
+        if self is RUN_AGAIN and not may(request.user, operations.REDRIVE_JOB):
+            return False
         return (not self.is_private or may_see_payloads(request)) and super().is_allowed(request)
 
     def respond(self, page: LinkedAdmin, request: HttpRequest, object_id: int) -> HttpResponse:
@@ -123,9 +128,19 @@ class JobAction(Confirmation[BaseJob]):
 
     def describe(self, page: LinkedAdmin, request: HttpRequest, job: BaseJob) -> dict[str, Any]:
         back = admin_url(request, job._meta.model_name, "change", job.pk)
+        paragraphs, alternative = list(self.paragraphs), None
+        if self in (CANCEL, FORCE_STOP) and isinstance(job, ActiveJob):
+            visible = visible_jobs(page.admin_site, request)[ActiveJob]
+            paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
+            if task_id_of(job.meta):
+                paragraphs.append(_("In a chain or chord, the tasks after this one will not run."))
+            if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
+                url = admin_url(request, "activejob", "act-run-again", job.pk)
+                alternative = {"label": RUN_AGAIN.label, "url": url}
         return {
             "title": _("%(action)s: %(job)s") % {"action": self.label, "job": job},
-            "paragraphs": [refusal] if (refusal := self.refusal(job)) else self.paragraphs,
+            "paragraphs": [refusal] if (refusal := self.refusal(job)) else paragraphs,
+            "alternative": alternative,
             "button": self.label,
             "back": back,
             "parents": [(str(job.pk), back)],
@@ -220,6 +235,11 @@ def _force_stop(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     return Result(text if is_stopped else "", job.pk)
 
 
+def _run_again(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
+    is_stopped = operations.force_stop(user, job.pk, run_again=True, **data)
+    return Result(_("The job was stopped and will run again.") if is_stopped else "", job.pk)
+
+
 def _prioritize(user: User, job: BaseJob, data: dict[str, Any]) -> Result:
     done = prioritize(user, [job.pk], **data)
     return Result(_("The job's priority was changed.") if done.changed else "", job.pk)
@@ -283,6 +303,19 @@ FORCE_STOP: Final[JobAction] = JobAction(
         ),
     ),
     is_dangerous=True,
+)
+RUN_AGAIN: Final[JobAction] = replace(
+    FORCE_STOP,
+    label=gettext_lazy("Stop and run again"),
+    run=_run_again,
+    paragraphs=(
+        gettext_lazy(
+            "The job is stopped at once and runs again, and its dependents keep waiting for it. "
+            "Its open transaction is rolled back, but any other work may be done twice."
+        ),
+        FORCE_STOP.paragraphs[-1],
+    ),
+    is_minor=True,
 )
 RESCHEDULE: Final[JobAction] = JobAction(
     label=gettext_lazy("Reschedule"),

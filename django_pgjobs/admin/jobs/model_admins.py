@@ -28,6 +28,7 @@ JOB_ACTIONS: Final[dict[str, Callable[[], Any]]] = {
     "inspect": lambda: views.job_actions.INSPECT,
     "cancel": lambda: views.job_actions.CANCEL,
     "force-stop": lambda: views.job_actions.FORCE_STOP,
+    "run-again": lambda: views.job_actions.RUN_AGAIN,
     "reschedule": lambda: views.job_actions.RESCHEDULE,
     "priority": lambda: views.job_actions.PRIORITY,
     "clone": lambda: views.job_actions.CLONE,

@@ -15,9 +15,10 @@ from ...exceptions import LeaseLost, OperationError
 from ...gate_names import SUPERSEDED
 from ...models import ActiveJob
 from ...producer.unblocking import cancel_superseded
+from ...producer.waking import wake_queues
 from ...shards import on_shard
 from ...states import JobStatus, Outcome
-from ...store.administer import cancel_jobs
+from ...store.administer import cancel_jobs, redrive_jobs
 from ...store.execute import JobId
 from ...store.finish import Ending, end_attempts
 from ...store.hung_jobs import end_sessions
@@ -28,6 +29,7 @@ from ..audit import record
 from ..tenants import tenants_of, within
 from .cancellations import CANCEL_JOB, send_cancelled
 from .reasons import as_reason, attribution
+from .redrives import REDRIVE_JOB, KeyLocked, keys_unlocked
 from .selection import connection, wanted_ids
 
 #: How often to try to lock the job's row, and the seconds in between.
@@ -38,17 +40,23 @@ _RETRY_AFTER: Final = 0.1
 _TRIES_BEFORE_ENDING_SESSIONS: Final = 3
 
 
-def force_stop(actor: Actor, job_id: int, *, reason: str = "") -> bool:
+def force_stop(actor: Actor, job_id: int, *, run_again: bool = False, reason: str = "") -> bool:
     """Cancel a running job immediately. Return False if it isn't running.
 
     The attempt is recorded as a lost lease, so that a worker of any release interrupts its
     handler as far as it can, and the fencing check rejects its outcome.
 
+    With ``run_again``, the same transaction redrives the job. Nothing else ever sees it cancelled,
+    so its dependents keep waiting, and it keeps its position in its group.
+
     Raises:
-        PermissionRequired: the actor may not cancel jobs.
-        OperationError: the id or the reason is invalid, or another session has locked the job.
+        PermissionRequired: the actor may not cancel jobs, or redrive them.
+        OperationError: the id or the reason is invalid, another session has locked the job, or it
+            cannot run again.
     """
     require(actor, CANCEL_JOB)
+    if run_again:
+        require(actor, REDRIVE_JOB)
     wanted_ids([job_id])
     reason = as_reason(reason)
     text = attribution("Force stopped", actor, reason)
@@ -58,7 +66,9 @@ def force_stop(actor: Actor, job_id: int, *, reason: str = "") -> bool:
             return False
         end_its_sessions = partial(_end_sessions, connection(), job)
         for tries in range(1, _TRIES + 1):
-            if _stop(actor, JobId(job_id), text, reason):
+            if run_again and _restart(actor, JobId(job_id), text, reason):
+                return True
+            if not run_again and _stop(actor, JobId(job_id), text, reason):
                 transaction.on_commit(end_its_sessions, using=connection().alias)
                 return True
             if not ActiveJob.objects.filter(pk=job_id).exclude(held_by=SUPERSEDED).exists():
@@ -95,7 +105,28 @@ def _stop(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
     return True
 
 
-def _end_attempt(job: Any, text: str) -> None:
+def _restart(actor: Actor, job_id: JobId, text: str, reason: str) -> bool:
+    """End the job's attempt and make it pending. Return False if it is locked."""
+    with suppress(KeyLocked), keys_unlocked():
+        job = ActiveJob.objects.select_for_update(skip_locked=True).filter(pk=job_id).first()
+        # If its attempt has ended meanwhile, it is already waiting to run again.
+        if job and job.status == JobStatus.RUNNING:
+            _end_attempt(job, text, runs_hook=False)
+            if not any(one.is_redriven for one in redrive_jobs(connection(), [job_id])):
+                raise OperationError(
+                    f"Job #{job_id} was not stopped, because it cannot run again: another job has "
+                    "taken its key, or it has already committed its work."
+                )
+            for action in ("force stop job", "redrive jobs"):
+                record(actor, action, ids=[job_id], tenants=[job.tenant_id], reason=reason)
+            wake_queues(connection(), {job.queue_name: 1})
+            # After the commit, this could hit the sessions of the next attempt.
+            _end_sessions(connection(), job)
+        return job is not None and job.held_by != SUPERSEDED
+    return False
+
+
+def _end_attempt(job: Any, text: str, *, runs_hook: bool = True) -> None:
     inspection, settings = inspection_of(job), get_settings()
     ending = Ending(
         id=job.pk,
@@ -105,6 +136,7 @@ def _end_attempt(job: Any, text: str) -> None:
         error_class=f"{LeaseLost.__module__}.{LeaseLost.__qualname__}",
         error_message=text,
         traceback=inspection.stack if inspection else None,
+        runs_hook=runs_hook,
     )
     end_attempts(
         connection(),

@@ -17,6 +17,7 @@ from ..arguments import add_period_options
 from ..job_facts import add_status_option
 from ..job_selection import MatchingCommand
 from ..names import list_ids
+from ..shell_user import shell_user
 
 
 class Command(MatchingCommand[Cancellation]):
@@ -34,6 +35,11 @@ class Command(MatchingCommand[Cancellation]):
             help="Force stop running jobs: cancel them now, without waiting for their handlers.",
         )
         parser.add_argument(
+            "--run-again",
+            action="store_true",
+            help="Force stop running jobs and run them again. Their dependents keep waiting.",
+        )
+        parser.add_argument(
             "--children",
             action="store_true",
             help="Also cancel the jobs that these workflows have enqueued. Needs job ids.",
@@ -42,8 +48,11 @@ class Command(MatchingCommand[Cancellation]):
     def prepare(self, options: dict[str, Any]) -> dict[str, Any]:
         if options["force"] and options["background"]:
             raise CommandError("--force can't be combined with --background.")
-        if options["children"] and (options["dry_run"] or not options["id"]):
-            raise CommandError("--children works with job ids, not filters, --all or --dry-run.")
+        if options["children"] and options["run_again"]:
+            raise CommandError("--run-again can't be combined with --children.")
+        for name, flag in (("children", "--children"), ("run_again", "--run-again")):
+            if options[name] and (options["dry_run"] or not options["id"]):
+                raise CommandError(f"{flag} works with job ids, not filters, --all or --dry-run.")
         return super().prepare(options)
 
     def needs_confirmation(self, options: dict[str, Any]) -> bool:
@@ -52,9 +61,26 @@ class Command(MatchingCommand[Cancellation]):
     def handle(self, *args: Any, **options: Any) -> None:
         self._forced: list[int] = []
         self._errors: list[str] = []
-        super().handle(*args, **options)
+        if options["run_again"]:
+            self._run_again(options)
+        else:
+            super().handle(*args, **options)
         if self._errors:
             raise CommandError(" ".join(self._errors))
+
+    def _run_again(self, options: dict[str, Any]) -> None:
+        if self.is_interactive(options):
+            self.ask(f"Stop {list_ids(options['id'])} and run again? Work may be done twice.")
+        for job_id in dict.fromkeys(options["id"]):
+            try:
+                if force_stop(shell_user(), job_id, run_again=True, reason=options["reason"]):
+                    self._forced.append(job_id)
+                else:
+                    self._errors.append(f"Job #{job_id} is not running.")
+            except OperationError as error:
+                self._errors.append(str(error))
+        line = f"stopped to run again: {len(self._forced)}"
+        self.write({"run_again": self._forced}, [line], options)
 
     def apply(self, ids: list[JobId], options: dict[str, Any]) -> Cancellation:
         if options["children"]:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from ..execute import Executor, fetch_rows
+from ..connections.arrays import bigints
+from ..execute import Executor, fetch_rows, run
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,3 +21,8 @@ def list_chain(connection: Executor, job_id: int, *, limit: int) -> list[Depende
     """Return the dependencies around a job. See sql/dependencies/list_chain.sql."""
     params = {"job_id": job_id, "limit": limit}
     return fetch_rows(connection, "dependencies/list_chain", params, Dependency)
+
+
+def list_affected(connection: Executor, ids: list[int], *, limit: int) -> list[tuple[int, bool]]:
+    """Return the jobs that wait for these. See sql/dependencies/list_affected.sql."""
+    return run(connection, "dependencies/list_affected", {"ids": bigints(ids), "limit": limit})

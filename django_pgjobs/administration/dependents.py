@@ -1,0 +1,58 @@
+"""Tell an operator what cancelling or deleting jobs does to the jobs that wait for them."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from django.db.models import QuerySet
+from django.utils.formats import number_format
+from django.utils.translation import gettext as _
+
+from ..states import FINAL, JobStatus
+from ..store.gates.chains import list_affected
+from ..store.monitoring.transactions import read_only
+from .filters import JobFilter, UnsuccessfulFilter, search
+from .operations.selection import connection
+
+#: How many jobs to examine and to select, and how many dependents to count and to name.
+_EXAMINED: Final = 100_000
+_SELECTED: Final = 10_000
+_COUNTED: Final = 1_000
+_NAMED: Final = 5
+
+
+def describe_dependents(action: str, wanted: JobFilter, visible: QuerySet[Any]) -> list[str]:
+    """Return sentences about the current shard. A job that isn't ``visible`` shows only its id."""
+    if action not in {"cancel", "purge"} or isinstance(wanted, UnsuccessfulFilter):
+        return []
+    selected: list[int] = []
+    examined, caveats = 0, []
+    with read_only(connection()):
+        for found in search(connection(), wanted):
+            if examined >= _EXAMINED or len(selected) >= _SELECTED:
+                caveats.append(_("Not all of the jobs were checked for dependents."))
+                break
+            examined += found.examined
+            selected += found.ids
+        rows = visible.filter(pk__in=selected).values_list("pk", "status")
+        unaffected = FINAL | {JobStatus.RUNNING} if action == "purge" else FINAL
+        ids = [pk for pk, status in rows if status not in unaffected]
+        return [*_describe(list_affected(connection(), ids, limit=_COUNTED), visible), *caveats]
+
+
+def _describe(affected: list[tuple[int, bool]], visible: QuerySet[Any]) -> Iterator[str]:
+    cancelled = {pk for pk, is_cancelled in affected if is_cancelled}
+    for ids, text in (
+        (cancelled, _("Dependent jobs that will be cancelled too (%(count)s): %(jobs)s")),
+        (
+            dict(affected).keys() - cancelled,
+            _("Waiting jobs that will continue as after a failure (%(count)s): %(jobs)s"),
+        ),
+    ):
+        if first := sorted(ids)[:_NAMED]:
+            names = dict(visible.filter(pk__in=first).values_list("pk", "job_name"))
+            jobs = ", ".join(f"#{pk} {names.get(pk, '')}".rstrip() for pk in first)
+            plus = "+" if len(affected) >= _COUNTED else ""
+            count = number_format(len(ids), force_grouping=True) + plus
+            yield text % {"count": count, "jobs": jobs + (", …" if len(ids) > _NAMED else ".")}

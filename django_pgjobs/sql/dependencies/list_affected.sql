@@ -1,0 +1,32 @@
+-- list_affected: list the jobs that wait for the given ones, and what a failure of those would mean for them.
+--
+-- ids    bigint[]  unfinished jobs
+-- limit  int       at least 1
+--
+-- Returns `id` and `is_cancelled` (otherwise it continues without them) of each, the nearest first. A job may have both rows.
+-- Index   jobs_active_pkey, job_dependencies_parent, pgjobs_steps_awaited
+WITH RECURSIVE reached AS (
+    SELECT given.id, true AS is_cancelled
+    FROM unnest(%(ids)s::bigint[]) AS given (id)
+    UNION
+    SELECT next.id, next.is_cancelled
+    FROM reached
+    CROSS JOIN LATERAL (
+        -- A batch fails with any of its members.
+        SELECT job.batch_id, true FROM jobs_active AS job WHERE job.id = reached.id AND @is_member(job)
+        UNION ALL
+        SELECT edge.job_id, edge.wants = 'success'
+        FROM job_dependencies AS edge
+        WHERE edge.parent_id = reached.id
+            AND (SELECT @is_parent_gate(job.held_by) FROM jobs_active AS job WHERE job.id = edge.job_id)
+        UNION ALL
+        SELECT step.job_id, false FROM pgjobs_steps AS step WHERE step.awaited_id = reached.id AND step.finished_at IS NULL
+    ) AS next (id, is_cancelled)
+    WHERE reached.is_cancelled
+)
+SELECT reached.id,
+    reached.is_cancelled
+FROM reached
+WHERE reached.id NOT IN (SELECT unnest(%(ids)s::bigint[]))
+    AND @is_unfinished(reached.id)
+LIMIT %(limit)s::integer
