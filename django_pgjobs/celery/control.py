@@ -67,11 +67,6 @@ class Answer:
         return reply + waiting if isinstance(reply, list) else waiting | reply
 
 
-def answer(command: dict[str, Any]) -> list[dict[str, Any]]:
-    """Carry out a command, and return the replies from the tables."""
-    return carry_out(command).replies
-
-
 def carry_out(command: dict[str, Any]) -> Answer:
     """Carry out a command, as far as the tables can.
 

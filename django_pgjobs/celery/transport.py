@@ -2,35 +2,31 @@
 
 from __future__ import annotations
 
-from collections import defaultdict, deque
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from queue import Empty
+from time import monotonic
 from typing import Any, TypeVar
 
 from django import db
 from django.core.exceptions import ImproperlyConfigured
 from kombu import exceptions
 from kombu.transport import virtual
-from kombu.utils import json
 
 from ..exceptions import EnqueueError
 from ..store.outages import is_unavailable
 from . import control, revoking
+from .bus_channel import BusChannel
 from .connections import ONE_RETRY, call_blocking, call_retrying
 from .delivery import hold_retry
-from .loading import add_scheme, find_app
-from .options import TransportOptions
+from .loading import add_scheme
 from .sending import Outgoing
 from .waiting import guard_results
 
 add_scheme()
 
 T = TypeVar("T")
-
-#: The replies to remote control commands that their senders have yet to collect, by queue.
-_replies: defaultdict[str, deque[dict[str, Any]]] = defaultdict(deque)
 
 
 class BrokerUnavailable(db.OperationalError, exceptions.OperationalError):  # type: ignore[misc]
@@ -54,26 +50,25 @@ def _ask(function: Callable[[], T]) -> T:
         return call_blocking(lambda: call_retrying(function, ONE_RETRY))
 
 
-class Channel(virtual.Channel):  # type: ignore[misc]
+class Channel(BusChannel):
     """Enqueues tasks, and answers remote control commands from the tables."""
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
-        self._options = TransportOptions.parse(connection.client.transport_options)
-        self._knows_queues = False
         guard_results()
 
     def basic_publish(
         self, message: dict[str, Any], exchange: str, routing_key: str, **kwargs: Any
     ) -> None:
-        """Publish a task or a command. Events are dropped, because nothing could receive them."""
+        """Enqueue a task, or publish a message to the bus."""
         message["properties"]["delivery_info"].update(exchange=exchange, routing_key=routing_key)
-        if (exchange or "").endswith(".pidbox"):
-            self._answer(message)
+        if self.is_bus_exchange(exchange):
+            with _as_broker():
+                super().basic_publish(message, exchange, routing_key)
         elif "task" in message["headers"]:
             for queue in self._route(exchange, routing_key) if exchange else [routing_key]:
                 call_blocking(partial(self._send, Outgoing(queue, message, self._options)))
-        elif not self._is_event(exchange):
+        else:
             raise EnqueueError(
                 "The django-pgjobs transport only carries Celery tasks with task_protocol = 2, "
                 "and no other messages, such as the results of the rpc:// backend."
@@ -84,16 +79,8 @@ class Channel(virtual.Channel):  # type: ignore[misc]
             with _as_broker():
                 outgoing.send()
 
-    def _is_event(self, exchange: str) -> bool:
-        app = find_app()
-        return exchange == (app.conf.event_exchange if app else "celeryev")
-
     def _route(self, exchange: str, routing_key: str) -> list[str]:
-        if not self._knows_queues and (app := find_app()) is not None:
-            # With a broker, Celery's workers would have declared the queues and their bindings.
-            for queue in list(app.amqp.queues.values()):
-                queue(self).declare()
-            self._knows_queues = True
+        self.declare_app_queues()
         queues: list[str] = []
         if self.state.exchanges.get(exchange, {}).get("type") in {"direct", "topic"}:
             table = self.get_table(exchange)
@@ -101,31 +88,20 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         if not queues:
             raise EnqueueError(
                 f"No queue in task_queues is bound to the exchange {exchange!r} with the routing "
-                f"key {routing_key!r}. Only direct and topic exchanges work, not Broadcast."
+                f"key {routing_key!r}. Add the queue there, even if it is a Broadcast."
             )
         return queues
 
-    def _answer(self, message: dict[str, Any]) -> None:
-        command = json.loads(message["body"])
-        if "method" not in command:
-            # The reply of a Celery worker that is draining the old broker.
-            return
-        replies = _ask(lambda: control.answer(command))
-        for reply in replies if "reply_to" in command else ():
-            headers = {"ticket": command["ticket"]}
-            raw = self.prepare_message(json.dumps(reply), 0, "application/json", "utf-8", headers)
-            raw["properties"]["delivery_tag"] = command["ticket"]
-            _replies["{routing_key}.{exchange}".format(**command["reply_to"])].append(raw)
-
     def basic_consume(self, queue: str, *args: Any, **kwargs: Any) -> Any:
         """Receive the replies to a command. Tasks are for our own workers, which have leases."""
-        if not (queue.endswith(".pidbox") and ".reply." in queue):
+        if not self.is_bus_queue(queue):
             raise ImproperlyConfigured(
                 f"Nothing can consume {queue!r} through the django-pgjobs transport. Run "
                 "manage.py pgjobs_worker instead of celery worker, and use the admin instead of "
                 "Flower."
             )
-        return super().basic_consume(queue, *args, **kwargs)
+        with _as_broker():
+            return super().basic_consume(queue, *args, **kwargs)
 
     def queue_declare(self, queue: str | None = None, passive: bool = False, **kwargs: Any) -> Any:
         """Declare a queue. Only a passive declaration, which asks for its length, counts jobs."""
@@ -138,16 +114,6 @@ class Channel(virtual.Channel):  # type: ignore[misc]
         """Cancel the tasks that are ready to run in a queue, and return their number."""
         return _ask(lambda: revoking.purge(queue))
 
-    # kombu calls these two in its virtual transports.
-
-    def _get(self, queue: str, timeout: float | None = None) -> dict[str, Any]:
-        if not _replies.get(queue):
-            raise Empty
-        return _replies[queue].popleft()
-
-    def _delete(self, queue: str, *args: Any, **kwargs: Any) -> None:
-        _replies.pop(queue, None)
-
 
 class Transport(virtual.Transport):  # type: ignore[misc]
     """Celery's ``broker_transport`` for running tasks as jobs, without a broker.
@@ -157,6 +123,17 @@ class Transport(virtual.Transport):  # type: ignore[misc]
 
     Channel = Channel
     driver_type = driver_name = "pgjobs"
+    implements = virtual.Transport.implements.extend(
+        exchange_type=frozenset({"direct", "topic", "fanout"})
+    )
+
+    def __init__(self, client: Any, **kwargs: Any) -> None:
+        super().__init__(client, **kwargs)
+        self._woken = threading.Event()
+
+    def wake(self) -> None:
+        """Make ``drain_events`` look for messages. Any thread may call this."""
+        self._woken.set()
 
     @property
     def default_connection_params(self) -> dict[str, Any]:
@@ -164,5 +141,10 @@ class Transport(virtual.Transport):  # type: ignore[misc]
         return {}
 
     def drain_events(self, connection: Any, timeout: float | None = None) -> Any:
-        """Deliver a reply without waiting: all are there once the command has been published."""
-        return super().drain_events(connection, timeout=0)
+        """Deliver one message. Raises TimeoutError if none arrives in time."""
+        deadline = None if timeout is None else monotonic() + timeout
+        while not any(channel.deliver_bus() for channel in self.channels):
+            left = None if deadline is None else deadline - monotonic()
+            if any(one.has_all_replies for one in self.channels) or not self._woken.wait(left):
+                raise TimeoutError
+            self._woken.clear()

@@ -54,15 +54,13 @@ class TestMessages:
         with pytest.raises(EnqueueError, match="weather"):
             tasks.add.apply_async((1, 2), exchange="news", routing_key="weather")
 
-    def test_a_broadcast_is_refused(self):
+    def test_a_broadcast_that_is_not_in_task_queues_is_refused(self):
         with pytest.raises(EnqueueError, match="everyone"):
             tasks.add.apply_async((1, 2), queue=Broadcast("everyone"))
 
-    def test_other_messages_are_refused_but_events_are_dropped(self, app):
-        with app.producer_or_acquire() as producer:
-            producer.publish({"type": "task-sent"}, exchange="celeryev")
-            with pytest.raises(EnqueueError):
-                producer.publish({"task": "shop.add"}, routing_key="celery")
+    def test_other_messages_are_refused(self, app):
+        with app.producer_or_acquire() as producer, pytest.raises(EnqueueError):
+            producer.publish({"task": "shop.add"}, routing_key="celery")
 
         assert names() == []
 
