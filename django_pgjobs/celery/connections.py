@@ -54,6 +54,12 @@ def keep_connections() -> None:
     _kept.pid = os.getpid()
 
 
+def close_kept_connections() -> None:
+    """Close this thread's lasting connections."""
+    for connection, _ in _kept.by_alias.values():
+        connection.close()
+
+
 def kept_connection(alias: str) -> BaseDatabaseWrapper:
     """Return this thread's lasting connection, or Django's own if it keeps none."""
     if _kept.pid != os.getpid():
@@ -114,7 +120,7 @@ def is_in_test(connection: BaseDatabaseWrapper) -> bool:
     return any(getattr(block, "_from_testcase", False) for block in blocks)
 
 
-def _is_test_run() -> bool:
+def is_test_run() -> bool:
     """Return whether a test runner has called ``setup_test_environment()``."""
     return hasattr(getattr(sys.modules.get("django.test.utils"), "_TestState", None), "saved_data")
 
@@ -128,7 +134,7 @@ def call_blocking(function: Callable[[], T]) -> T:
     else:
         # In tests, use the thread that has called async_to_sync() and has the test's transaction.
         # In production that could deadlock, because the thread may be waiting for this loop.
-        if _is_test_run() and (caller := getattr(AsyncToSync.executors, "current", None)):
+        if is_test_run() and (caller := getattr(AsyncToSync.executors, "current", None)):
             result: T = caller.submit(copy_context().run, function).result()
             return result
         return call_in_thread(function)

@@ -21,7 +21,8 @@ from ..definitions.registry import Registry
 from ..exceptions import DuplicateJobName, InvalidHandler, JobTimeout, ProcessDied
 from ..store.gates.admission import DeclaredLimit
 from . import internals
-from .delivery import hold_replacements, run_task
+from .delivery import run_task
+from .runs import hold_replacements
 from .sending import MAX_ATTEMPTS, TaskDefinition
 from .settling import SETTLE_QUEUE, settle_task
 

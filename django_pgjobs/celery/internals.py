@@ -7,6 +7,7 @@ from copy import copy
 from typing import Any
 from weakref import ref
 
+from billiard.einfo import ExceptionWithTraceback  # type: ignore[import-untyped]
 from celery import _state, group, signals, states, uuid
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
@@ -81,10 +82,14 @@ def announce_revoked(request: Any, *, was_running: bool) -> None:
     request._announce_revoked("terminated" if was_running else "revoked", was_running, None, False)
 
 
-def forget_expiry(request: Any) -> None:
-    """Let a task run although it has expired, which this process may remember."""
-    request.expires = None
-    worker_state.revoked.discard(request.id)
+def is_revoked(task_id: str) -> bool:
+    """Return whether this process remembers a task as revoked or expired."""
+    return task_id in worker_state.revoked
+
+
+def forget_revocation(task_id: str) -> None:
+    """Let such a task run."""
+    worker_state.revoked.discard(task_id)
 
 
 def forget_request(request: Any) -> None:
@@ -148,3 +153,50 @@ def queue_of(task: Any) -> str:
     """Return the queue to which a call without arguments or options is routed."""
     name: str = task.app.amqp.router.route(dict(task._get_exec_options()), task.name)["queue"].name
     return name
+
+
+def add_consumer_step(path: str) -> None:
+    """Add a bootstep to the workers of all apps, because a transport doesn't know its own."""
+    from celery.worker.consumer import Consumer  # noqa: PLC0415 - only the transport needs it
+
+    Consumer.Blueprint.default_steps.append(path)
+
+
+def slots_of(consumer: Any) -> int:
+    """Return how many tasks Celery's worker can run at once."""
+    if autoscaler := getattr(consumer.controller, "autoscaler", None):
+        return int(autoscaler.max_concurrency)
+    pool = consumer.pool
+    return int(pool.num_processes if pool.active and not pool.is_green else pool.limit)
+
+
+def delivery_tag_in(args: Any) -> str:
+    """Return the delivery tag in the arguments that a Request gives to the pool, or ""."""
+    match args:
+        case (_, _, {"properties": {"delivery_tag": str(tag)}}, *_):
+            return tag
+    return ""
+
+
+def error_in(info: Any) -> BaseException:
+    """Return the exception of an ExceptionInfo."""
+    error: BaseException = info.exception
+    return error.exc if isinstance(error, ExceptionWithTraceback) else error
+
+
+def requeues_lost(task: Any) -> bool:
+    """Return whether Celery's worker requeues a task whose child process has died."""
+    # With this option of Celery 5.7, it sends a retry instead.
+    retries = getattr(task, "retry_on_worker_lost", False)
+    return bool(task.acks_late and task.reject_on_worker_lost and not retries)
+
+
+def is_worker_stopping() -> bool:
+    """Return whether a signal has asked Celery's worker to stop. The flags are exit codes."""
+    flags = worker_state.should_stop, worker_state.should_terminate
+    return any(flag is not None and flag is not False for flag in flags)
+
+
+def terminate_worker(exit_code: int) -> None:
+    """Ask Celery's worker for a cold shutdown, from any thread."""
+    worker_state.should_terminate = exit_code

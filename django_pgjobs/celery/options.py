@@ -26,10 +26,12 @@ class TransportOptions:
     Attributes:
         priorities: ``"highest_first"``, ``"lowest_first"``, or None if the project hasn't said.
         immediate_tasks: Patterns for the names of tasks that don't join the open transaction.
+        maintain: Whether ``celery worker`` also runs maintenance.
     """
 
     priorities: str | None
     immediate_tasks: tuple[str, ...]
+    maintain: bool = True
 
     @classmethod
     def parse(cls, options: Mapping[str, Any]) -> Self:
@@ -43,7 +45,11 @@ class TransportOptions:
                 "broker_transport_options['immediate_tasks'] must be a list of task names or "
                 f"patterns such as 'reports.*', not {names!r}."
             )
-        return cls(priorities, tuple(names))
+        if not isinstance(maintain := options.get("maintain", True), bool):
+            raise ImproperlyConfigured(
+                f"broker_transport_options['maintain'] must be True or False, not {maintain!r}."
+            )
+        return cls(priorities, tuple(names), maintain)
 
     def is_immediate(self, name: str) -> bool:
         """Return whether a task is sent at once, even if the caller's transaction rolls back."""

@@ -79,11 +79,8 @@ class Outgoing:
 
     @property
     def eta(self) -> datetime | None:
-        """When the task is due, or None for now. Celery reads a naive time as UTC."""
-        if not (text := self.headers.get("eta")):
-            return None
-        eta = datetime.fromisoformat(text)
-        return eta if eta.tzinfo else eta.replace(tzinfo=UTC)
+        """When the task is due, or None for now."""
+        return time_in(self.headers, "eta")
 
     def to_job(self, *, tenant: int | None = None, claims: int = 0) -> NewJob:
         """Return the job's row. ``claims`` counts those of the job that it continues.
@@ -166,6 +163,14 @@ class Outgoing:
         except ProgrammingError:
             # The producer role may not read the history, so the caller has to decide.
             raise doubt from doubt.__cause__
+
+
+def time_in(headers: dict[str, Any], name: str) -> datetime | None:
+    """Return the time in a header, if there is one. Celery reads a naive time as UTC."""
+    if not (text := headers.get(name)):
+        return None
+    time = datetime.fromisoformat(text)
+    return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
 def _check_connected(connection: BaseDatabaseWrapper) -> None:

@@ -1,30 +1,36 @@
-"""A kombu transport that only publishes: each message of a Celery task becomes a job."""
+"""A kombu transport in which each message of a Celery task becomes a job."""
 
 from __future__ import annotations
 
+import socket
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager, suppress
+from datetime import timedelta
 from functools import partial
 from time import monotonic
 from typing import Any, TypeVar
 
+from celery.exceptions import Reject
 from django import db
 from django.core.exceptions import ImproperlyConfigured
 from kombu import exceptions
 from kombu.transport import virtual
 
+from ..definitions.definition import queue_problems
 from ..exceptions import EnqueueError
+from ..outcomes import Snooze
 from ..store.outages import is_unavailable
-from . import control, revoking
+from . import control, internals, revoking
 from .bus_channel import BusChannel
 from .connections import ONE_RETRY, call_blocking, call_retrying
-from .delivery import hold_retry
 from .loading import add_scheme
+from .runs import hold_retry
 from .sending import Outgoing
 from .waiting import guard_results
 
 add_scheme()
+internals.add_consumer_step("django_pgjobs.celery_worker.bootstep:Leases")
 
 T = TypeVar("T")
 
@@ -50,8 +56,13 @@ def _ask(function: Callable[[], T]) -> T:
         return call_blocking(lambda: call_retrying(function, ONE_RETRY))
 
 
+def _job_queue(queue: str) -> str:
+    """Return a valid name for a queue of ``worker_direct``, and any other name as it is."""
+    return queue.replace("@", ":")[-63:].lstrip("_.:-") if queue.endswith(".dq2") else queue
+
+
 class Channel(BusChannel):
-    """Enqueues tasks, and answers remote control commands from the tables."""
+    """Enqueues tasks, and connects a worker's consumer to their jobs."""
 
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
@@ -67,7 +78,8 @@ class Channel(BusChannel):
                 super().basic_publish(message, exchange, routing_key)
         elif "task" in message["headers"]:
             for queue in self._route(exchange, routing_key) if exchange else [routing_key]:
-                call_blocking(partial(self._send, Outgoing(queue, message, self._options)))
+                outgoing = Outgoing(_job_queue(queue), message, self._options)
+                call_blocking(partial(self._send, outgoing))
         else:
             raise EnqueueError(
                 "The django-pgjobs transport only carries Celery tasks with task_protocol = 2, "
@@ -92,16 +104,45 @@ class Channel(BusChannel):
             )
         return queues
 
-    def basic_consume(self, queue: str, *args: Any, **kwargs: Any) -> Any:
-        """Receive the replies to a command. Tasks are for our own workers, which have leases."""
-        if not self.is_bus_queue(queue):
+    def basic_consume(self, queue: str, no_ack: bool, *args: Any, **kwargs: Any) -> None:
+        """Start a consumer. Only Celery's worker can consume tasks, because they need leases."""
+        if self.is_bus_queue(queue):
+            with _as_broker():
+                super().basic_consume(queue, no_ack, *args, **kwargs)
+            return
+        if (worker := self.connection.worker) is None:
             raise ImproperlyConfigured(
-                f"Nothing can consume {queue!r} through the django-pgjobs transport. Run "
-                "manage.py pgjobs_worker instead of celery worker, and use the admin instead of "
-                "Flower."
+                f"Only celery worker can consume {queue!r} through the django-pgjobs transport."
             )
-        with _as_broker():
-            return super().basic_consume(queue, *args, **kwargs)
+        for problem in queue_problems(_job_queue(queue)):
+            raise ImproperlyConfigured(problem)
+        # As if without acks, so that kombu doesn't restore the messages: they have leases.
+        super().basic_consume(queue, True, *args, **kwargs)
+        worker.consume(
+            _job_queue(queue), partial(self.connection.on_message_ready, self, queue=queue)
+        )
+
+    def basic_cancel(self, consumer_tag: str) -> None:
+        """Stop a consumer."""
+        if (queue := self._tag_to_queue.get(consumer_tag)) and self._worker:
+            self._worker.consume(_job_queue(queue), None)
+        super().basic_cancel(consumer_tag)
+
+    def basic_ack(self, delivery_tag: str, multiple: bool = False) -> None:
+        """Acknowledge a message."""
+        if not (self._worker and self._worker.pool.acknowledge(delivery_tag)):
+            super().basic_ack(delivery_tag)
+
+    def basic_reject(self, delivery_tag: str, requeue: bool = False) -> None:
+        """Reject a message."""
+        outcome = Snooze(timedelta(0)) if requeue else Reject("The task's strategy rejected it.")
+        if not (self._worker and self._worker.pool.acknowledge(delivery_tag, outcome)):
+            super().basic_reject(delivery_tag, requeue)
+
+    @property
+    def _worker(self) -> Any:
+        # A closed channel has no connection.
+        return self.connection and self.connection.worker
 
     def queue_declare(self, queue: str | None = None, passive: bool = False, **kwargs: Any) -> Any:
         """Declare a queue. Only a passive declaration, which asks for its length, counts jobs."""
@@ -118,22 +159,56 @@ class Channel(BusChannel):
 class Transport(virtual.Transport):  # type: ignore[misc]
     """Celery's ``broker_transport`` for running tasks as jobs, without a broker.
 
-    Set it to ``"django_pgjobs.celery:Transport"``, and run ``manage.py pgjobs_worker``.
+    Set it to ``"django_pgjobs.celery:Transport"``. Run ``celery worker`` or ``pgjobs_worker``.
     """
 
     Channel = Channel
     driver_type = driver_name = "pgjobs"
     implements = virtual.Transport.implements.extend(
-        exchange_type=frozenset({"direct", "topic", "fanout"})
+        asynchronous=True, exchange_type=frozenset({"direct", "topic", "fanout"})
     )
 
     def __init__(self, client: Any, **kwargs: Any) -> None:
         super().__init__(client, **kwargs)
+        #: The ``CeleryWorker``, if this is the connection of a worker's consumer.
+        self.worker: Any = None
         self._woken = threading.Event()
+        self._bell: socket.socket | None = None
+        self._registration = ExitStack()
 
     def wake(self) -> None:
-        """Make ``drain_events`` look for messages. Any thread may call this."""
-        self._woken.set()
+        """Make the consumer look for messages. Any thread may call this."""
+        if not self._woken.is_set():
+            self._woken.set()
+            if self._bell is not None:
+                # The connection may be closed.
+                with suppress(OSError):
+                    self._bell.send(b".")
+
+    def register_with_event_loop(self, connection: Any, loop: Any) -> None:
+        """Deliver one message in each turn of Celery's loop, which checks for shutdown between."""
+        self._registration.close()
+        reader, self._bell = map(self._registration.enter_context, socket.socketpair())
+
+        def on_readable() -> None:
+            reader.recv(1024)
+            self._woken.clear()
+            if self._deliver_one():
+                self.wake()
+
+        loop.add_reader(reader.fileno(), on_readable)
+        self._registration.callback(loop.remove, reader.fileno())
+        self._bell.send(b".")
+
+    def close_connection(self, connection: Any) -> None:
+        """Close the channels, and leave the event loop."""
+        super().close_connection(connection)
+        self._registration.close()
+
+    def _deliver_one(self) -> bool:
+        if any(channel.deliver_bus() for channel in self.channels):
+            return True
+        return bool(self.worker and self.worker.pool.deliver())
 
     @property
     def default_connection_params(self) -> dict[str, Any]:
@@ -143,7 +218,7 @@ class Transport(virtual.Transport):  # type: ignore[misc]
     def drain_events(self, connection: Any, timeout: float | None = None) -> Any:
         """Deliver one message. Raises TimeoutError if none arrives in time."""
         deadline = None if timeout is None else monotonic() + timeout
-        while not any(channel.deliver_bus() for channel in self.channels):
+        while not self._deliver_one():
             left = None if deadline is None else deadline - monotonic()
             if any(one.has_all_replies for one in self.channels) or not self._woken.wait(left):
                 raise TimeoutError

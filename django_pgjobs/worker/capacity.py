@@ -128,6 +128,10 @@ class Capacity:
         self.loads = {name: Load(size, prefetches=prefetches) for name, size in sizes.items()}
         self._pools = defaultdict[str, set[str]](set)
         self._queues = {pool: set[str]() for pool in self.loads}
+        self.declare(pools_of_queues)
+
+    def declare(self, pools_of_queues: Iterable[tuple[str, str]]) -> None:
+        """Note the pools that run the jobs of these queues."""
         for queue, pool in pools_of_queues:
             if pool in self.loads:
                 self._pools[queue].add(pool)

@@ -72,12 +72,14 @@ class Worker:
     """Connects the feeds to the pools, watches their threads, and shuts them down in order."""
 
     _feed_class: ClassVar[type[Feed]] = Feed
+    _routing_class: ClassVar[type[Routing]] = Routing
+    _id_suffix: ClassVar[str] = ""
 
     def __init__(
         self, options: WorkerOptions, registry: Registry, *, random: Random | None = None
     ) -> None:
         read_statements()
-        self.worker_id = WorkerId(new_process_id())
+        self.worker_id = WorkerId(new_process_id() + self._id_suffix)
         self._extension = find_extension(registry)
         if self._extension:
             options = self._extension.adapt(options)
@@ -88,7 +90,7 @@ class Worker:
         # The process pool is always included: it is free until a job needs it, and any job can
         # become a suspect that must run alone. An unused event loop would cost threads.
         sizes = {n: size for n, size in options.sizes.items() if n in {*wanted, PROCESSES}}
-        self._routing = Routing(registry, options.pool, sizes)
+        self._routing = self._routing_class(registry, options.pool, sizes)
         self._capacity = Capacity(
             sizes,
             self._routing.pools_of_queues(settings.default_queue),

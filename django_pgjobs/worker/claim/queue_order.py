@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from time import monotonic
 from typing import Final
 
@@ -118,7 +118,8 @@ class QueueOrder:
         # Start-time fair queuing. A lagging queue goes first once, so queues that share a tenant's
         # cap do not starve. It then continues from the current time, with no turns saved up.
         self._virtual_time = max(self._virtual_time, self._positions[queue])
-        self._positions[queue] = self._virtual_time + jobs / self._weights[queue]
+        weight = self._weights.get(queue, DEFAULT_WEIGHT)
+        self._positions[queue] = self._virtual_time + jobs / weight
 
     def note_empty(self, queue: str) -> None:
         """Note that a claim found ``queue`` empty."""
@@ -145,6 +146,15 @@ class QueueOrder:
                 self.note_refilled(queue)
         if len(self.served) < len(self._weights):
             self.served = frozenset(self._weights)
+
+    def replace(self, queues: Collection[str]) -> None:
+        """Serve only these queues, with equal weights. A claim in another thread may go on."""
+        for queue in queues:
+            self._ranks.setdefault(queue, len(self._ranks))
+            self._positions.setdefault(queue, self._virtual_time)
+            self._empty_until[queue] = 0.0
+        self._weights = dict.fromkeys(queues, DEFAULT_WEIGHT)
+        self.served, self.active = frozenset(queues), set(queues)
 
 
 def undeclared(queues: Iterable[str], declared: Iterable[str]) -> list[str]:

@@ -66,7 +66,7 @@ def build_pools(loads: Mapping[str, Load], needs: PoolDependencies) -> PoolGroup
         on_stuck=needs.on_stuck,
     )
     pools: dict[str, Pool] = {}
-    pools[THREADS] = unkillable[THREADS] = _threads(loads[THREADS], needs, watch, stuck)
+    pools[THREADS] = unkillable[THREADS] = thread_pool(loads[THREADS], needs, watch, stuck.abandon)
     pools[PROCESSES] = _processes(loads[PROCESSES], needs, watch)
     if ASYNC in loads:
         pools[ASYNC] = unkillable[ASYNC] = _loop(loads[ASYNC], needs, stuck)
@@ -106,10 +106,14 @@ def new_async_execution(load: Load, needs: PoolDependencies) -> AsyncExecution:
     )
 
 
-def _threads(
-    load: Load, needs: PoolDependencies, watch: DeadlineWatch, stuck: StuckHandlers
+def thread_pool(
+    load: Load,
+    needs: PoolDependencies,
+    watch: DeadlineWatch,
+    on_overdue: Callable[[Attempt], None],
 ) -> ThreadPool:
-    execution = new_execution(load, needs, watch, stuck.abandon)
+    """Create a thread pool."""
+    execution = new_execution(load, needs, watch, on_overdue)
     finisher, stopping = needs.finisher, needs.stopping
 
     def work(attempt: Attempt) -> None:

@@ -28,8 +28,8 @@ app.conf.update(
         Queue("celery"),
         Queue("feeds", Exchange("news", type="topic"), routing_key="feed.#"),
     ],
-    **json.loads(os.environ.get("CELERY_TEST_CONF", "{}")),
 )
+app.conf.update(json.loads(os.environ.get("CELERY_TEST_CONF", "{}")))
 
 #: What has happened in this process.
 events = []

@@ -1,0 +1,149 @@
+"""The start and the end of a task's run, which are the same in our worker and in Celery's.
+
+A task that fails raises its exception here too, so its job is dead. The exception is marked as
+final, which tells the worker that Celery knows. For every other end, see settling.py.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterator
+from contextlib import contextmanager
+from contextvars import ContextVar
+from datetime import UTC, datetime, timedelta
+from functools import cache, wraps
+from typing import Any, Final, NoReturn
+
+from celery import Task
+from celery.exceptions import Ignore, Reject, Retry
+from django.db import Error, connections
+
+from ..conf import LONGEST_DURATION
+from ..definitions.attempts.context import JobContext, mark_final_error
+from ..definitions.attempts.continuations import Continuation
+from ..definitions.attempts.persistence import retry_write
+from ..outcomes import Cancel, Snooze
+from ..sentry import IS_EXPECTED
+from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
+from .connections import kept_connection
+from .messages import stamps_of
+from .sending import MAX_ATTEMPTS, Outgoing
+
+logger: Final = logging.getLogger("django_pgjobs.worker")
+
+#: The delay of a task that could not start because the database didn't answer.
+_AFTER_OUTAGE: Final = timedelta(seconds=2)
+
+current_run: Final[ContextVar[TaskRun | None]] = ContextVar("pgjobs_celery_run", default=None)
+
+
+class TaskRun:
+    """One run of a message, whose ``envelope`` is all of it but the body."""
+
+    def __init__(self, task: Any, context: JobContext, envelope: dict[str, Any]) -> None:
+        self.task = task
+        self.context = context
+        self.envelope = envelope
+        self.retry: tuple[Outgoing, str] | None = None
+        self.replacement: Any = None
+        self.error: BaseException | None = None
+        self.is_requeued = False
+
+    def start(self, *, is_dry_run: bool = False) -> TaskState:
+        """Acknowledge the task unless it has ``acks_late``. Raise the outcome if it can't run."""
+        context, headers = self.context, self.envelope["headers"]
+        task = ClaimedTask(
+            context.id, context._fence_token, str(headers["id"]), stamps_of(headers)
+        )
+        start = check_task if is_dry_run or self.task.acks_late else acknowledge_task
+        try:
+            state = retry_write(lambda: start(kept_connection(context.database), task), [0.0])
+        except Error as error:
+            logger.warning("A task could not start and is requeued: id=%s %s", context.id, error)
+            raise Snooze(_AFTER_OUTAGE) from None
+        if state is None or state.is_cancelled:
+            # If the lease is lost, the database rejects this outcome.
+            raise Cancel("The task was cancelled before it started.")
+        return state
+
+    @contextmanager
+    def as_current(self) -> Iterator[None]:
+        """Hold back the retry or the replacement that the task sends in the block."""
+        token = current_run.set(self)
+        try:
+            yield
+        finally:
+            current_run.reset(token)
+
+    def finish(self) -> None:
+        """Send what was held back, and raise the job's outcome unless it is a success."""
+        error = self.error
+        if self.replacement is not None:
+            self.replacement.delay()
+        if self.retry is not None:
+            outgoing, payload = self.retry
+            priority = self.envelope["properties"].get("priority") or 0
+            is_here = outgoing.queue in {self.envelope["queue"], self.context.queue}
+            if isinstance(error, Retry) and is_here and outgoing.priority == priority:
+                now = datetime.now(UTC)
+                delay = min(max((outgoing.eta or now) - now, timedelta(0)), LONGEST_DURATION)
+                cause = error.exc if isinstance(error.exc, BaseException) else error
+                raise Continuation(delay, error=cause, payload=payload, max_attempts=MAX_ATTEMPTS)
+            # It goes elsewhere, or the task has gone on, as after retry(throw=False).
+            outgoing.send()
+        if self.is_requeued:
+            raise Snooze(timedelta(0))
+        if error is not None and not isinstance(error, Ignore | Retry):
+            if isinstance(error, (Reject, self.task.throws or ())):
+                vars(error)[IS_EXPECTED] = True
+            raise_reported(self.context, error)
+
+
+def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
+    """End the job with an error that Celery has already reported."""
+    mark_final_error(context, error)
+    raise error
+
+
+def revocation(*, has_expired: bool) -> Cancel:
+    """Return the outcome of a task that Celery has reported as revoked."""
+    return Cancel("The task expired." if has_expired else "The task was revoked.")
+
+
+def hold_retry(outgoing: Outgoing) -> bool:
+    """Keep the message of ``self.retry()`` until the task has returned. Return whether it is one.
+
+    Inside ``atomic()``, the exception that ``retry()`` raises would roll back a new job.
+    """
+    run, headers = current_run.get(), outgoing.headers
+    if run is None or run.retry is not None:
+        return False
+    running = run.envelope["headers"]
+    # A task that was sent under a second name retries under its own.
+    is_same = (headers["id"], headers["task"]) == (running["id"], run.task.name)
+    # self.replace() keeps the id too.
+    if not (is_same and (headers.get("retries") or 0) > (running.get("retries") or 0)):
+        return False
+    # The job keeps its name, to which encryption binds the message.
+    headers["task"] = running["task"]
+    # Encode it now, so that the task learns of an error.
+    job = outgoing.to_job(tenant=run.context.tenant_id, claims=run.context.claims)
+    run.retry = outgoing, job.payload
+    return True
+
+
+@cache
+def hold_replacements() -> None:
+    """Do the same for ``self.replace()``, which also sends a task and then raises."""
+    on_replace = Task.on_replace
+
+    @wraps(on_replace)
+    def hold(task: Any, sig: Any) -> Any:
+        run = current_run.get()
+        in_transaction = any(one.in_atomic_block for one in connections.all(initialized_only=True))
+        if run is None or task.request.is_eager or not in_transaction:
+            return on_replace(task, sig)
+        run.replacement = sig
+        raise Ignore("Replaced by new task")
+
+    Task.on_replace = hold

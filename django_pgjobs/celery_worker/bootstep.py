@@ -1,0 +1,80 @@
+"""The step of Celery's consumer that starts and stops our worker, maintenance and alerts."""
+
+from __future__ import annotations
+
+import threading
+from contextlib import ExitStack
+from typing import Any
+
+from celery import bootsteps
+
+from ..alerts.watcher import alert_threads
+from ..celery import internals
+from ..celery.connections import is_test_run
+from ..celery.loading import SCHEME
+from ..celery.options import TransportOptions
+from ..management.preflight import wait_for_schemas
+from ..management.worker_process import maintenance_threads
+from ..worker.forks import isolate_forks
+from ..worker.worker import StopReason
+from .worker import CeleryWorker
+
+
+class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
+    """Holds the leases from the consumer's first start until Celery's pool has stopped."""
+
+    requires = ("celery.worker.consumer.connection:Connection",)
+
+    _worker: CeleryWorker
+    _running: ExitStack | None = None
+
+    def include_if(self, parent: Any) -> bool:
+        """Return whether the consumer reads from our transport."""
+        return bool(parent.conninfo.transport.driver_type == SCHEME)
+
+    def create(self, parent: Any) -> None:
+        """Create the worker before Celery's strategies take hold of the pool's methods."""
+        self._worker = CeleryWorker(parent)
+
+    def start(self, parent: Any) -> None:
+        """Connect the worker to the consumer, which also starts again after a socket error."""
+        transport, pool = parent.connection.transport, self._worker.pool
+        transport.worker, pool.wake = self._worker, transport.wake
+        pool.release(lambda one: one.request is not None and one.request.time_start is None)
+        if self._running is None:
+            self._running = ExitStack()
+            self._start_threads(parent.app, self._running)
+
+    def stop(self, parent: Any) -> None:
+        """Requeue the jobs that won't start, without waiting for the running ones."""
+        self._worker.pool.release(lambda one: not (one.started_at or one.has_custom_strategy))
+
+    def shutdown(self, parent: Any) -> None:
+        """Requeue the jobs that are left, and record the last outcomes."""
+        self._worker.pool.release(lambda one: True)
+        if self._running is not None:
+            self._running.close()
+
+    def _start_threads(self, app: Any, running: ExitStack) -> None:
+        worker = self._worker
+        wait_for_schemas(worker.served, is_stopped=internals.is_worker_stopping)
+        # Celery forks whenever it replaces a child.
+        isolate_forks()
+        if not is_test_run():
+            running.enter_context(alert_threads(worker.served))
+            if TransportOptions.parse(app.conf.broker_transport_options).maintain:
+                running.enter_context(maintenance_threads(worker.served))
+        worker.announce()
+        thread = threading.Thread(target=self._run, name="pgjobs-worker", daemon=True)
+        thread.start()
+        running.callback(thread.join)
+        running.callback(worker.stop)
+
+    def _run(self) -> None:
+        reason = StopReason.FAILED
+        try:
+            reason = self._worker.run()
+        finally:
+            if reason is not StopReason.ASKED:
+                internals.terminate_worker(reason.value)
+                self._worker.pool.wake()

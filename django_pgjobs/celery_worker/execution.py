@@ -1,0 +1,89 @@
+"""What runs around a task in Celery's pool: in a child process, a thread or a greenlet."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from functools import cache
+from threading import Event
+from typing import Any, Final, NamedTuple
+
+from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
+from celery import current_app
+from celery.exceptions import Reject
+
+from ..celery import internals
+from ..celery.connections import keep_connections
+from ..celery.definitions import definition_of
+from ..celery.runs import TaskRun, hold_replacements
+from ..definitions.attempts.context import set_running_job
+from ..definitions.attempts.errors import MAX_TRACEBACK, storable
+from ..definitions.pools import PROCESSES
+from ..store.celery_tasks import TaskState
+from ..store.claim import ClaimedJob
+from ..store.execute import WorkerId
+from ..store.finish import AttemptOutcome, Success
+from ..worker.attempts import Attempt, context_of
+from ..worker.run.endings import classify
+
+_definition_of: Final = cache(definition_of)
+
+
+class Report(NamedTuple):
+    """How a run has ended.
+
+    Attributes:
+        result: What Celery's tracer has returned, or None if it hasn't.
+        outcome: The outcome of the job, or None if the task is revoked.
+    """
+
+    result: Any
+    outcome: AttemptOutcome | None
+
+
+class Assignment(NamedTuple):
+    """A claimed job on its way into Celery's pool. ``trace`` is the function that Celery chose."""
+
+    job: ClaimedJob
+    worker_id: WorkerId
+    envelope: dict[str, Any]
+    trace: Callable[..., Any]
+
+    def run_in_child(self, *args: Any) -> Report:
+        """Run the task in a process of its own, which keeps a connection for our statements."""
+        keep_connections()
+        hold_replacements()
+        return self.run(current_app, TaskRun.start, *args)
+
+    def run(self, app: Any, start: Callable[[TaskRun], TaskState], *args: Any) -> Report:
+        """Record the start, call the tracer with ``args``, and decide the outcome.
+
+        Celery acknowledges a task only after it has started, so a crash could run it twice.
+        """
+        attempt = Attempt(self.job, context_of(self.job, self.worker_id, Event()), PROCESSES)
+        run = TaskRun(app.tasks[self.job.job_name], attempt.context, self.envelope)
+        result = None
+        set_running_job(attempt.context)
+        try:
+            if start(run).is_revoked:
+                return Report(None, None)
+            with run.as_current():
+                result = self._call_tracer(args)
+            run.error = cause = internals.error_in(result[1]) if result[0] else None
+            run.is_requeued = isinstance(cause, Reject) and cause.requeue and run.task.acks_late
+            run.finish()
+        except Exception as error:
+            ending = classify(_definition_of(run.task), attempt, error)
+            if result and error is run.error:
+                ending = replace(ending, traceback=storable(result[1].traceback, MAX_TRACEBACK))
+            return Report(result, ending)
+        finally:
+            set_running_job(None)
+        return Report(result, Success(*attempt.key, None))
+
+    def _call_tracer(self, args: tuple[Any, ...]) -> Any:
+        try:
+            return self.trace(*args)
+        except Reject:
+            # Raised by a handler such as on_success().
+            return 1, ExceptionInfo(internal=True), 0.0

@@ -1,0 +1,111 @@
+"""Our worker inside Celery's: it serves the queues that Celery consumes, with Celery's pool."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any
+
+import psycopg
+
+from ..administration.erased_tasks import SETTLE
+from ..celery import internals
+from ..celery.definitions import register
+from ..celery.revoking import CELERY_WORKER_SUFFIX
+from ..celery.settling import SETTLE_QUEUE
+from ..conf import get_settings
+from ..definitions.pools import PROCESSES, THREADS
+from ..definitions.registry import Registry
+from ..worker.attempts import Attempt
+from ..worker.feed import FeedDependencies
+from ..worker.options import WorkerOptions
+from ..worker.pools.factory import thread_pool
+from ..worker.pools.pool import PoolGroup, Routing
+from ..worker.run.deadlines import DeadlineWatch
+from ..worker.worker import Worker
+from .pool import CeleryPool
+
+
+class _Routing(Routing):
+    def pool_of(self, job_name: str, *, losses: int = 0) -> str:
+        """Return a job's usual pool. There is none in which a suspect could run alone."""
+        return super().pool_of(job_name)
+
+
+class CeleryWorker(Worker):
+    """Claims for Celery's ``consumer``. Its own thread only settles tasks, and requeues jobs."""
+
+    _id_suffix = CELERY_WORKER_SUFFIX
+    _routing_class = _Routing
+    pool: CeleryPool
+
+    def __init__(self, consumer: Any) -> None:
+        self._consumer = consumer
+        options = WorkerOptions(
+            queues={SETTLE_QUEUE: 1},
+            is_strict=False,
+            concurrency=1,
+            async_concurrency=1,
+            process_concurrency=internals.slots_of(consumer),
+            settings=get_settings(),
+        )
+        self.served = options.served
+        super().__init__(options, _registry_of(consumer.app))
+
+    def announce(self) -> None:
+        """Write the worker's row now, because commands are only sent if there is one."""
+        with suppress(psycopg.Error):
+            self._feeds[0].heartbeat.beat()
+
+    def consume(self, queue: str, receive: Callable[[dict[str, Any]], None] | None) -> None:
+        """Deliver a queue's jobs to ``receive`` from now on. With None, stop serving the queue."""
+        if receive is None:
+            self.pool.receivers.pop(queue, None)
+        else:
+            self.pool.receivers[queue] = receive
+            self._capacity.declare([(queue, PROCESSES)])
+        for feed in self._feeds:
+            feed.order.replace([*self.pool.receivers, SETTLE_QUEUE])
+        self._wake_claimers()
+
+    def _feed_dependencies(self, concurrency: int) -> FeedDependencies:
+        return super()._feed_dependencies(internals.slots_of(self._consumer))
+
+    def _new_pools(self, registry: Registry) -> PoolGroup:
+        needs, loads, watch = (
+            self._pool_dependencies(registry),
+            self._capacity.loads,
+            DeadlineWatch(),
+        )
+        self.pool = CeleryPool(
+            self._consumer, loads[PROCESSES], needs, self._steps, self._free_slot
+        )
+        threads = thread_pool(loads[THREADS], needs, watch, lambda attempt: None)
+        return PoolGroup({THREADS: threads, PROCESSES: self.pool}, watch, self.pool.force_stop)
+
+    def _free_slot(self, attempt: Attempt) -> None:
+        for settings, feed in zip(self.served, self._feeds, strict=True):
+            if settings.database == attempt.context.database:
+                feed.in_flight.set_aside([attempt])
+
+    def _stop_as_isolated(self) -> None:
+        """Keep reconnecting, as Celery's worker does with any broker."""
+
+
+class _Tasks(Registry):
+    def explain_missing(self, name: str) -> str:
+        """Return the error message for a job that is none of the app's tasks."""
+        return (
+            f"This celery worker has no task named {name!r}. If that is a @job, give it a queue "
+            "that only pgjobs_worker serves."
+        )
+
+
+def _registry_of(app: Any) -> Registry:
+    """Return the jobs of an app's tasks. They have no limits, because Celery applies its own."""
+    register(app, usual := Registry(), list(app.tasks))
+    registry = _Tasks()
+    for job in usual:
+        registry.add(job if job.name == SETTLE else replace(job, limits=(), pool=PROCESSES))
+    return registry

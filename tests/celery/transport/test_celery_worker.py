@@ -1,0 +1,198 @@
+"""Tasks in Celery's own worker, which consumes them from our transport."""
+
+from __future__ import annotations
+
+import json
+import signal
+from datetime import timedelta
+
+import pytest
+from celery import chord
+from celery.exceptions import TaskRevokedError, TimeLimitExceeded, WorkerLostError
+from celery.utils.nodenames import worker_direct
+from kombu.exceptions import ContentDisallowed
+
+from django_pgjobs import operations
+from django_pgjobs.models import ActiveJob, CompletedJob, JobAttempt, JobWorker
+from tests.app.jobs import noop
+from tests.fix_workers import state_of, wait_until
+
+from . import tasks, test_worker
+from .test_worker import configure, error_of
+
+pytestmark = [pytest.mark.process, pytest.mark.slow]
+
+events = test_worker.events
+thorough = pytest.mark.thorough
+
+
+@pytest.fixture
+def start(processes, events, quiet_bus):
+    def start(*options, **durations):
+        conf = json.loads(processes.environment["CELERY_TEST_CONF"])
+        configure(processes, **conf | {"accept_content": ["json"]})
+        command = ["-A", tasks.__name__, "worker", "-l", "INFO", "--without-mingle", *options]
+        worker = processes.start(*command, module="celery", durations=durations)
+        processes._wait_for_line(worker, " ready.")
+        return worker
+
+    return start
+
+
+def job_of(result):
+    return ActiveJob.objects.get(meta__celery=result.id)
+
+
+def ended(result):
+    return wait_until(CompletedJob.objects.filter(meta__celery=result.id).first, "the job ends")
+
+
+def hang(events, task=tasks.hang):
+    """Return the result and the process of a task that has started and never returns."""
+    before = len(events("hang"))
+    result = task.apply_async(link_error=tasks.on_error.s())
+    ((pid, _),) = wait_until(lambda: events("hang")[before:], "the task starts")
+    return result, pid
+
+
+@pytest.mark.parametrize(
+    "pool",
+    ["prefork", *(pytest.param(one, marks=thorough) for one in ("threads", "solo", "gevent"))],
+)
+def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
+    worker = start("--pool", pool, "--concurrency=2", POLL_INTERVAL=3600)
+    header = [tasks.count_down.s(2), tasks.replaced.s(), tasks.add.s(2, 2)]
+
+    assert error_of(chord(header, tasks.add.s(["end"]), app=app).delay()) == ["done", 3, 4, "end"]
+
+    failed = ended(tasks.fail.apply_async(link_error=tasks.on_error.s()))
+    assert (failed.status, failed.error_class) == ("dead", "builtins.KeyError")
+    assert "in fail" in JobAttempt.objects.get(job_id=failed.id).traceback
+    assert ended(tasks.ignored.delay()).status == "completed"
+    assert ended(tasks.rejected.delay(requeue=False)).status == "dead"
+    assert CompletedJob.objects.get(job_name="shop.count_down").claims >= 3
+    listed = JobWorker.objects.filter(worker_id__endswith=":celery", queues__contains=["feeds"])
+    assert wait_until(listed.first, "it is listed").concurrency == (1 if pool == "solo" else 2)
+    processes.wait_until_empty()
+    worker.send(signal.SIGTERM)
+    assert worker.wait() == 0
+    assert len(events("errback")) == 1
+    assert not listed.exists()
+
+
+def test_operators_overrule_what_a_message_says(app, processes, start, events):
+    app.control.revoke("early")
+    revoked = tasks.add.apply_async((1, 1), task_id="early")
+    expired = tasks.add.apply_async((2, 2), expires=0.001)
+    retrying = tasks.flaky.delay(1)
+    start()
+
+    assert (ended(revoked).status, ended(expired).status) == ("cancelled", "cancelled")
+    wait_until(lambda: job_of(retrying).status == "retryable", "the retry waits in the queue")
+    assert not events("add")
+
+    operations.redrive([ended(revoked).id, ended(expired).id])
+    operations.reschedule([job_of(retrying).id], delay=timedelta(0))
+
+    processes.wait_until_empty()
+    assert (len(events("add")), len(events("flaky"))) == (2, 2)
+
+
+@thorough
+def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events):
+    start()
+
+    for stop in (
+        lambda result: operations.cancel([job_of(result).id]),
+        lambda result: operations.force_stop(job_of(result).id),
+        lambda result: result.revoke(terminate=True),
+    ):
+        result, pid = hang(events)
+        stop(result)
+        assert isinstance(error_of(result), TaskRevokedError)
+        assert ended(result).status == "cancelled"
+        wait_until(lambda pid=pid: not state_of(pid), "the child is gone")
+
+    assert error_of(tasks.add.delay(1, 2)) == 3
+    processes.wait_until_empty()
+    assert len(events("errback")) == 3
+
+
+@thorough
+def test_crashes_and_time_limits_end_the_job(processes, start, events):
+    configure(processes, worker_lost_wait=0.1)
+    start("--concurrency=3")
+    crashed = tasks.crash.apply_async(link_error=tasks.on_error.s())
+    late, slow = tasks.crash_late.delay(always=False), tasks.hard.apply_async(time_limit=0.2)
+
+    assert isinstance(error_of(crashed), WorkerLostError)
+    assert isinstance(error_of(slow), TimeLimitExceeded)
+    assert error_of(late) == "redelivered"
+    processes.wait_until_empty()
+    assert [ended(one).status for one in (crashed, slow, late)] == ["dead", "dead", "completed"]
+    assert (len(events("crash")), len(events("errback"))) == (1, 1)
+
+
+@thorough
+def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events):
+    worker = start("--pool=solo", LEASE_DURATION=3)
+    running, _ = hang(events)
+    waiting = tasks.add.delay(1, 2)
+
+    worker.kill()
+    start("--pool=solo", LEASE_DURATION=3)
+
+    assert isinstance(error_of(running), WorkerLostError)
+    assert error_of(waiting) == 3
+    assert len(events("hang")) == 1
+
+
+@thorough
+def test_a_warm_shutdown_records_the_running_task_and_starts_no_other(processes, start):
+    worker = start()
+    running, waiting = tasks.soft.apply_async(soft_time_limit=3), tasks.add.delay(1, 2)
+    wait_until(lambda: job_of(running).max_attempts == 1, "the task starts")
+
+    worker.send(signal.SIGTERM)
+
+    assert worker.wait() == 0
+    assert (ended(running).status, job_of(waiting).attempt) == ("completed", 0)
+
+
+@thorough
+def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
+    configure(processes, worker_direct=True)
+    start("--pool=solo", "--hostname=one@here", "--queues=celery")
+    first, second = tasks.limited.delay(), tasks.limited.delay()
+    native = noop.using(queue="celery").enqueue()
+    unserved = tasks.add.apply_async((1, 1), queue="feeds")
+
+    assert error_of(tasks.add.apply_async((1, 2), queue=worker_direct("one@here"))) == 3
+    assert ended(first).status == "completed"
+    processes.wait_for_status(job_of(second).id, "retryable")
+    processes.wait_for_status(native.id, "retryable")
+    assert job_of(unserved).claims == 0
+
+    app.control.add_consumer("feeds")
+    app.control.cancel_consumer("celery")
+
+    assert error_of(unserved) == 2
+    served = JobWorker.objects.filter(queues__contains=["celery"])
+    wait_until(lambda: not served.exists(), "the queue is no longer served")
+
+
+@thorough
+def test_encrypted_messages_run_and_refused_ones_fail(settings, processes, start):
+    keys = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
+    settings.PGJOBS = {**settings.PGJOBS, **keys}
+    secret, refused = (
+        tasks.add.delay("secret" * 1000, "!"),
+        tasks.add.apply_async(serializer="pickle", args=(1, 2)),
+    )
+    assert "secret" not in json.dumps(job_of(secret).payload)
+
+    start("--pool=solo", **keys)
+
+    assert error_of(secret).endswith("secret!")
+    assert isinstance(error_of(refused), ContentDisallowed)
+    assert ended(refused).status == "dead"
