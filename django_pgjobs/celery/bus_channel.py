@@ -31,6 +31,9 @@ Mingle.compatible_transports.add(SCHEME)
 class BusChannel(virtual.Channel):  # type: ignore[misc]
     """Publishes to the bus and consumes from it. Its transport's ``wake`` announces messages."""
 
+    # kombu's JSON carries bytes, so base64 would only make the rows larger.
+    body_encoding = "utf-8"
+
     def __init__(self, connection: Any, **kwargs: Any) -> None:
         super().__init__(connection, **kwargs)
         self._options = TransportOptions.parse(connection.client.transport_options)

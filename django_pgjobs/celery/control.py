@@ -157,7 +157,12 @@ def _describe(job: ActiveJob, node: _Node, safe: bool | None) -> dict[str, Any]:
         "hostname": node.name,
         "time_start": started and aware(started).timestamp(),
         "acknowledged": started is not None and job.max_attempts == 1,
-        "delivery_info": {"exchange": "", "routing_key": job.queue_name, "priority": job.priority},
+        "delivery_info": {
+            "exchange": "",
+            "routing_key": job.queue_name,
+            "priority": job.priority,
+            "redelivered": False,
+        },
         "worker_pid": None,
     }
 
@@ -183,7 +188,8 @@ def _scheduled(node: _Node, safe: bool | None = False, **ignored: Any) -> list[d
     return [
         {
             "eta": aware(job.scheduled_at).isoformat(),
-            "priority": job.priority,
+            # That of the entry in Celery's timer, which is the same for every task.
+            "priority": 6,
             "request": _describe(job, node, safe),
         }
         for job in jobs

@@ -7,6 +7,7 @@ from contextlib import ExitStack, closing
 import pytest
 from django.db import ProgrammingError, transaction
 from django.db import connection as django_connection
+from kombu.common import Broadcast
 
 from django_pgjobs.celery import bus
 from django_pgjobs.definitions.arguments.encryption import new_key
@@ -15,6 +16,7 @@ from django_pgjobs.models.celery import CeleryBusMessage
 from django_pgjobs.store.celery_bus import CHANNEL, BusMessage, read_bus, write_bus
 from tests.fix_workers import PATIENCE, wait_until
 
+from . import tasks
 from .test_roles import acting_as
 
 
@@ -151,3 +153,25 @@ def test_each_role_can_send_events_but_a_producer_no_commands(role):
 def test_roles_that_may_not_see_arguments_cannot_read_messages(role):
     with acting_as(role), pytest.raises(ProgrammingError, match="denied"), transaction.atomic():
         list(CeleryBusMessage.objects.values("payload"))
+
+
+def test_a_broadcast_follows_the_transaction_unless_it_is_immediate(app, quiet_bus, monkeypatch):
+    monkeypatch.setitem(app.amqp.queues, "everyone", Broadcast("everyone"))
+
+    with app.connection() as broker, transaction.atomic():
+        for task in (tasks.keep, tasks.report):
+            task.apply_async(queue="everyone", connection=broker)
+        transaction.set_rollback(True)
+
+    assert "shop.report" in CeleryBusMessage.objects.get().payload
+
+
+def test_a_task_that_is_rolled_back_has_no_sent_event(app, quiet_bus):
+    with app.events.default_dispatcher() as events:
+        for name in ("discarded", "committed"):
+            with transaction.atomic():
+                events.send("task-sent", uuid=name)
+                transaction.set_rollback(name == "discarded")
+
+    wait_until(CeleryBusMessage.objects.filter(payload__contains="uuid").exists, "it is written")
+    assert "committed" in CeleryBusMessage.objects.get().payload

@@ -10,6 +10,7 @@ from django.utils import timezone
 from django_pgjobs import job
 from django_pgjobs.exceptions import OperationError
 from django_pgjobs.models import ActiveJob, JobWorker
+from django_pgjobs.models.celery import CeleryBusMessage
 
 from . import tasks
 
@@ -77,3 +78,22 @@ def test_purge_cancels_only_the_tasks_that_are_ready(app):
 
     left = ActiveJob.objects.filter(queue_name="celery").values_list("job_name", flat=True)
     assert sorted(left) == ["own", "shop.total"]
+
+
+def test_commands_follow_the_task_serializer(app, monkeypatch):
+    monkeypatch.setattr(app.control.mailbox, "serializer", "pickle")
+    monkeypatch.setattr(app.control.mailbox, "accept", ["pickle"])
+
+    assert app.control.ping(["celery@a"]) == [{"celery@a": {"ok": "pong"}}]
+
+
+def test_without_any_worker_a_command_has_no_replies(app):
+    JobWorker.objects.all().delete()
+
+    assert app.control.pool_grow(reply=True) == []
+
+
+def test_without_a_celery_worker_nothing_is_broadcast(app):
+    app.control.revoke("order-1", reply=True)
+
+    assert not CeleryBusMessage.objects.exists()
