@@ -58,6 +58,15 @@ def capture_loss(job_id: int, name: str, queue: str, cause: str) -> dict[str, bo
     return {IS_REPORTED: True}
 
 
+def protect_process() -> None:
+    """Scrub what this process sends from now on. Call it before each encrypted Celery message.
+
+    Celery's own worker also logs a message outside its task, where no scope of ours is active.
+    """
+    if reporter := find_reporter():
+        reporter.protect_process()
+
+
 def empty_scope() -> AbstractContextManager[None]:
     """Keep threads that start in a block from inheriting the current request's user and data."""
     reporter = find_reporter()

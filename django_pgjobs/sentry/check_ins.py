@@ -13,7 +13,9 @@ from sentry_sdk.crons import capture_checkin
 
 from ..conf import get_settings
 from ..definitions.attempts.context import JobContext
+from ..definitions.definition import JobDefinition
 from ..definitions.registry import registry
+from ..definitions.retries import Backoff
 from ..definitions.schedules.declaration import ScheduleOptions
 
 _LONGEST_SLUG: Final = 50
@@ -21,6 +23,9 @@ _MINUTE: Final = timedelta(minutes=1)
 
 #: How late a job may start, besides its schedule's jitter.
 _MARGIN: Final = timedelta(minutes=5)
+
+#: The most that Sentry accepts as ``max_runtime``.
+_LONGEST_RUN: Final = timedelta(days=7)
 
 #: Five fields without the extensions that Sentry might read differently, such as L and #.
 _PLAIN_CRON: Final = re.compile(r"[\d*,/-]+( [\d*,/-]+){2}( ([\d*,/-]|[A-Za-z]{3})+){2}")
@@ -41,11 +46,15 @@ def check_in(context: JobContext, status: str) -> None:
         return
     for schedule in registry.schedules:
         if schedule.key == (slot.schedule, 0):
+            if config := config_of(schedule.options):
+                config["max_runtime"] = runtime_of(
+                    registry.get(context.name), context.max_attempts
+                )
             capture_checkin(
                 monitor_slug=slug_of(schedule.name),
                 check_in_id=_digest(f"{context.id} {slot.schedule} {slot.at}")[:32],
                 status=status,
-                monitor_config=config_of(schedule.options),
+                monitor_config=config,
             )
 
 
@@ -73,6 +82,15 @@ def config_of(options: ScheduleOptions) -> Any:
         "timezone": str(options.timezone or project.TIME_ZONE),
         "checkin_margin": ceil((options.jitter + _MARGIN) / _MINUTE),
     }
+
+
+def runtime_of(job: JobDefinition, attempts: int) -> int:
+    """Return the minutes that a run may take with its retries. Without a timeout, it has a day."""
+    backoff = job.backoff.cap if isinstance(job.backoff, Backoff) else job.backoff
+    delay = backoff if isinstance(backoff, timedelta) else get_settings().backoff_cap
+    timeout = job.effective_timeout
+    work = attempts * ((timeout + _MARGIN) / _MINUTE) if timeout else timedelta(days=1) / _MINUTE
+    return ceil(min(work + (attempts - 1) * (delay / _MINUTE), _LONGEST_RUN / _MINUTE))
 
 
 def _digest(text: str) -> str:

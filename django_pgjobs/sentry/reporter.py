@@ -7,17 +7,18 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager
 from contextvars import ContextVar
 from dataclasses import dataclass
 from importlib import import_module
+from inspect import signature
 from typing import Any, Final
 
 import sentry_sdk
 from sentry_sdk.scope import Scope, add_global_event_processor, use_isolation_scope, use_scope
 from sentry_sdk.tracing_utils import has_tracing_enabled
-from sentry_sdk.utils import capture_internal_exceptions, current_stacktrace, event_from_exception
+from sentry_sdk.utils import event_from_exception
 
 from ..definitions.attempts.context import JobContext, claimed_meta
 from . import IS_EXPECTED, IS_REPORTED, TRACE_KEY
 from .check_ins import check_in
-from .scrubbing import scrub
+from .scrubbing import IS_PRIVATE, install_scrubbers, mark_private
 
 #: Versions 2 and 3 have different functions for tracing.
 _sdk: Final[Any] = sentry_sdk
@@ -30,6 +31,7 @@ _LONGEST_HEADER: Final = 2_000
 
 @dataclass(slots=True)
 class _Running:
+    is_private: bool
     has_failed: bool = False
 
 
@@ -38,6 +40,17 @@ _running: Final[ContextVar[_Running | None]] = ContextVar("pgjobs_sentry", defau
 
 class Reporter:
     """Everything that the other layers ask of the SDK."""
+
+    _is_process_private = False
+
+    def protect_process(self) -> None:
+        """Scrub everything that is sent outside an attempt."""
+        self._is_process_private = True
+        install_scrubbers(self._is_private)
+
+    def _is_private(self) -> bool:
+        running = _running.get()
+        return running.is_private if running else self._is_process_private
 
     def trace_headers(self) -> dict[str, str] | None:
         """Return the headers that let a job continue the current trace, if there is one."""
@@ -59,7 +72,7 @@ class Reporter:
         Args:
             is_private: whether the jobs have encrypted arguments.
         """
-        first, running = contexts[0], _Running()
+        first, running = contexts[0], _Running(is_private)
         # The jobs of a chunk come from different traces.
         headers = claimed_meta(first).get(TRACE_KEY) if len(contexts) == 1 else None
         with ExitStack() as stack:
@@ -67,7 +80,8 @@ class Reporter:
             scope = stack.enter_context(_sdk.isolation_scope())
             _describe(scope, first)
             if is_private:
-                scope.add_event_processor(_protect)
+                install_scrubbers(self._is_private)
+                scope.add_event_processor(mark_private)
             with _transaction(first, headers if isinstance(headers, dict) else {}) as span:
                 for context in contexts:
                     if context.claims == 1:
@@ -91,8 +105,7 @@ class Reporter:
         with _sdk.isolation_scope() as scope:
             _describe(scope, context, is_new=running is None)
             if has_failed and error is not None and IS_EXPECTED not in vars(error):
-                mechanism = {"type": "django_pgjobs", "handled": False}
-                event, hint = event_from_exception(error, mechanism=mechanism)
+                event, hint = _event_of(error)
                 if running is None:
                     # These errors have no traceback, which would tell the jobs apart.
                     event["fingerprint"] = ["{{ default }}", context.name]
@@ -111,7 +124,8 @@ class Reporter:
                 "contexts": {"job": {"id": job_id}},
                 # Otherwise attach_stacktrace would add the worker's variables, with arguments.
                 "threads": {"values": []},
-            }
+            },
+            hint={IS_PRIVATE: False},
         )
 
 
@@ -164,16 +178,12 @@ def _transaction(context: JobContext, headers: dict[str, str]) -> Iterator[Any]:
         yield span
 
 
-def _protect(event: Any, hint: Any) -> Any:
-    """Scrub an event. Drop it if that fails, because some versions would send it as it is."""
-    with capture_internal_exceptions():
-        has_stack = event.keys() & {"exception", "stacktrace", "threads", "type"}
-        if _sdk.get_client().options["attach_stacktrace"] and not has_stack:
-            # The SDK would add it after the processors, with its variables.
-            event["threads"] = {"values": [{"stacktrace": current_stacktrace(), "current": True}]}
-        scrub(event)
-        return event
-    return None
+def _event_of(error: BaseException) -> tuple[Any, Any]:
+    options: dict[str, Any] = {"mechanism": {"type": "django_pgjobs", "handled": False}}
+    # Without them, version 2 ignores include_local_variables. Version 3 looks them up itself.
+    if "client_options" in signature(event_from_exception).parameters:
+        options["client_options"] = _sdk.get_client().options
+    return event_from_exception(error, **options)
 
 
 def _drop_death_log(event: Any, hint: Any) -> Any:

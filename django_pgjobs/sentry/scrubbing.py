@@ -6,13 +6,63 @@ everything that the project's code can put a value in is withheld.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from dataclasses import dataclass
 from typing import Any, Final
+
+import sentry_sdk
+from sentry_sdk.utils import capture_internal_exceptions
+
+#: The key of an event's hint that decides whether it is scrubbed.
+IS_PRIVATE: Final = "is_private_to_pgjobs"
 
 _FILTERED: Final = "[Filtered]"
 
 _OWN_CONTEXTS: Final = ("trace", "runtime", "job")
-_OWN_TAGS: Final = ("job.name", "job.queue", "job.tenant")
+_OWN_TAGS: Final = ("job.name", "job.queue", "job.tenant", "celery_task_id")
 _OF_BREADCRUMB: Final = ("type", "category", "level", "timestamp")
+
+
+@dataclass(frozen=True, slots=True)
+class _Scrubber:
+    """One of the client's ``before_send`` options, which runs the project's own function first."""
+
+    option: str
+    original: Callable[[Any, Any], Any]
+    is_private: Callable[[], bool]
+
+    def __call__(self, item: Any, hint: Any) -> Any:
+        if not hint.get(IS_PRIVATE, self.is_private()):
+            return self.original(item, hint)
+        if self.option == "before_send_log":
+            return None
+        if self.option == "before_send_span":
+            # After an error or None, the SDK drops an event, but sends a span as it was.
+            with capture_internal_exceptions():
+                item = self.original(item, hint) or item
+            _scrub_streamed_span(item)
+        elif (item := self.original(item, hint)) is not None:
+            scrub(item)
+        return item
+
+
+def install_scrubbers(is_private: Callable[[], bool]) -> None:
+    """Make scrubbing the current client's last step before its transport.
+
+    An event processor would be too early: Sentry's Celery integration adds the task's arguments
+    in a later one, and the client adds a stack with variables after all of them.
+    """
+    options = sentry_sdk.get_client().options
+    for name in ("before_send", "before_send_transaction", "before_send_span", "before_send_log"):
+        original = options.get(name) or (options.get("_experiments") or {}).get(name)
+        if not isinstance(original, _Scrubber):
+            options[name] = _Scrubber(name, original or (lambda item, _: item), is_private)
+
+
+def mark_private(event: Any, hint: Any) -> Any:
+    """Mark the events of a scope. Unlike a context variable, it reaches a job's own threads."""
+    hint[IS_PRIVATE] = True
+    return event
 
 
 def scrub(event: Any) -> None:
@@ -25,8 +75,9 @@ def scrub(event: Any) -> None:
         exception["value"] = _FILTERED
     if event.keys() & {"message", "logentry"}:
         # Otherwise Sentry would group the messages of all jobs as one issue.
-        event["message"] = f"{_FILTERED} ({event.get('tags', {}).get('job.name', 'job')})"
-    for part in ("logentry", "extra", "user", "request", "fingerprint"):
+        source = event.get("tags", {}).get("job.name") or event.get("logger", "job")
+        event["message"] = f"{_FILTERED} ({source})"
+    for part in ("logentry", "extra", "user", "request", "fingerprint", "_meta"):
         event.pop(part, None)
     event["tags"] = _only(event.get("tags", {}), _OWN_TAGS)
     event["contexts"] = _only(event.get("contexts", {}), _OWN_CONTEXTS)
@@ -42,6 +93,15 @@ def _scrub_span(span: dict[str, Any]) -> None:
     data = span.pop("data", None) or {}
     if data.get("messaging.system") == "django_pgjobs":
         span["data"] = {key: data[key] for key in data if key.startswith("messaging.")}
+
+
+def _scrub_streamed_span(span: dict[str, Any]) -> None:
+    data = span.get("attributes") or {}
+    is_job = data.get("sentry.op") == "queue.process"
+    kept = ("sentry.", "messaging.") if is_job else "sentry."
+    span["attributes"] = {key: data[key] for key in data if key.startswith(kept)}
+    if not is_job:
+        span["name"] = _FILTERED
 
 
 def _only(values: dict[str, Any], keys: tuple[str, ...]) -> dict[str, Any]:

@@ -6,6 +6,7 @@ import logging
 import os
 import threading
 from datetime import timedelta
+from importlib import import_module
 
 import sentry_sdk
 from django.dispatch import receiver
@@ -24,8 +25,18 @@ def _serve(customer):
 
 def _pay(iban):
     local = iban[::-1]
+    # As Sentry's integrations do.
+    sentry_sdk.Scope.get_isolation_scope().add_event_processor(
+        lambda event, hint: event | {"extra": {"late": iban}}
+    )
+    is_streamed = not hasattr(sentry_sdk, "start_transaction")
+    with sentry_sdk.start_span(**{"name": iban} if is_streamed else {"op": "pay"}):
+        if is_streamed:
+            import_module("sentry_sdk.logger").error(iban)
     logger.error("paying %s", iban, extra={"account": {"iban": iban}})
-    sentry_sdk.capture_message(f"paying {iban.lower()}")
+    thread = threading.Thread(target=sentry_sdk.capture_message, args=[iban.lower()])
+    thread.start()
+    thread.join()
     raise ValueError(f"{iban[:12]!r}... is not {local}")
 
 

@@ -24,12 +24,19 @@ class FileTransport(Transport):
                 file.write(f"{line}\n".encode())
 
 
+def add_hint(event, hint):
+    event.setdefault("extra", {})["hint"] = repr(hint)
+    return event
+
+
 sentry_sdk.init(
     dsn="http://key@sentry.invalid/1",
     transport=FileTransport,
     release="test",
     traces_sample_rate=1.0,
+    before_send=add_hint,
     attach_stacktrace=True,
     auto_enabling_integrations=False,
     integrations=[LoggingIntegration(event_level=logging.ERROR)],
+    **json.loads(os.environ.get("PGJOBS_TEST_SENTRY_OPTIONS", "{}")),
 )

@@ -8,8 +8,9 @@ import pytest
 
 pytest.importorskip("sentry_sdk")
 
-from django_pgjobs import ScheduleOptions
-from django_pgjobs.sentry.check_ins import config_of, slug_of
+from django_pgjobs import Backoff, ScheduleOptions
+from django_pgjobs.definitions.definition import JobDefinition
+from django_pgjobs.sentry.check_ins import config_of, runtime_of, slug_of
 from django_pgjobs.sentry.scrubbing import scrub
 
 
@@ -54,3 +55,23 @@ def test_only_schedules_that_sentry_can_express_create_a_monitor(options, value)
     config = config_of(ScheduleOptions(**options))
 
     assert (config and config["schedule"]["value"]) == value
+
+
+@pytest.mark.parametrize(
+    ("options", "attempts", "minutes"),
+    [
+        ({"timeout": "3h"}, 1, 185),
+        ({"timeout": "3h"}, 2, 380),
+        ({"timeout": "5m", "backoff": "1h"}, 3, 150),
+        ({"timeout": "5m", "backoff": Backoff(base=1, cap="2h")}, 2, 140),
+        ({}, 1, 24 * 60),
+        ({"timeout": "36500d"}, 32_000, 7 * 24 * 60),
+    ],
+)
+def test_a_monitor_allows_for_all_attempts(options, attempts, minutes):
+    def export():
+        pass
+
+    job = JobDefinition(name="export", function=export, **options)
+
+    assert runtime_of(job, attempts) == minutes

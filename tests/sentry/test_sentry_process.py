@@ -10,7 +10,7 @@ import pytest
 from tests import factories
 from tests.fix_workers import wait_until
 
-pytest.importorskip("sentry_sdk")
+sentry_sdk = pytest.importorskip("sentry_sdk")
 pytestmark = pytest.mark.process
 
 POOLS = ("threads", "processes", "async")
@@ -48,7 +48,9 @@ def transactions(sent):
 
 
 def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
-    code = f"from tests.sentry.jobs import enqueue_in_trace; enqueue_in_trace({IBAN!r})"
+    # Not on the command line, which the SDK sends.
+    processes.environment["IBAN"] = IBAN
+    code = "import os; from tests.sentry import jobs; jobs.enqueue_in_trace(os.environ['IBAN'])"
     assert processes.start("shell", "-c", code).wait() == 0
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"SENTRY_CHECK_INS": True})
     meta = {"schedule": "Daily report", "slot": "2027-01-04T05:00:00+00:00"}
@@ -70,6 +72,7 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
         (exception,) = death["exception"]["values"]
         assert exception["type"] == "ZeroDivisionError"
         assert exception["stacktrace"]["frames"][-1]["vars"]
+        assert "ZeroDivisionError" in death["extra"]["hint"]
         assert (death["contexts"]["job"]["attempt"], death["transaction"]) == (2, f"fail.{pool}")
         assert death["contexts"]["trace"]["trace_id"] == trace
         assert traced.count((f"fail.{pool}", trace, False)) == 2
@@ -80,12 +83,25 @@ def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(process
     assert (len(of_job("chunked")), len(of_job("report"))) == (2, 0)
     everything = json.dumps(events).upper()
     assert [word for word in (IBAN[:12], IBAN[::-1], "CUSTOMER-A") if word in everything] == []
+    assert IBAN not in json.dumps([sent(kind) for kind in ("transaction", "span", "log")])
     begun, ended = sent("check_in")
     assert (begun["status"], ended["status"]) == ("in_progress", "ok")
     assert begun["check_in_id"] == ended["check_in_id"]
     assert begun["monitor_slug"] == "daily-report"
     assert begun["monitor_config"]["schedule"] == {"type": "crontab", "value": "0 6 * * *"}
     assert begun["monitor_config"]["timezone"] == "Europe/Berlin"
+    assert begun["monitor_config"]["max_runtime"] == 24 * 60 + 1
+
+
+@pytest.mark.skipif(not sentry_sdk.VERSION.startswith("2."), reason="An option of version 2.")
+def test_local_variables_stay_off(processes, sent):
+    processes.environment["PGJOBS_TEST_SENTRY_OPTIONS"] = '{"include_local_variables": false}'
+    factories.pending_job(job_name="fail.threads", payload={"value": 0}, max_attempts=1)
+
+    processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
+    wait_until(lambda: sent("event"), "the death is reported")
+
+    assert '"vars"' not in json.dumps(sent("event")[0]["exception"])
 
 
 @pytest.mark.thorough
