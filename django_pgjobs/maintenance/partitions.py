@@ -29,8 +29,10 @@ from ..store.maintenance.partitions import (
     drop_partition,
     find_default,
     list_default_days,
+    list_exposed,
     list_partitions,
     list_publications,
+    protect_partition,
 )
 from ..store.maintenance.upkeep import (
     lock_expired_history,
@@ -98,6 +100,9 @@ class Partitioner:
         partitions = list_partitions(connection, table=table)
         for day in missing_days(partitions, now, self.days_ahead):
             yield from _create(connection, table, day, is_today=day == now.astimezone(UTC).date())
+        for name in list_exposed(connection, table=table):
+            protect_partition(connection, name, lock_timeout=LOCK_TIMEOUT)
+            yield name
         for partition in past_retention(partitions, now, self.retention):
             if table == "jobs_completed":
                 _keep_dependencies(connection, partition)

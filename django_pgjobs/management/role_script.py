@@ -56,6 +56,14 @@ _RULES: Final = {
     "tenant_holds": f"tenant_id = {_TENANT}",
 }
 
+_PROTECT_PARTITIONS: Final = """\
+-- A query that names a partition skips the parent's policies. Without any, it sees no rows.
+DO $$ DECLARE part regclass; BEGIN
+    FOR part IN SELECT inhrelid FROM pg_inherits
+        WHERE inhparent IN ('jobs_completed'::regclass, 'job_attempts'::regclass)
+    LOOP EXECUTE 'ALTER TABLE ' || part || ' ENABLE ROW LEVEL SECURITY'; END LOOP;
+END $$;"""
+
 
 def role_script(
     connection: BaseDatabaseWrapper, names: Mapping[str, str], *, has_row_security: bool
@@ -77,14 +85,15 @@ def role_script(
     # Our schema comes first. Workers also read django_migrations, which may be in another one.
     both = dict.fromkeys([owner.schema, owner.migrations_schema or owner.schema])
     schemas = ", ".join(map(quote, both))
-    lines = ["BEGIN;", f"SET LOCAL search_path = {schemas};"]
+    note = "-- Run as a superuser, or as an administrator who is a member of the tables' owner."
+    lines = ["BEGIN;", note, f"SET LOCAL search_path = {schemas};"]
     lines += [f"GRANT USAGE ON SCHEMA {schemas} TO {name};" for name in quoted.values()]
     lines += [f"GRANT EXECUTE ON FUNCTION {_FUNCTIONS} TO {name};" for name in quoted.values()]
     lines += _grants(quoted)
     if "maintenance" in quoted:
         lines += _membership(owner, quoted["maintenance"])
     if has_row_security:
-        lines += _policies(quoted)
+        lines += [*_policies(quoted), _PROTECT_PARTITIONS]
     return "\n".join([*lines, "COMMIT;"])
 
 

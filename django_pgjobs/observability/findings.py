@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from django.utils.formats import number_format
+from django.utils.translation import gettext as _
 
 
 @dataclass(frozen=True, slots=True)
@@ -14,6 +15,13 @@ class Step:
     title: str
     text: str
     sql: str
+
+
+def configure_server(title: str, text: str, **values: str) -> Step:
+    """Return a step that changes server settings. The values are SQL literals."""
+    managed = _("A managed server doesn't allow ALTER SYSTEM: use your provider's settings.")
+    commands = "".join(f"ALTER SYSTEM SET {name} = {value};\n" for name, value in values.items())
+    return Step(title, f"{text} {managed}".lstrip(), f"{commands}SELECT pg_reload_conf();")
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,7 +16,7 @@ from django.utils.translation import ngettext
 from ..store.maintenance.database_state import Blocker, OpenTransaction, ServerState
 from ..store.shards.moves import MOVE
 from .durations import age_of, duration
-from .findings import Check, Finding, Step, grouped
+from .findings import Check, Finding, Step, configure_server, grouped
 
 #: Vacuum counts as held back when the xmin horizon is this many transactions old.
 OLD_HORIZON: Final = 1_000_000
@@ -32,9 +32,6 @@ _LONGEST_LAG: Final = timedelta(minutes=1)
 _IDS: Final = 2**31
 _FEWEST_IDS: Final = 1_000_000_000
 _MOST_NOTIFICATIONS: Final = 0.5
-
-#: ALTER SYSTEM has no effect until the configuration is reloaded.
-_RELOAD: Final = "SELECT pg_reload_conf();"
 
 #: The maintenance process checks the database once a minute.
 STALE_AFTER: Final = timedelta(minutes=3)
@@ -118,7 +115,7 @@ def _steps_against(found: OpenTransaction) -> Iterator[Step]:
         # A slot cannot be dropped while its standby is connected.
         case "standby" | "slot":
             text = _("Run this on the standby. Long queries there may then be cancelled.")
-            yield Step(prevent, text, f"ALTER SYSTEM SET hot_standby_feedback = off;\n{_RELOAD}")
+            yield configure_server(prevent, text, hot_standby_feedback="off")
         case _ if found.is_idle:
             yield _terminate(found.name)
             text = _("PostgreSQL will then terminate this role's idle transactions automatically.")
@@ -187,10 +184,10 @@ def _blocker(found: Blocker, age: timedelta) -> Finding:
 
 
 def _check_slots(state: ServerState) -> Check:
-    keep = Step(
+    keep = configure_server(
         _("Prevent this in the future"),
         _("PostgreSQL will invalidate a slot that falls further behind than this."),
-        f"ALTER SYSTEM SET max_slot_wal_keep_size = '50GB';\n{_RELOAD}",
+        max_slot_wal_keep_size="'50GB'",
     )
     return Check(
         "slots",

@@ -12,7 +12,7 @@ from django.utils.translation import gettext as _
 
 from ..store.maintenance.database_state import DatabaseState
 from ..store.maintenance.indexes import is_leftover
-from .findings import Check, Finding, Step, grouped
+from .findings import Check, Finding, Step, configure_server, grouped
 
 #: Larger values are stored out of line, in the TOAST table.
 _MOST_PAYLOAD: Final = 2_000
@@ -30,6 +30,7 @@ def check_setup(state: DatabaseState) -> list[Check]:
         _check_autovacuum(state),
         _check_memory(state),
         _check_defaults(state),
+        _check_row_security(state),
         _check_indexes(state),
         _check_payloads(state),
     ]
@@ -95,14 +96,7 @@ def _check_autovacuum(state: DatabaseState) -> Check:
     finding = Finding(
         _("Autovacuum is off."),
         _("Dead rows are never removed, so the job tables keep growing."),
-        (
-            Step(
-                _("Turn it on"),
-                "",
-                "ALTER SYSTEM SET autovacuum = on;\nALTER SYSTEM SET track_counts = on;\n"
-                "SELECT pg_reload_conf();",
-            ),
-        ),
+        (configure_server(_("Turn it on"), "", autovacuum="on", track_counts="on"),),
     )
     return Check(
         "autovacuum",
@@ -117,7 +111,7 @@ def _check_memory(state: DatabaseState) -> Check:
     # autovacuum_work_mem is -1 unless it overrides the other one.
     sizes = {name: 1024 * size for name, size in sorted(state.memory.items()) if size > 0}
     needed = max(_LEAST_MEMORY, _BYTES_PER_DEAD_ROW * state.jobs.dead)
-    advised = f"{max(256, 2 * needed // 2**20)}MB"
+    advised = f"'{max(256, 2 * needed // 2**20)}MB'"
     shown = ", ".join(f"{name}: {filesizeformat(size)}" for name, size in sizes.items())
     return Check(
         "memory",
@@ -129,10 +123,10 @@ def _check_memory(state: DatabaseState) -> Check:
                 _("%(name)s is only %(size)s.") % {"name": name, "size": filesizeformat(size)},
                 _("Whenever vacuum runs out of memory, it scans all indexes of the table again."),
                 (
-                    Step(
+                    configure_server(
                         _("Set it"),
                         _("Each autovacuum worker may use this much."),
-                        f"ALTER SYSTEM SET {name} = '{advised}';\nSELECT pg_reload_conf();",
+                        **{name: advised},
                     ),
                 ),
             )
@@ -159,6 +153,23 @@ def _check_defaults(state: DatabaseState) -> Check:
             )
             for table in state.without_default
         ),
+    )
+
+
+def _check_row_security(state: DatabaseState) -> Check:
+    exposed = state.exposed_partitions
+    commands = "\n".join(f"ALTER TABLE {name} ENABLE ROW LEVEL SECURITY;" for name in exposed)
+    finding = Finding(
+        _("Some history partitions lack the row-level security of their table."),
+        _("A role with privileges on such a partition can read every tenant's jobs in it."),
+        (Step(_("Turn it on"), "", commands),),
+    )
+    return Check(
+        "row_security",
+        _("Unprotected partitions"),
+        grouped(len(exposed)),
+        _("a partition lacks its table's row-level security"),
+        (finding,) if exposed else (),
     )
 
 

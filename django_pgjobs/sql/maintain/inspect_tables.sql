@@ -71,6 +71,8 @@ SELECT jsonb_build_object(
         INNER JOIN tables ON tables.id = pg_partitioned_table.partrelid
         WHERE pg_partitioned_table.partdefid = 0
     ),
+    'exposed_partitions',
+    ARRAY(SELECT exposed.name FROM (@exposed_partitions()) AS exposed ORDER BY exposed.name),
     'payload_bytes',
     (
         SELECT coalesce(

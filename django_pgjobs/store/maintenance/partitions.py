@@ -76,7 +76,7 @@ def measure_defaults(connection: Executor) -> dict[str, int | None]:
 
 def count_default_rows(connection: psycopg.Connection[Any], *, table: str, limit: int) -> int:
     """Count the rows of ``table`` whose day has no partition, up to ``limit``."""
-    # Query the parent, because only the owner has privileges on a partition. Selecting only the
+    # Query the parent, because a partition may be closed to other roles. Selecting only the
     # gaps between the daily partitions lets the planner prune all of them.
     column = sql.Identifier(PARTITIONED[table])
     conditions = [
@@ -129,7 +129,7 @@ def create_default(
         _limit_lock_wait(cursor, lock_timeout)
         for command in _CREATE_DEFAULT:
             cursor.execute(sql.SQL(command).format(**names))
-        _give_to_owner(connection, names["default"])
+        _match_parent(connection, table, names["default"])
     return name
 
 
@@ -175,8 +175,25 @@ def create_partition(
         attach = (*_TAKE_OUT, *_ATTACH, *_PUT_BACK) if default else _ATTACH
         for command in (*_CREATE, *hold, *attach):
             cursor.execute(sql.SQL(command).format(**names))
-        _give_to_owner(connection, names["partition"])
+        _match_parent(connection, table, names["partition"])
     return name
+
+
+def list_exposed(connection: Executor, *, table: str) -> list[str]:
+    """Return the partitions that need protection. See sql/partitions/list_exposed.sql."""
+    return fetch_values(connection, "partitions/list_exposed", {"table_name": table})
+
+
+def protect_partition(
+    connection: psycopg.Connection[Any], name: str, *, lock_timeout: timedelta
+) -> None:
+    """Enable row-level security without a policy, so that rows show only through the parent.
+
+    Default privileges may let a role query a partition, where the parent's policies don't apply.
+    """
+    with connection.transaction(), connection.cursor() as cursor:
+        _limit_lock_wait(cursor, lock_timeout)
+        cursor.execute(_PROTECT.format(sql.SQL(name)))
 
 
 def drop_partition(
@@ -231,6 +248,7 @@ _CREATE: Final = (
     "ALTER TABLE {partition} ADD CONSTRAINT {check} CHECK "
     "({column} >= {starts_at}::timestamptz AND {column} < {ends_at}::timestamptz)",
 )
+_PROTECT: Final = sql.SQL("ALTER TABLE {} ENABLE ROW LEVEL SECURITY")
 _HOLD: Final = "LOCK TABLE {parent} IN SHARE ROW EXCLUSIVE MODE"
 # Insert the rows after ATTACH. Before it, logical replication would send them as rows of a table
 # that the subscriber does not have, even with publish_via_partition_root.
@@ -256,8 +274,12 @@ _CREATE_DEFAULT: Final = (
 )
 
 
-def _give_to_owner(connection: psycopg.Connection[Any], partition: sql.Composable) -> None:
-    """Give a partition to the parent's owner, or migrations could not alter the parent."""
+def _match_parent(
+    connection: psycopg.Connection[Any], table: str, partition: sql.Composable
+) -> None:
+    """Give a new partition the parent's row-level security, and its owner, who runs migrations."""
+    if list_exposed(connection, table=table):
+        connection.execute(_PROTECT.format(partition))
     if tables := read_schema_owner(connection):
         command = sql.SQL("ALTER TABLE {} OWNER TO {}")
         connection.execute(command.format(partition, sql.Identifier(tables.owner)))
