@@ -32,10 +32,10 @@ def check_alerts(values: PgJobsSettings) -> None:
         ("ALERT_HEARTBEAT_URL", values.alert_heartbeat_url),
         ("ALERT_ADMIN_URL", values.alert_admin_url),
     ):
-        if url and not _is_url(url):
+        if url and (not _is_url(url) or re.search("[,;|]https?://", url)):
             # Not quoted, because such a URL is a secret.
             raise ImproperlyConfigured(
-                f"PGJOBS[{key!r}] must be an ASCII URL that starts with https:// or http://, "
+                f"PGJOBS[{key!r}] must be one ASCII URL that starts with https:// or http://, "
                 "without spaces, a user name or a password."
             )
     if not _SHORTEST_INTERVAL <= values.alert_interval <= _LONGEST_INTERVAL:
@@ -49,6 +49,7 @@ def _is_address(value: object) -> bool:
     return (
         isinstance(value, str)
         and value.isprintable()
+        and "mailto:" not in value.lower()
         and bool(_ADDRESS.fullmatch(parseaddr(value)[1]))
     )
 

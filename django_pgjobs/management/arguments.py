@@ -83,17 +83,21 @@ def tenant(text: str) -> int:
     """Parse a tenant id, which is a bigint."""
     if re.fullmatch(r"0\d\d", text):
         raise ArgumentTypeError(f"{text!r} is no tenant id. Leave out thousands separators.")
-    with _keeping_message():
-        number = parse_integer(text.removeprefix("#"))
+    number = integer(text.removeprefix("#"))
     if not -(2**63) <= number < 2**63:
         raise ArgumentTypeError(f"{text} is too large")
     return number
 
 
+def integer(text: str) -> int:
+    """Parse an integer."""
+    with _keeping_message():
+        return parse_integer(text)
+
+
 def positive(text: str) -> int:
     """Parse a positive integer."""
-    with _keeping_message():
-        number = parse_integer(text)
+    number = integer(text)
     if number < 1:
         raise ArgumentTypeError(f"must be an integer of at least 1, not {text!r}")
     if number >= 2**31:

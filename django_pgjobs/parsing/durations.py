@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from datetime import timedelta
 from decimal import Decimal
+from functools import lru_cache
 from typing import Final, TypeAlias
 
 from .errors import ParseError, clean_text, gettext_noop
 from .scalars import NUMBER, parse_decimal
+
+logger = logging.getLogger("django_pgjobs")
 
 #: A timedelta, a number of seconds, or text such as ``"5 min"``.
 Duration: TypeAlias = timedelta | float | str
@@ -54,6 +58,7 @@ def parse_duration(value: object) -> timedelta:
             seconds = parse_decimal(value)
         else:
             seconds = _read_seconds(clean_text(value).lower(), value)
+            _warn_once(clean_text(value))
         if _UNIX_TIMES[0] <= seconds < _UNIX_TIMES[1] and re.fullmatch(
             r"\s*[\d.]+\s*", str(value)
         ):
@@ -64,6 +69,23 @@ def parse_duration(value: object) -> timedelta:
         return timedelta(microseconds=round(seconds * 1_000_000))
     except ArithmeticError:
         raise ParseError(gettext_noop("The duration %(value)s is too long."), value) from None
+
+
+def find_capital_m(text: str) -> ParseError | None:
+    """Return a warning for ``1M``, which other tools read as a month, but not for ``1H 30M``."""
+    if not re.match(r"(?i:\W*(?:every|rate))?[\W\d]*\d ?M(?![A-Za-z])", text):
+        return None
+    template = gettext_noop(
+        "In %(value)s, M means minutes, not months. Write min for minutes. For months, use days "
+        "or a cron expression such as @monthly."
+    )
+    return ParseError(template, text)
+
+
+@lru_cache
+def _warn_once(text: str) -> None:
+    if warning := find_capital_m(text):
+        logger.warning("%s", warning)
 
 
 def convert_durations(options: object, *names: str) -> list[str]:

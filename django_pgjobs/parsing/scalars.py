@@ -52,8 +52,14 @@ def parse_integer(value: object) -> int:
     """Read a whole number, such as ``10``, ``"007"`` or ``"10_000"``."""
     if type(value) is int:
         return value
-    number = parse_decimal(value, marks=".,")
-    if number != number.to_integral_value():
+    if re.fullmatch(_ONE_GROUP % "[.,]", text := clean_text(value)):
+        template = gettext_noop("%(value)s is ambiguous. Write %(whole)s, without a separator.")
+        raise ParseError(template, value, whole=text[:-4] + text[-3:])
+    try:
+        number = parse_decimal(value)
+    except ParseError:
+        number = None
+    if number is None or number != number.to_integral_value():
         raise ParseError(gettext_noop("%(value)s is not a whole number."), value)
     return int(number)
 

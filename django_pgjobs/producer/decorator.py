@@ -105,7 +105,7 @@ def job(
     encrypt: bool | str | Iterable[str] | None = None,
     cron: str = ...,
     every: timedelta | float | str | None = None,
-    start_at: datetime | None = None,
+    start_at: datetime | str | None = None,
     timezone: str | tzinfo | None = None,
     catch_up: str = "skip",
     catch_up_limit: int = 100,

@@ -19,6 +19,7 @@ from django_pgjobs.store.monitoring.statistics import Statistic, add_statistics
 from tests import factories
 
 from .conftest import VIEW_ALL, agree, messages_of, url
+from .test_rights import worker
 
 pytestmark = pytest.mark.django_db
 
@@ -196,6 +197,26 @@ def test_a_job_is_enqueued_with_typed_arguments(manager):
     assert done.url == url("activejob", "change", job.pk)
     assert (job.payload, job.queue_name, job.status) == ({"number": 7}, "email", "scheduled")
     assert AuditEntry.objects.get().actor == manager.user.username
+
+
+def test_a_past_start_is_confirmed_and_an_unserved_queue_is_named(manager):
+    typed = {"arg-number": "007", "at": "2020-01-06", "queue": "emial"}
+
+    asked = manager.post(path("enqueue", "tests.mail"), typed | {"confirmed_at": ""})
+    assert 'name="confirmed_at" value="2020-01-06"' in asked.text
+    assert not ActiveJob.objects.exists()
+    done = manager.post(
+        path("enqueue", "tests.mail"), typed | {"confirmed_at": typed["at"]}, follow=True
+    )
+
+    read, past, unserved = map(str, done.context["messages"])
+    assert ("number=7" in read, "2020-01-06" in past, "emial" in unserved) == (True,) * 3
+
+
+def test_the_move_form_suggests_served_queues(manager):
+    worker(queues=["served"])
+
+    assert "served" in manager.get(url("activejob", "move")).context["queues"]
 
 
 def test_a_limited_user_enqueues_only_for_their_tenants(limited):

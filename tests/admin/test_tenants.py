@@ -107,6 +107,8 @@ def test_no_page_shows_that_there_are_jobs_of_others(client):
 
     jobs_of(OTHER)
     factories.AuditEntryFactory()
+    factories.QueueConfigFactory(queue_name="of-another-tenant")
+    worker(queues=["served-for-another-tenant"], worker_id="other")
 
     for path in pages:
         found = set(lines_of(client, path)) - set(alone[path])

@@ -11,6 +11,7 @@ from django.core.management import CommandError, call_command
 
 from django_pgjobs.models import ActiveJob, AuditEntry
 from django_pgjobs.testing import run_jobs
+from tests.admin.test_rights import worker
 
 pytestmark = pytest.mark.usefixtures("tables")
 
@@ -77,6 +78,8 @@ def test_options_are_applied_and_the_log_has_no_arguments():
         ("invoice {order", "shop.jobs.invoice"),
         ("invoice {1:2}", "shop.jobs.invoice"),
         ("invoice order=1 --priority 99999", "99999"),
+        ("invoice order=1 --priority high", "whole number"),
+        ("invoice order=88,412", "88412, without"),
         ("invoice order=1 --queue a,b", "a,b"),
     ],
 )
@@ -95,3 +98,28 @@ def test_arguments_are_read_from_standard_input(monkeypatch, text):
     enqueue("invoice,", "-")
 
     assert ActiveJob.objects.get().payload == {"order": 7, "code": "a b,"}
+
+
+def notes_of(line):
+    err = StringIO()
+    call_command("pgjobs_enqueue", *line.split(), stdout=StringIO(), stderr=err)
+    return err.getvalue()
+
+
+def test_the_parsed_input_is_shown_with_warnings():
+    worker(queues=["default"])
+
+    usual = notes_of("invoice code=hi, --at now order=007")
+    odd = notes_of("invoice order=7 --at 2020-01-06 --queue emial")
+
+    assert "code='hi,', order=7" in usual
+    for warning in ("2020-01-06", "past", "No worker"):
+        assert (warning in usual, warning in odd) == (False, True)
+
+
+def test_private_arguments_are_not_shown(monkeypatch, settings):
+    monkeypatch.setattr("sys.stdin", StringIO("order=88412"))
+    assert "order=<int>" in notes_of("invoice -")
+
+    settings.PGJOBS = {"ENCRYPT": True, "ENCRYPTION_KEYS": ["A" * 43 + "="]}
+    assert "order=<int>" in notes_of("invoice order=88412")

@@ -37,6 +37,10 @@ from .jobs import fail, where
 ADMIN = "/admin/django_pgjobs/"
 
 
+def only_abroad(user):
+    return [ABROAD]
+
+
 @pytest.fixture(autouse=True)
 def ids(shards):
     """Return the ids of a pending job on "home" and of one on "eu"."""
@@ -205,6 +209,12 @@ class TestAdmin:
 
         assert page.redirect_chain[-1][0].endswith("shard=eu")
         assert f"/{ids[1]}/" in page.text
+
+    def test_pages_open_on_the_shard_of_a_limited_user(self, admin_client, ids, settings):
+        settings.PGJOBS = settings.PGJOBS | {"OPERATOR_TENANTS": f"{__name__}.only_abroad"}
+
+        assert 'aria-current="true">Shard eu<' in admin_client.get(ADMIN).text
+        assert f"/{ids[1]}/" in admin_client.get(f"{ADMIN}activejob/", follow=True).text
 
     def test_every_tab_opens_on_a_shard(self, admin_client):
         for tab in admin_client.get(ADMIN).context["tabs"][1:]:

@@ -18,9 +18,10 @@ from django.http import Http404, HttpRequest, HttpResponse, HttpResponseRedirect
 from django.utils.http import urlencode
 from django.utils.translation import gettext as _
 
+from ...administration.tenants import tenants_of
 from ...conf import get_settings, get_shards
 from ...exceptions import ShardUnavailable
-from ...shards import ask_each, shard_of
+from ...shards import ask_each, shard_of, shard_of_tenant
 from ...store.outages import is_unavailable
 from .links import id_in, url_of_overview
 
@@ -56,6 +57,8 @@ def shard_of_page(request: HttpRequest) -> str:
             )
     if alias is not None and alias not in get_shards():
         raise Http404(f"There is no shard {alias!r}.")
+    if alias is None and (tenants := tenants_of(request.user)):
+        return shard_of_tenant(min(tenants))
     return alias or next(iter(get_shards()))
 
 

@@ -11,14 +11,15 @@ from django.http import HttpRequest
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy, ngettext
 
+from ...administration.enqueue_notes import warn_of_queue
 from ...administration.filters import UnfinishedFilter
 from ...administration.operations.moves import check_destination
+from ...conf import get_settings
 from ...definitions.registry import registry
 from ...exceptions import OperationError
-from ...models import AuditEntry, QueueConfig
+from ...models import AuditEntry
 from ..common.base import LinkedAdmin
-from ..jobs.filters import known_queues
-from ..overview.hosts import claiming_workers
+from ..jobs.filters import suggested_queues
 from . import bulk_texts as texts
 from .bulk import BulkConfirmation, Selection
 from .bulk_forms import BulkForm
@@ -63,7 +64,7 @@ class _Move(BulkConfirmation):
     def describe(
         self, page: LinkedAdmin, request: HttpRequest, selection: Selection
     ) -> dict[str, Any]:
-        queues = known_queues(QueueConfig.objects.values_list("pk", flat=True))
+        queues = suggested_queues(request.user)
         return super().describe(page, request, selection) | {"queues": queues}
 
     def report(self, request: HttpRequest, action_id: int, form: forms.Form) -> None:
@@ -76,8 +77,7 @@ class _Move(BulkConfirmation):
             text = ngettext("%(count)s job was not moved.", "%(count)s jobs were not moved.", jobs)
             messages.warning(request, text % {"count": texts.format_count(jobs)} + " " + _(reason))
         queue = form.cleaned_data["to_queue"]
-        if queue and not any(queue in worker.queues for worker in claiming_workers()):
-            text = _("No worker serves queue %(queue)s yet.") % {"queue": queue}
+        for text in warn_of_queue(queue, get_settings().database) if queue else ():
             messages.warning(request, text)
 
 

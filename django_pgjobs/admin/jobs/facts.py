@@ -45,7 +45,7 @@ class Facts:
         obstacles: Why a pending job isn't being claimed, by job id.
         waits: The step that a suspended job is waiting in, by job id.
         unresponsive: The ids of workers that have missed two heartbeats.
-        queues: The names of the queues that have settings.
+        queues: The queues that have settings, or for a limited user those of the page's jobs.
     """
 
     now: datetime
@@ -80,7 +80,7 @@ def read_facts(
         ),
         waits=find_waits(jobs),
         unresponsive=frozenset(one.pk for one in workers if one.is_unresponsive),
-        queues=[queue.pk for queue in queues],
+        queues=[one.queue_name for one in (jobs if is_limited else queues)],
     )
 
 

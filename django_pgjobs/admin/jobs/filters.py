@@ -14,9 +14,11 @@ from django.db import models
 from django.utils import timezone
 from django.utils.translation import gettext_lazy as _
 
+from ...administration.actors import User
+from ...administration.tenants import tenants_of
 from ...conf import get_settings
 from ...definitions.registry import registry
-from ...models import CompletedJob
+from ...models import CompletedJob, JobWorker, QueueConfig
 from ...states import JobStatus
 from ..common.base import BIGINT
 from ..common.integer_field import IntegerField
@@ -45,6 +47,14 @@ def known_queues(configured: Iterable[str]) -> list[str]:
     default = get_settings().default_queue
     declared = {definition.queue or default for definition in registry}
     return sorted({default, *declared, *configured})
+
+
+def suggested_queues(user: User) -> list[str]:
+    """Return the queues that a form suggests. An undeclared one may be another tenant's."""
+    if tenants_of(user) is not None:
+        return known_queues(())
+    served = JobWorker.objects.values_list("queues", flat=True)
+    return known_queues(set(QueueConfig.objects.values_list("pk", flat=True)).union(*served))
 
 
 class NameField(forms.ChoiceField):

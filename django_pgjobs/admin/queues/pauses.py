@@ -29,7 +29,7 @@ from ..common.base import LinkedAdmin, reason_field
 from ..common.links import url_of_overview
 from ..common.shards import ask_available_shards, shard_down_message
 from ..confirmations.base import Confirmation, ReasonForm
-from ..jobs.filters import known_queues
+from ..jobs.filters import suggested_queues
 
 #: The hour at which the working day starts.
 _MORNING: Final = 9
@@ -105,7 +105,7 @@ class _Pause(QueueConfirmation):
             "ends": {
                 choice: date_format(end, "D j M, H:i") for choice, end in _end_times().items()
             },
-            "queues": known_queues(QueueConfig.objects.values_list("pk", flat=True)),
+            "queues": suggested_queues(request.user),
         }
 
     def run(self, user: User, data: dict[str, str]) -> tuple[bool, str]:

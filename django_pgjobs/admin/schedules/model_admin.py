@@ -23,6 +23,7 @@ from ...definitions.schedules.previews import preview
 from ...exceptions import InvalidSchedule, OperationError, PermissionRequired
 from ...models import CronSchedule
 from ...observability.durations import duration
+from ...parsing.durations import find_capital_m
 from ...states import FINAL, JobStatus
 from ..common.base import ConfigAdmin, may_see_payloads
 from ..common.columns import NOTHING, local_time, moment
@@ -168,6 +169,8 @@ class CronScheduleAdmin(ConfigAdmin, ListPage):
             for name, value in views.schedules.restart().items():
                 setattr(obj, name, value)
         super().save_model(request, obj, form, change)
+        if mistake := find_capital_m(form.data.get("cron_expression", "")):
+            self.message_user(request, mistake.translated, messages.WARNING)
         for warning in warnings_of(obj):
             self.message_user(request, warning, messages.WARNING)
 

@@ -191,6 +191,10 @@ def _choose(value: Any, choices: tuple[Any, ...]) -> Any:
         for choice, plain in zip(choices, values, strict=True):
             if fold(text) in {fold(str(plain)), fold(getattr(choice, "name", str(plain)))}:
                 return plain
+    for choice in choices:
+        if hasattr(choice, "label") and str(choice.label).casefold() == text.casefold():
+            template = gettext_noop("%(value)s is a label. Write its value, %(choice)s.")
+            raise ParseError(template, value, choice=repr(choice.value))
     template = gettext_noop("%(value)s is not one of %(choices)s.")
     raise ParseError(template, value, choices=", ".join(map(repr, values[:20])))
 

@@ -6,7 +6,7 @@ import dataclasses
 import json
 from collections.abc import Mapping
 from datetime import datetime, timedelta
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from ...exceptions import InvalidPayload, InvalidSchedule
 from ...parsing import convert_durations, make_plain
@@ -14,7 +14,7 @@ from ...schedule_policies import CatchUp, Overlap
 from ..arguments.payloads import describe_invalid_arguments, encode_payload
 from ..definition import JobDefinition, expiry_problems, is_text, override_problems
 from .fields import CronError
-from .intervals import Interval
+from .intervals import Interval, read_start
 from .timetables import read_timing
 
 MAX_NAME_BYTES: Final = 255
@@ -68,6 +68,11 @@ class ScheduleOptions:
         make_plain(self)
         for problem in convert_durations(self, "every", "jitter", "expires"):
             raise InvalidSchedule(problem)
+        if isinstance(start := cast(object, self.start_at), str):
+            try:
+                object.__setattr__(self, "start_at", read_start(start))
+            except CronError as error:
+                raise InvalidSchedule(f"start_at: {error}") from None
         expression, timezone = read_timing(expression_of(self), self.timezone)
         object.__setattr__(self, "timezone", timezone)
         if self.cron is not None:

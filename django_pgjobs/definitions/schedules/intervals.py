@@ -70,10 +70,11 @@ def read_interval(text: str) -> Interval | None:
         every = parse_duration(duration)
     except ParseError as error:
         raise CronError(str(error)) from None
-    return Interval(every, _read_start(found["start"]) if found["start"] else None)
+    return Interval(every, read_start(found["start"]) if found["start"] else None)
 
 
-def _read_start(text: str) -> datetime:
+def read_start(text: str) -> datetime:
+    """Read the first run of an interval, or raise CronError."""
     # Not parse_datetime: the text is stored, so it must not depend on today's date or a zone.
     if re.fullmatch(r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d)?(Z|[+-]\d\d:\d\d)?)?", text.upper()):
         with suppress(ValueError):

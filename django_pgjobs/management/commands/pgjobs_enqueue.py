@@ -11,14 +11,17 @@ from typing import Any, Final
 
 from django.core.management.base import CommandError
 
+from ...administration.enqueue_notes import describe_input, warn_of_queue, warn_of_start
 from ...administration.job_names import load_job
 from ...administration.operations.enqueueing import enqueue_job
+from ...conf import get_settings
 from ...definitions.arguments.payloads import decode_stored
 from ...definitions.arguments.typed_text import read_argument, read_arguments, read_json
 from ...definitions.definition import JobDefinition
 from ...exceptions import UndecodablePayload
-from ...parsing import ParseError, parse_integer, short_repr
-from ..arguments import add_reason_option, future, tenant
+from ...parsing import ParseError, short_repr
+from ...shards import shard_for
+from ..arguments import add_reason_option, future, integer, tenant
 from ..names import explain_queue, find_unknown_queues, resolve_job
 from ..options import Many
 from ..output import add_json_option, write_result
@@ -34,17 +37,20 @@ class Command(DatabaseCommand):
     help = "Enqueue a job, and print its id."
 
     def add_arguments(self, parser: ArgumentParser) -> None:
+        # Arguments may follow an option.
+        parser.parse_args = parser.parse_intermixed_args  # type: ignore[method-assign,assignment]
         parser.add_argument("job", help="The job's name, or its last parts.")
         parser.add_argument(
             "arguments",
             nargs="*",
+            default=[],
             metavar="NAME=VALUE",
             help="An argument, read by its annotation, or a JSON object of arguments. Use - to "
             "read them from standard input, which keeps them out of the process list.",
         )
         parser.add_argument("--tenant", type=tenant, help="Defaults to no tenant.")
         parser.add_argument("--queue", help="Defaults to the job's queue.")
-        parser.add_argument("--priority", type=parse_integer, help="Higher runs first.")
+        parser.add_argument("--priority", type=integer, help="Higher runs first.")
         parser.add_argument(
             "--at", type=future, help="Earliest start, such as 2026-02-28T03:00 or 2h (from now)."
         )
@@ -65,12 +71,21 @@ class Command(DatabaseCommand):
         for name, known in find_unknown_queues(queues).items():
             self.warn(explain_queue(name, known))
         given = {name: options[name] for name in _OPTIONS if options[name] is not None}
+        queue = options["queue"] or definition.queue or get_settings().default_queue
+        shard = shard_for(tenant=options["tenant"] or 0, queue=queue)
+        for warning in (*warn_of_start(options["at"]), *warn_of_queue(queue, shard)):
+            self.warn(warning)
         made = enqueue_job(
             shell_user(), definition.name, arguments, reason=options["reason"], **given
         )
         line = f"enqueued: {made.id}" if made.created else f"already enqueued: {made.id}"
         data = {"id": made.id, "job": definition.name, "created": made.created}
         write_result(self.stdout, data, [line], options)
+        if made.created and options["verbosity"]:
+            is_private = "-" in options["arguments"]
+            note = describe_input(definition, arguments, options["at"], is_private=is_private)
+            # Scripts read the id from standard output.
+            self.stderr.write(note, style_func=str)
 
 
 def _expand(item: Any) -> list[Any]:

@@ -1,0 +1,55 @@
+"""What the enqueue form and command tell an operator, so that a typing mistake shows."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime, timedelta
+from typing import Any
+
+from django.db import connections
+from django.utils import timezone
+from django.utils.translation import gettext as _
+
+from ..conf import get_settings
+from ..definitions.arguments.protection import names_to_encrypt
+from ..definitions.definition import JobDefinition
+from ..parsing import short_repr
+from ..store.monitoring.queues import read_queues
+
+
+def describe_input(
+    job: JobDefinition,
+    arguments: Mapping[str, Any],
+    at: datetime | None,
+    *,
+    is_private: bool = False,
+) -> str:
+    """Show how the input was read. Of a private or encrypted argument, only the type is shown."""
+    hidden = names_to_encrypt(job, arguments, by_default=get_settings().encrypt)
+    shown = ", ".join(
+        f"{name}="
+        + (f"<{type(one).__name__}>" if is_private or name in hidden else short_repr(one))
+        for name, one in arguments.items()
+    )
+    text = _("Arguments: %(arguments)s. Earliest start: %(start)s.")
+    return text % {"arguments": shown or _("none"), "start": _format(at) if at else _("now")}
+
+
+def warn_of_start(at: datetime | None) -> Iterator[str]:
+    """Warn of a start before the current minute."""
+    if at and at < datetime.now(at.tzinfo) - timedelta(minutes=1):
+        yield _("%(start)s is in the past, so the job is due immediately.") % {
+            "start": _format(at)
+        }
+
+
+def warn_of_queue(queue: str, shard: str) -> Iterator[str]:
+    """Warn if no worker claims jobs from a queue."""
+    after = get_settings().unresponsive_after
+    states = read_queues(connections[shard], limit=1, unresponsive_after=after, queue=queue)
+    if not any(state.workers for state in states):
+        yield _("No worker serves queue %(queue)s yet.") % {"queue": queue}
+
+
+def _format(at: datetime) -> str:
+    return f"{timezone.localtime(at):%Y-%m-%d %H:%M:%S %Z}"
