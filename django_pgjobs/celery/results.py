@@ -19,7 +19,7 @@ from celery.app.task import Context
 from celery.canvas import maybe_signature
 from celery.exceptions import ChordError, TaskRevokedError
 from celery.result import ResultSet, allow_join_result
-from celery.utils.functional import _regen
+from celery.utils.functional import _regen, maybe_list
 from celery.utils.log import get_logger
 from django.db import OperationalError, connections
 from kombu.utils.encoding import ensure_bytes
@@ -182,7 +182,7 @@ class ResultBackend(ResultStorage):
     def _fail(self, group_id: str, body: Any, error: ChordError) -> None:
         """Fail the body and what waits for it. Errbacks run here, so don't hold the lock."""
         logger.error("Chord %r raised: %r", group_id, error, exc_info=error)
-        internals.fail_chord_body(self, body, error)
+        internals.fail_chord_body(self, _without_outer_errbacks(body), error)
         for task in _awaited_tasks(body):
             if self.get_state(task.id) == states.PENDING:
                 self.store_result(task.id, error, states.FAILURE)
@@ -238,6 +238,15 @@ def _as_chord_error() -> Iterator[None]:
         if isinstance(error, ChordError | OperationalError) or is_unavailable(error):
             raise
         raise ChordError(f"Callback error: {error!r}") from error
+
+
+def _without_outer_errbacks(body: Any) -> Any:
+    """Leave out the errbacks that Celery has copied from an enclosing chord, which calls them."""
+    outer = (body.options.get("chord") or {}).get("options", {}).get("link_error")
+    if not outer:
+        return body
+    linked = maybe_list(body.options.get("link_error")) or ()
+    return body.clone(link_error=[one for one in linked if one not in maybe_list(outer)])
 
 
 def _shape_of(result: Any) -> Any:

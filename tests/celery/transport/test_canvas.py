@@ -72,8 +72,8 @@ def test_a_canvas_ends_with_its_task_and_continues_after_a_redrive(shape, how):
     run_jobs()
 
     assert state_of("last") in {"REVOKED", "FAILURE"}
-    # Celery links an errback to each task of a group, and to the body of an inner chord.
-    assert count_errbacks() in ({1, 2} if shape in {"chord to group", "chord in chord"} else {1})
+    # Celery links an errback to each task of a group.
+    assert count_errbacks() in ({1, 2} if shape == "chord to group" else {1})
 
     operations.redrive([job_id])
     run_jobs()
