@@ -31,7 +31,7 @@ class Handover:
         envelope: The message without its body.
         request: Celery's Request, once there is one. A custom strategy may never announce it.
         started_at: When the task was given to Celery's pool.
-        killed_at: When we first asked that pool to kill it.
+        unwanted_at: When the job turned out to be cancelled, or its lease lost.
     """
 
     attempt: Attempt
@@ -41,7 +41,8 @@ class Handover:
     end: Callable[[AttemptOutcome], None]
     request: Any = None
     started_at: float | None = None
-    killed_at: float | None = None
+    unwanted_at: float | None = None
+    is_killed: bool = False
 
     @property
     def has_custom_strategy(self) -> bool:
@@ -67,14 +68,14 @@ class Handover:
         }
 
     def kill(self, pool: Any, grace: float) -> None:
-        """Terminate the task, and kill it after ``grace`` seconds. Threads can't be stopped."""
-        if self.request is None or (pid := self.request.worker_pid) is None:
-            return
-        is_first, self.killed_at = self.killed_at is None, self.killed_at or monotonic()
-        is_overdue = monotonic() - self.killed_at >= grace
-        if is_first or is_overdue:
+        """Kill the task, once ``grace`` seconds have passed since the first call."""
+        self.unwanted_at = self.unwanted_at or monotonic()
+        pid = self.request and self.request.worker_pid
+        if pid and monotonic() - self.unwanted_at >= grace:
+            self.is_killed = True
+            # Threads can't be stopped.
             with suppress(NotImplementedError):
-                pool.terminate_job(pid, signal.SIGKILL if is_overdue else signal.SIGTERM)
+                pool.terminate_job(pid, signal.SIGKILL)
 
     def _on_return(self, callback: Callable[[Any], None], report: Any) -> None:
         if not isinstance(report, Report):
@@ -96,7 +97,7 @@ class Handover:
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
         error, task = internals.error_in(info), self.task
         death = ProcessDied(str(error), exit_code=1)
-        if self.killed_at is not None:
+        if self.is_killed:
             self._on_interruption(death)
             return
         is_reported = False
@@ -131,7 +132,7 @@ class Handover:
     def _on_interruption(self, death: ProcessDied) -> None:
         """End without telling Celery. If the job doesn't run again, settling.py does that."""
         internals.forget_request(self.request)
-        if self.killed_at is None:
+        if not self.is_killed:
             self.fail(death, is_reported=False)
         else:
             self.end(released(self.attempt))

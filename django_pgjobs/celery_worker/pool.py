@@ -111,7 +111,7 @@ class CeleryPool:
         return self.begin_drain() if monotonic() - self._moved_at >= after else []
 
     def interrupt(self, attempt: Attempt) -> None:
-        """Terminate a task that is cancelled, or that another worker may be running by now."""
+        """Kill a task that is cancelled, or that another worker may be running by now."""
         handover = self._delivered.get(_tag_of(attempt))
         if handover and not (attempt.is_lost and handover.definition.runs_at_most_once):
             handover.kill(self._consumer.pool, self._needs.settings.timeout_grace.total_seconds())

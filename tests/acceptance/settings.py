@@ -70,5 +70,5 @@ LOGGING = {
 }
 
 # Only in processes of the pool: they run no command.
-if "PGJOBS_TEST_BROKEN_PROCESSES" in os.environ and sys.argv == ["-c"]:
+if "PGJOBS_TEST_BROKEN_PROCESSES" in os.environ and "-c" in sys.orig_argv:
     raise RuntimeError("This process cannot start.")

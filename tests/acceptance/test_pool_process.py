@@ -138,8 +138,7 @@ def test_a_crash_is_seen_at_once_also_if_the_handler_had_forked(processes, tmp_p
     processes.wait_for_status(job.id, "dead")
 
     assert [outcome for outcome, _, _ in attempts_of(processes, job.id)] == ["lost"]
-    assert not is_gone(int(Path(f"{gate}.pid").read_text()))
-    gate.touch()
+    wait_until(lambda: is_gone(int(Path(f"{gate}.pid").read_text())), "the fork is killed")
 
 
 @pytest.mark.thorough

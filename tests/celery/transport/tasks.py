@@ -126,6 +126,13 @@ def hang():
     Event().wait()
 
 
+@task()
+def gated(path):
+    note("gated")
+    while not Path(path).exists():
+        Event().wait(0.02)
+
+
 @task(soft_time_limit=1.5)
 def soft():
     try:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import signal
 from datetime import timedelta
 
@@ -47,10 +48,14 @@ def ended(result):
     return wait_until(CompletedJob.objects.filter(meta__celery=result.id).first, "the job ends")
 
 
-def hang(events, task=tasks.hang):
+def serves(queue):
+    return any(queue in worker.queues for worker in JobWorker.objects.all())
+
+
+def hang(events):
     """Return the result and the process of a task that has started and never returns."""
     before = len(events("hang"))
-    result = task.apply_async(link_error=tasks.on_error.s())
+    result = tasks.hang.apply_async(link_error=tasks.on_error.s())
     ((pid, _),) = wait_until(lambda: events("hang")[before:], "the task starts")
     return result, pid
 
@@ -71,7 +76,7 @@ def test_jobs_end_as_their_tasks_do(app, processes, start, events, pool):
     assert ended(tasks.ignored.delay()).status == "completed"
     assert ended(tasks.rejected.delay(requeue=False)).status == "dead"
     assert CompletedJob.objects.get(job_name="shop.count_down").claims >= 3
-    listed = JobWorker.objects.filter(worker_id__endswith=":celery", queues__contains=["feeds"])
+    listed = JobWorker.objects.filter(worker_id__endswith=":celery", queues__contains="feeds")
     assert wait_until(listed.first, "it is listed").concurrency == (1 if pool == "solo" else 2)
     processes.wait_until_empty()
     worker.send(signal.SIGTERM)
@@ -100,7 +105,7 @@ def test_operators_overrule_what_a_message_says(app, processes, start, events):
 
 @thorough
 def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events):
-    start()
+    start(TIMEOUT_GRACE=0.1)
 
     for stop in (
         lambda result: operations.cancel([job_of(result).id]),
@@ -148,15 +153,27 @@ def test_a_killed_workers_tasks_are_settled_by_the_next(processes, start, events
 
 
 @thorough
-def test_a_warm_shutdown_records_the_running_task_and_starts_no_other(processes, start):
-    worker = start()
-    running, waiting = tasks.soft.apply_async(soft_time_limit=3), tasks.add.delay(1, 2)
-    wait_until(lambda: job_of(running).max_attempts == 1, "the task starts")
+def test_a_warm_shutdown_records_every_task_that_a_child_has(start, events, tmp_path):
+    worker = start("--concurrency=2")
+    wait_until(lambda: events("worker_process_init")[1:], "both children are ready")
+    running = tasks.gated.delay(str(tmp_path / "gate"))
+    ((busy, _),) = wait_until(lambda: events("gated"), "the task starts")
+    (idle,) = {pid for pid, _ in events("worker_process_init")} - {busy}
+    # Celery ignores the result of a task that its child accepts after the signal.
+    os.kill(idle, signal.SIGSTOP)
+    try:
+        unaccepted, waiting = tasks.add.delay(1, 2), tasks.add.delay(3, 4)
+        wait_until(lambda: unaccepted.id in worker.output(), "it is received")
+        wait_until(lambda: tasks.app.control.ping(limit=1), "the worker has passed it on")
+        worker.send(signal.SIGTERM)
+        wait_until(lambda: not serves("celery"), "the shutdown begins")
+    finally:
+        os.kill(idle, signal.SIGCONT)
+    (tmp_path / "gate").touch()
 
-    worker.send(signal.SIGTERM)
-
-    assert worker.wait() == 0
-    assert (ended(running).status, job_of(waiting).attempt) == ("completed", 0)
+    assert worker.wait(120) == 0
+    assert (ended(running).status, ended(unaccepted).status) == ("completed", "completed")
+    assert job_of(waiting).attempt == 0
 
 
 @thorough
@@ -177,8 +194,7 @@ def test_what_cannot_run_now_waits_in_its_queue(app, processes, start):
     app.control.cancel_consumer("celery")
 
     assert error_of(unserved) == 2
-    served = JobWorker.objects.filter(queues__contains=["celery"])
-    wait_until(lambda: not served.exists(), "the queue is no longer served")
+    wait_until(lambda: not serves("celery"), "the queue is no longer served")
 
 
 @thorough
