@@ -10,9 +10,15 @@ from tests.fix_database import url_of
 pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
 
 
-def test_no_task_is_lost_and_every_chord_body_runs_while_workers_are_killed(connection, tmp_path):
-    report = run_kills(url_of(connection), tmp_path, tasks=200, workers=2, most_kills=2)
+@pytest.mark.parametrize("worker", ["celery", "pgjobs_worker"])
+def test_no_task_is_lost_and_every_chord_body_runs_while_workers_are_killed(
+    connection, tmp_path, worker
+):
+    report = run_kills(
+        url_of(connection), tmp_path, tasks=200, worker=worker, workers=2, most_kills=2
+    )
 
     print((tmp_path / "log").read_text()[-10_000:])
     assert report.kills
-    assert (report.missing, report.wrong, report.dead_jobs) == (set(), set(), 0)
+    assert (report.missing, report.wrong) == (set(), set())
+    assert (report.dead_jobs, report.unfinished_jobs) == (0, 0)

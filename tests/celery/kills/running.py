@@ -6,6 +6,7 @@ import os
 import signal
 import subprocess
 import sys
+from collections.abc import Callable, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -34,9 +35,11 @@ class Report:
     runs: list[tuple[int, ...]]
     planned: set[tuple[int, ...]]
     kills: int
+    restarts: int
     seconds: float
     lost_attempts: int
     dead_jobs: int
+    unfinished_jobs: int
 
     @property
     def missing(self) -> set[tuple[int, ...]]:
@@ -45,6 +48,10 @@ class Report:
     @property
     def wrong(self) -> set[tuple[int, ...]]:
         return set(self.runs) - self.planned
+
+    @property
+    def is_clean(self) -> bool:
+        return not (self.missing or self.wrong or self.dead_jobs or self.unfinished_jobs)
 
 
 class Fleet:
@@ -93,11 +100,16 @@ def run_kills(
     folder: Path,
     *,
     tasks: int,
+    worker: str,
     workers: int,
     pool: str = "prefork",
     most_kills: int = sys.maxsize,
+    restarts: Sequence[Callable[[], None]] = (),
 ) -> Report:
-    """Run the tasks in a migrated database. Each second, kill a worker that is running some."""
+    """Run the tasks in a migrated database. Each second, kill a worker that is running some.
+
+    Each of ``restarts`` restarts the database. They are called at equal shares of the tasks.
+    """
     ledger, workflows = folder / "ledger", tasks // len(STEPS)
     ledger.touch()
     environment = {
@@ -129,13 +141,18 @@ def run_kills(
         def count(source: str) -> int:
             return connection.execute(f"SELECT count(*) FROM {source}").fetchone()[0]
 
-        launcher = start(f"{__package__}.launcher", stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        start("django", "pgjobs_maintain")
+        launcher = start(
+            f"{__package__}.launcher", worker, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        # Celery's worker has to do without a maintenance process.
+        if worker == "pgjobs_worker":
+            start("django", "pgjobs_maintain")
         producer = start(f"{__package__}.tasks", str(workflows))
         assert producer.wait() == 0, (folder / "log").read_text()
         fleet = Fleet(launcher, workers)
         lines = stack.enter_context(ledger.open())
         began = due = last_run = monotonic()
+        ran = restarted = 0
         while count("(SELECT FROM jobs_active LIMIT 1) AS job"):
             Event().wait(0.05)
             new = [line.split() for line in lines.readlines()]
@@ -146,13 +163,21 @@ def run_kills(
             if victim and fleet.kills < most_kills and monotonic() >= due:
                 fleet.kill(*victim)
                 due = max(due + 1, monotonic() + 0.5)
+            ran += len(new)
+            if restarted < min(len(restarts), ran * (len(restarts) + 1) // tasks):
+                connection.close()
+                restarts[restarted]()
+                restarted += 1
+                connection = stack.enter_context(psycopg.connect(url, autocommit=True))
         return Report(
             runs=[tuple(map(int, line.split()[:3])) for line in ledger.read_text().splitlines()],
             planned={run for workflow in range(workflows) for run in plan(workflow)},
             kills=fleet.kills,
+            restarts=restarted,
             seconds=monotonic() - began,
             lost_attempts=count("job_attempts WHERE outcome = 'lost'"),
             dead_jobs=count("jobs_completed WHERE status <> 'completed'"),
+            unfinished_jobs=count("jobs_active"),
         )
 
 
