@@ -6,7 +6,7 @@ import os
 
 import pytest
 
-from tests.celery.suite.running import run_suite
+from tests.celery.suite.running import Setup, run_suite
 from tests.programs import require_program
 from tools.upstream_tests import FetchError, find_tests
 
@@ -39,7 +39,10 @@ TESTS = (
 )
 
 
-def test_celery_passes_its_own_tests_with_our_worker_and_result_backend(conninfo, tmp_path):
+@pytest.mark.parametrize(
+    "worker", ["celery", pytest.param("pgjobs_worker", marks=pytest.mark.thorough)]
+)
+def test_celery_passes_its_own_tests_with_our_transport_and_backend(conninfo, tmp_path, worker):
     require_program("redis-server")
     try:
         find_tests("celery", "t")
@@ -48,8 +51,9 @@ def test_celery_passes_its_own_tests_with_our_worker_and_result_backend(conninfo
             raise
         pytest.skip(str(error))
     selection = [f"t/integration/{name}" for name in TESTS]
+    setup = Setup(worker, backend="pgjobs")
 
-    outcomes = run_suite(conninfo, tmp_path, "pgjobs", parts=1, threads=False, selection=selection)
+    outcomes = run_suite(conninfo, tmp_path, setup, parts=1, threads=False, selection=selection)
 
     for name, outcome in outcomes.items():
         assert outcome.word == "passed", f"{name}\n{outcome.details}"

@@ -1,1 +1,1 @@
-"""Celery's own integration tests, unedited, against our worker: ``make celery-suite``."""
+"""Celery's own integration tests, unedited, on our transport: ``make celery-suite``."""

@@ -1,4 +1,4 @@
-"""A pytest plugin that replaces the suite's worker with ours, and runs one part of the tests."""
+"""A pytest plugin that runs one part of the tests, with their own worker or ``pgjobs_worker``."""
 
 from __future__ import annotations
 
@@ -22,10 +22,14 @@ from celery.result import _set_task_join_will_block
 from django.core.management import call_command
 
 FOLDER = Path(os.environ["SUITE_FOLDER"])
+REPLACES_WORKER = os.environ["SUITE_WORKER"] == "pgjobs_worker"
 IN_THREAD = os.environ["SUITE_POOL"] == "threads"
 
 #: Tests with these names in their code observe the worker from inside its process.
 INSIDE = re.compile(r"task_received|_SignalRecorder|worker_state|caplog")
+
+#: These tests name a broker of their own, so they would never reach the transport.
+OTHER_BROKER = re.compile(r"test_run_worker|test_django_fixup")
 
 #: These tests sleep for minutes, so each gets a part of its own.
 LONG = re.compile(r"(en|dis)abling_flag_allow_error_cb")
@@ -35,7 +39,8 @@ def pytest_configure(config):
     django.setup()
     import_module("tests.celery.suite.app")
     call_command("migrate", verbosity=0)
-    worker.start_worker = worker_in_thread if IN_THREAD else worker_in_process
+    if REPLACES_WORKER:
+        worker.start_worker = worker_in_thread if IN_THREAD else worker_in_process
     # Celery 5.5 imports this plugin, which is now part of pytest.
     sys.modules.setdefault("pytest_subtests", ModuleType("pytest_subtests"))
     # There is one worker: don't wait a second after each test for the replies of others.
@@ -46,7 +51,11 @@ def pytest_configure(config):
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items):
     part, parts = map(int, os.environ["SUITE_PART"].split("/"))
-    ours = [one for one in items if bool(INSIDE.search(inspect.getsource(one.obj))) == IN_THREAD]
+    ours = [one for one in items if not OTHER_BROKER.match(one.name)]
+    if REPLACES_WORKER:
+        ours = [
+            one for one in ours if bool(INSIDE.search(inspect.getsource(one.obj))) == IN_THREAD
+        ]
     long = [one for one in ours if LONG.search(one.name)]
     if parts > len(long):
         others, left = [one for one in ours if one not in long], parts - len(long)
@@ -92,8 +101,7 @@ def worker_in_thread(app, **options):
 
     from django_pgjobs.embedded import run_worker_here
 
-    # Two tests read the worker's log.
-    worker.setup_app_for_worker(app, "INFO", None)
+    worker.setup_app_for_worker(app, worker.WORKER_LOGLEVEL, None)
     run_worker_here(concurrency=1)
     request_started.send(None)
     assert ping.delay().get(timeout=120, disable_sync_subtasks=False) == "pong"

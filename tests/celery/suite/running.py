@@ -21,7 +21,12 @@ from tests.outbox.brokers import redis_in
 from tools.upstream_tests import find_tests
 
 BACKENDS = ("redis", "pgjobs")
-FILES = ("t/integration/test_tasks.py", "t/integration/test_canvas.py")
+
+#: The files that each worker is tested with.
+FILES = {
+    "celery": ("test_tasks.py", "test_canvas.py", "test_inspect.py", "test_worker.py"),
+    "pgjobs_worker": ("test_tasks.py", "test_canvas.py"),
+}
 
 _PLUGINS = (
     "tests.celery.suite.plugin",
@@ -42,31 +47,41 @@ class Outcome:
     details: str
 
 
+@dataclass(frozen=True)
+class Setup:
+    """A key of ``FILES``, and the result backend and the broker, each one of ``BACKENDS``."""
+
+    worker: str
+    backend: str
+    broker: str = "pgjobs"
+
+
 def run_suite(
     conninfo: str,
     folder: Path,
-    backend: str,
+    setup: Setup,
     *,
     parts: int,
     threads: bool = True,
-    selection: Sequence[str] = FILES,
+    selection: Sequence[str],
 ) -> dict[str, Outcome]:
     """Return the outcome of each test by name. No test is rerun.
 
     Args:
         conninfo: of a database on the server that gets the databases of the parts.
         folder: for the logs.
-        backend: the result backend, one of ``BACKENDS``.
-        parts: how many processes share the tests whose worker is a separate process.
-        threads: whether to also run the tests that need the worker in their own process.
+        setup: what is tested.
+        parts: how many processes share the tests.
+        threads: whether to also run the tests that need ``pgjobs_worker`` in their own process.
         selection: pytest's arguments that select the tests.
     """
     plans = [("prefork", f"{part}/{parts}") for part in range(parts)]
-    plans += [("threads", "0/1")] * threads
-    folders = [folder / f"{backend}_{number}" for number in range(len(plans))]
+    if threads and setup.worker == "pgjobs_worker":
+        plans.append(("threads", "0/1"))
+    folders = [folder / f"{setup.backend}_{number}" for number in range(len(plans))]
     with ExitStack() as stack:
         started = [
-            stack.enter_context(_part(conninfo, own, backend, *plan, selection=selection))
+            stack.enter_context(_part(conninfo, own, setup, *plan, selection=selection))
             for own, plan in zip(folders, plans, strict=True)
         ]
         for own, process in zip(folders, started, strict=True):
@@ -77,7 +92,7 @@ def run_suite(
 
 @contextmanager
 def _part(
-    conninfo: str, folder: Path, backend: str, pool: str, part: str, *, selection: Sequence[str]
+    conninfo: str, folder: Path, setup: Setup, pool: str, part: str, *, selection: Sequence[str]
 ) -> Iterator[subprocess.Popen[bytes]]:
     source = find_tests("celery", "t")
     folder.mkdir(parents=True)
@@ -97,12 +112,16 @@ def _part(
             "PYTHONPATH": os.pathsep.join([str(source), str(ROOT), *_python_path()]),
             "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1",
             "DJANGO_SETTINGS_MODULE": "tests.celery.suite.settings",
+            "APP": "tests.celery.suite.command_app",
             "DATABASE_URL": url,
             "REDIS_HOST": urlsplit(redis.url).hostname or "",
             "REDIS_PORT": str(redis.port),
-            "TEST_BROKER": "pgjobs://",
-            "TEST_BACKEND": redis.url if backend == "redis" else "redis-stand-in",
+            "TEST_BROKER": redis.url if setup.broker == "redis" else "pgjobs://",
+            "TEST_BACKEND": redis.url if setup.backend == "redis" else "redis-stand-in",
+            # Two tests read the worker's log.
+            "WORKER_LOGLEVEL": "INFO",
             "SUITE_FOLDER": str(folder),
+            "SUITE_WORKER": setup.worker,
             "SUITE_POOL": pool,
             "SUITE_PART": part,
         }
