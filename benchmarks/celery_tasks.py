@@ -1,4 +1,4 @@
-"""``celery``: the same unedited task on our worker, and on Celery's prefork pool with Redis."""
+"""``celery``: the same unedited task with Redis, and with either worker on our transport."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ import shutil
 import signal
 import subprocess
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import AbstractContextManager, ExitStack, contextmanager
+from contextlib import AbstractContextManager, contextmanager
+from functools import partial
 from pathlib import Path
 from statistics import median
 from tempfile import TemporaryDirectory
@@ -35,25 +36,34 @@ _CASES: Final = {"empty": (0, False), "empty, acks_late": (0, True), "one query"
 
 
 def run(context: Context) -> None:
-    """Measure, print and record tasks/s, the two workers in turns."""
+    """Measure, print and record tasks/s, the three workers in turns."""
     if shutil.which("redis-server") is None:
         print("celery: left out, there is no redis-server")
         return
     tasks = context.pick(1_000, 100)
     with our_database(context.server_url, "celery"), redis() as url:
         for case, (queries, acks_late) in _CASES.items():
-            with ExitStack() as stack:
-                ways = {
-                    name: stack.enter_context(_worker(broker, tasks, queries, acks_late=acks_late))
-                    for name, broker in (("Celery", url), ("pgjobs", ""))
-                }
+            start = partial(_worker, tasks=tasks, queries=queries, acks_late=acks_late)
+            with (
+                start("celery", url) as on_redis,
+                start("celery", "") as celery,
+                start("pgjobs_worker", "") as ours,
+            ):
+                ways = {"Redis": on_redis, "celery worker": celery, "pgjobs_worker": ours}
                 rates = take_turns(ways, context.pick(5, 2))
-            row = {"task": case, **{name: median(values) for name, values in rates.items()}}
-            context.report.add("celery", row | ratio_of(rates["pgjobs"], rates["Celery"]))
+            baseline = rates.pop("Redis")
+            for worker, values in rates.items():
+                row = {
+                    "task": case,
+                    "worker": worker,
+                    "Redis": median(baseline),
+                    "pgjobs": median(values),
+                }
+                context.report.add("celery", row | ratio_of(values, baseline))
     context.report.print_table(
         "celery",
         f"celery: tasks/s of one worker with {_CHILDREN} child processes",
-        ["task", "Celery", "pgjobs", "ratio", "margin"],
+        ["task", "worker", "Redis", "pgjobs", "ratio", "margin"],
     )
 
 
@@ -68,13 +78,20 @@ def redis() -> Iterator[str]:
 
 
 def celery_worker(
-    broker: str, *, acks_late: bool, variables: Mapping[str, str] | None = None
+    broker: str,
+    *,
+    acks_late: bool,
+    program: str = "celery",
+    variables: Mapping[str, str] | None = None,
 ) -> AbstractContextManager[subprocess.Popen[str]]:
-    """Run Celery's prefork pool during a block, or our worker if ``broker`` is empty."""
+    """Run ``celery worker`` or ``pgjobs_worker`` during a block, on a queue named ``program``.
+
+    An empty ``broker`` is our transport.
+    """
     tuning = ("--without-gossip", "--without-mingle", "--without-heartbeat")
     command = (
         python("-m", "celery", "--quiet", "-A", _APP, "worker", f"-c{_CHILDREN}", *tuning)
-        if broker
+        if program == "celery"
         else python("-m", "django", "pgjobs_worker", f"--process-concurrency={_CHILDREN}")
     )
     environment = {
@@ -84,23 +101,26 @@ def celery_worker(
         **({"BENCHMARK_ACKS_LATE": "1"} if acks_late else {}),
         **(variables or {}),
     }
-    return running(command, environment=environment)
+    return running([*command, f"--queues={program}"], environment=environment)
 
 
 @contextmanager
 def _worker(
-    broker: str, tasks: int, queries: int, *, acks_late: bool
+    program: str, broker: str, *, tasks: int, queries: int, acks_late: bool
 ) -> Iterator[Callable[[], float]]:
     """Start a worker; yield a function that lets it drain a backlog and returns its tasks/s."""
     from .celery_project import ENDS, make_app  # noqa: PLC0415
 
     task = make_app(broker, acks_late=acks_late).tasks["work"]
+    send = partial(task.apply_async, kwargs={"queries": queries}, queue=program)
     with TemporaryDirectory() as folder:
         (ends := Path(folder) / "ends").touch()
-        with celery_worker(broker, acks_late=acks_late, variables={ENDS: str(ends)}) as worker:
-            task.delay(queries=queries)
+        with celery_worker(
+            broker, acks_late=acks_late, program=program, variables={ENDS: str(ends)}
+        ) as worker:
+            send()
             wait_until(lambda: ends.stat().st_size)
-            yield lambda: _turn(worker, lambda: task.delay(queries=queries), tasks, ends)
+            yield lambda: _turn(worker, send, tasks, ends)
 
 
 def _turn(worker: subprocess.Popen[str], send: Callable[[], Any], tasks: int, ends: Path) -> float:
@@ -111,7 +131,7 @@ def _turn(worker: subprocess.Popen[str], send: Callable[[], Any], tasks: int, en
         for _ in range(tasks):
             send()
     with connection.cursor() as cursor:
-        # Autovacuum would do this, but in the other worker's turn.
+        # Autovacuum would do this, but in another worker's turn.
         cursor.execute("VACUUM ANALYZE jobs_active")
     worker.send_signal(signal.SIGCONT)
     wait_until(lambda: ends.stat().st_size >= tasks * _LINE)
