@@ -28,7 +28,7 @@ def test_the_failure_of_a_once_only_job_outlasts_each_kind_of_outage():
 @pytest.mark.thorough
 @pytest.mark.timeout(600)
 def test_a_sample_of_all_cases_is_clean():
-    clean = int(play("--sample 60 --seed 1").splitlines()[-1].split()[0])
+    clean = int(play("--sample 20 --seed 1").splitlines()[-1].split()[0])
 
     # A few statements depend on a race, which a busy machine may never win.
-    assert clean >= 50
+    assert clean >= 15

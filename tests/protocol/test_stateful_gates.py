@@ -67,6 +67,7 @@ class Job:
     parents: list[Job]
     state: str = "waiting"
     has_failed: bool = False
+    is_unneeded: bool = False
 
     @property
     def is_unfinished(self) -> bool:
@@ -217,7 +218,7 @@ class Gates:
         self.met["redriven dependent"] += len(answer.dependents)
         for job_id in sorted(chosen + answer.dependents):
             job = self.jobs[job_id] = self.jobs.pop(job_id)
-            job.state = "waiting"
+            job.state, job.is_unneeded = "waiting", False
 
     def compare(self):
         """Check that each job which has ended by itself had a reason."""
@@ -226,8 +227,13 @@ class Gates:
         for job_id, job in sorted(self.jobs.items()):
             if job.is_unfinished and job_id not in rows:
                 assert job.parents
-                has_failure = any(parent.state != "completed" for parent in job.parents)
-                assert job.option == ("after" if has_failure else "after_failed")
+                others = [parent for parent in job.parents if parent.state != "completed"]
+                if job.option == "after":
+                    assert others
+                else:
+                    assert job.option == "after_failed"
+                    assert all(parent.is_unneeded for parent in others)
+                job.is_unneeded = all(one.is_unneeded or one.is_unfinished for one in others)
                 job.end("unwanted")
             assert job.is_unfinished == (job_id in rows)
 
@@ -261,7 +267,7 @@ def test_no_job_passes_a_closed_gate_and_none_is_left_behind(explore):
 @pytest.mark.parametrize(
     ("statement", "guard", "instead"),
     [
-        ("gates/take_permits", "least(rooms.seats, rooms.uses)", "rooms.seats + 1"),
+        ("gates/take_permits", "rooms.seats - rooms.reserved", "rooms.seats + 1"),
         (
             "gates/take_turns",
             "pgjobs_next_of_group(named.gate)",

@@ -1,14 +1,19 @@
-"""A handler is force stopped once, however many causes there are."""
+"""What races with a force stop."""
 
 from __future__ import annotations
 
+import signal
+import subprocess
+from contextvars import copy_context
 from threading import Event
 
 import pytest
 
+from django_pgjobs.definitions.attempts.context import set_running_job
 from django_pgjobs.worker.attempts import Attempt, context_of
 from django_pgjobs.worker.pools.force_stops import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool
+from django_pgjobs.worker.run.leftovers import leftovers_ended, track_programs
 from tests.app.jobs import noop
 from tests.store import calls
 
@@ -33,3 +38,16 @@ def test_a_stop_that_arrives_during_another_does_nothing(attempt):
     stops.stop(attempt)
 
     assert (len(endings), stopped) == (1, [attempt])
+
+
+def test_a_program_that_starts_during_the_cleanup_is_killed_at_once(attempt):
+    track_programs()
+
+    def handler():
+        set_running_job(attempt.context)
+        return subprocess.run(["sleep", "30"], check=False)
+
+    with leftovers_ended(attempt.context):
+        done = copy_context().run(handler)
+
+    assert done.returncode == -signal.SIGKILL

@@ -31,6 +31,7 @@ WITH found AS MATERIALIZED (
         WHERE jobs_completed.id = wanted.id
             AND jobs_completed.status IN ('dead', 'cancelled')
             AND jobs_completed.payload -> '$erased' IS NULL
+        LIMIT 1
         FOR UPDATE SKIP LOCKED
     ) AS job
 ),

@@ -139,7 +139,8 @@ resumed AS MATERIALIZED (
         WHERE jobs_active.held_by = rooms.gate
             AND @runs_once(jobs_active) = kind.runs_once
             AND jobs_active.claims > 0
-            AND @is_prepaid(jobs_active)
+            -- Without coalesce, the planner expects no row and sorts all of them.
+            AND coalesce(@is_prepaid(jobs_active), false)
         ORDER BY jobs_active.claims, jobs_active.id
         LIMIT least(greatest(rooms.prepaid_size, 0), 1000)
         FOR NO KEY UPDATE SKIP LOCKED

@@ -44,11 +44,11 @@ class ForceStops:
             if attempt.has_ended or first.is_being_stopped:
                 return
             first.is_being_stopped = True
+        for one in attempt.together:
+            self.finish(one, released(one))
+            one.is_force_stopped = True
         stack = ""
         with leftovers_ended(first.running):
-            for one in attempt.together:
-                self.finish(one, released(one))
-                one.is_force_stopped = True
             stack = pool.inspect(first).stack
             pool.force_stop(first)
         self.after_stop(first)

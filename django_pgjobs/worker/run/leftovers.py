@@ -20,12 +20,12 @@ from pathlib import Path
 from subprocess import Popen
 from time import sleep
 from typing import Any, Final
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakValueDictionary
 
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
 from ..watchdog import run_aside
-from .connection_cleanup import check_not_cut_off, cut_off, is_cut_off
+from .connection_cleanup import check_not_cut_off, cut_off
 from .reporting import errors_logged
 
 #: Seconds that cancelled tasks get to clean up before their queries are refused.
@@ -34,13 +34,17 @@ _TASKS_END_WITHIN: Final = 1.0
 #: The attempt of each program and task. Python keeps a program's object alive while it runs.
 _owners: Final = WeakKeyDictionary[Any, tuple[int, int]]()
 
+#: The contexts of the attempts whose cleanup has begun, by their ``id()``.
+_ending: Final = WeakValueDictionary[int, JobContext]()
+
 
 @contextmanager
 def leftovers_ended(job: JobContext) -> Iterator[None]:
     """End an attempt's leftovers after the block. Safe in any thread, and may take seconds.
 
-    A handler that still runs must get its outcome in the block, before it sees them fail.
+    A handler that still runs must get its outcome first, before it sees them fail.
     """
+    _ending[id(job)] = job
     with errors_logged("Could not end what an attempt has started"):
         try:
             with programs_killed(job):
@@ -167,7 +171,8 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
         check_not_cut_off(job)
         start(program, *args, **kwargs)
         _owners[program] = program.pgjobs_attempt = job.id, job._fence_token
-        if is_cut_off(job):
+        # The cleanup has missed it, and an interrupted run() would spare its descendants.
+        if id(job) in _ending:
             kill_programs(job)
         return None
 
