@@ -38,14 +38,16 @@ class Site:
 
     def start(self, kind, name, write_url=""):
         self.processes.environment |= {"SWITCH_PROCESS": name, "SWITCH_WRITE_URL": write_url}
+        read_url = "pgjobs://" if kind == "on_tables" else ""
+        self.processes.environment["CELERY_BROKER_READ_URL"] = read_url
         if kind == "producer":
             return self.processes.start(name, module=PROJECT)
-        if kind == "celery":
-            options = ("--without-mingle", "--without-gossip")
-            return self.processes.start("--app", PROJECT, "worker", *options, module="celery")
         # Leases must outlast a stall of a busy machine, which would count as a crash.
         durations = {"LEASE_DURATION": 60}
-        return self.processes.start("pgjobs_worker", "--maintain", durations=durations)
+        if kind == "pgjobs":
+            return self.processes.start("pgjobs_worker", "--maintain", durations=durations)
+        command = ("--app", PROJECT, "worker", "--without-mingle", "--without-gossip")
+        return self.processes.start(*command, module="celery", durations=durations)
 
     def lines(self):
         return [tuple(line.split()) for line in self.file.read_text().split("\n")[:-1]]
@@ -91,7 +93,8 @@ def site(broker, processes):  # noqa: F811
 
 
 @pytest.mark.parametrize("broker", ["redis"], indirect=True)
-def test_every_task_runs_once_across_the_switch_and_back(site):
+@pytest.mark.parametrize("kind", ["on_tables", "pgjobs"], ids=["celery worker", "pgjobs_worker"])
+def test_every_task_runs_once_across_the_switch_and_back(site, kind):
     before, old = site.start("producer", "before"), site.start("celery", "old")
     site.wait_for("old")
 
@@ -100,7 +103,7 @@ def test_every_task_runs_once_across_the_switch_and_back(site):
     site.wait_for_backlog()
     switched = site.start("producer", "switched", "pgjobs://")
     draining = site.start("celery", "draining", "pgjobs://")
-    ours = site.start("pgjobs", "ours", "pgjobs://")
+    ours = site.start(kind, "ours", "pgjobs://")
     site.wait_for("switched")
     stop(before)
     wait_until(site.is_redis_empty, "Redis is drained")
@@ -112,7 +115,7 @@ def test_every_task_runs_once_across_the_switch_and_back(site):
     stop(ours)
     site.wait_for_backlog()
     back, new = site.start("producer", "back"), site.start("celery", "new")
-    leaving = site.start("pgjobs", "leaving")
+    leaving = site.start(kind, "leaving")
     site.wait_for("back")
     stop(switched)
     site.processes.wait_until_empty(PATIENCE)
