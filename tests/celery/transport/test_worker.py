@@ -73,7 +73,7 @@ def test_a_worker_runs_workflows_and_sends_the_signals(app, processes, events):
 def test_a_chain_continues_although_a_task_left_its_connection_busy(processes, events):
     processes.worker("--queues=celery")
 
-    assert error_of((tasks.busy.si() | tasks.add.si(1, 2)).delay()) is None
+    assert (tasks.busy.si() | tasks.add.si(1, 2)).delay().get(PATIENCE) == 3
 
 
 def test_a_hard_time_limit_kills_a_task_that_holds_the_gil(processes, events):
