@@ -6,15 +6,17 @@ import threading
 from contextlib import ExitStack
 from typing import Any
 
-from celery import bootsteps
+from celery import bootsteps, signals
 
 from ..alerts.watcher import alert_threads
 from ..celery import internals
 from ..celery.connections import is_test_run
 from ..celery.loading import SCHEME
 from ..celery.options import TransportOptions
+from ..conf import get_settings
 from ..management.preflight import wait_for_schemas
 from ..management.worker_process import maintenance_threads
+from ..sentry import protect_process
 from ..worker.forks import isolate_forks
 from ..worker.worker import StopReason
 from .worker import CeleryWorker
@@ -35,6 +37,10 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
     def create(self, parent: Any) -> None:
         """Create the worker before Celery's strategies take hold of the pool's methods."""
         self._worker = CeleryWorker(parent)
+        if get_settings().encrypt:
+            # Broadcast tasks and custom strategies reach a child without a job.
+            protect_process()
+            signals.worker_process_init.connect(lambda **_: protect_process(), weak=False)
 
     def start(self, parent: Any) -> None:
         """Connect the worker to the consumer, which also starts again after a socket error."""

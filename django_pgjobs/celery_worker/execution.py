@@ -20,6 +20,7 @@ from ..conf import get_settings
 from ..definitions.attempts.context import set_running_job
 from ..definitions.attempts.errors import MAX_TRACEBACK, storable
 from ..definitions.pools import PROCESSES
+from ..sentry import protect_process
 from ..store.celery_tasks import TaskState
 from ..store.claim import ClaimedJob
 from ..store.execute import WorkerId
@@ -52,11 +53,14 @@ class Assignment(NamedTuple):
     worker_id: WorkerId
     envelope: dict[str, Any]
     trace: Callable[..., Any]
+    is_encrypted: bool
 
     def run_in_child(self, *args: Any) -> Report:
         """Run the task in a process of its own, which keeps a connection for our statements."""
         keep_connections()
         hold_replacements()
+        if self.is_encrypted:
+            protect_process()
         report = self.run(current_app, TaskRun.start, *args)
         _last_run[:] = [(self, report.outcome)] if report.outcome else []
         return report

@@ -24,7 +24,9 @@ from ..celery.connections import close_kept_connections, keep_connections
 from ..celery.delivery import open_message
 from ..celery.runs import TaskRun, revocation
 from ..celery.sending import time_in
+from ..definitions.arguments.encryption import MARK
 from ..exceptions import UndecodablePayload
+from ..sentry import protect_process
 from ..store.celery_tasks import TaskState
 from ..store.finish import AttemptOutcome, Success
 from ..worker.attempts import Attempt
@@ -152,6 +154,8 @@ class CeleryPool:
             return True
         definition = self._needs.registry.get(attempt.job.job_name)
         task = self._consumer.app.tasks[definition.name]
+        if MARK in attempt.job.payload:
+            protect_process()
         try:
             self._steps.decode(definition, attempt)
             envelope, body = self._open(task, attempt)
@@ -255,7 +259,13 @@ class CeleryPool:
             # The job was requeued. Only an empty task gives Celery back the slot it has taken.
             return self._apply(noop, callback=noop)
         job = replace(handover.attempt.job, payload="")
-        assignment = Assignment(job, self._needs.worker_id, handover.envelope, target)
+        assignment = Assignment(
+            job,
+            self._needs.worker_id,
+            handover.envelope,
+            target,
+            is_encrypted=MARK in handover.attempt.job.payload,
+        )
         if isinstance(self._consumer.pool, prefork.TaskPool):
             target = assignment.run_in_child
         else:

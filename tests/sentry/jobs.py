@@ -95,13 +95,13 @@ def note_failure(context, **kwargs):
         sentry_sdk.capture_message(f"failed with {context.arguments}")
 
 
-def enqueue_in_trace(iban):
+def enqueue_in_trace():
     """Enqueue the jobs of all pools while a request is being traced."""
     is_streamed = not hasattr(sentry_sdk, "start_transaction")
     with (sentry_sdk.start_span if is_streamed else sentry_sdk.start_transaction)(name="request"):
         for serve, fail, pay in POOLS.values():
             serve.enqueue(value="customer-a")
             fail.enqueue(value=0)
-            pay.enqueue(value=iban)
+            pay.enqueue(value=os.environ["IBAN"])
     for _ in range(2):
-        chunked.enqueue(value=iban)
+        chunked.enqueue(value=os.environ["IBAN"])

@@ -48,9 +48,9 @@ def transactions(sent):
 
 
 def test_attempts_of_all_pools_are_isolated_traced_and_reported_at_death(processes, sent):
-    # Not on the command line, which the SDK sends.
+    # The SDK sends the producer's command line and variables.
     processes.environment["IBAN"] = IBAN
-    code = "import os; from tests.sentry import jobs; jobs.enqueue_in_trace(os.environ['IBAN'])"
+    code = "from tests.sentry.jobs import enqueue_in_trace; enqueue_in_trace()"
     assert processes.start("shell", "-c", code).wait() == 0
     processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps({"SENTRY_CHECK_INS": True})
     meta = {"schedule": "Daily report", "slot": "2027-01-04T05:00:00+00:00"}
@@ -131,3 +131,36 @@ def test_a_death_by_a_lost_lease_is_one_event(processes, sent, is_on):
     (event,) = sent("event")
     # Without the integration, the logging integration still gets the error.
     assert ("logentry" in event) is not is_on
+
+
+@pytest.mark.parametrize(
+    ("pool", "still_encrypts"),
+    [
+        pytest.param("prefork", False, marks=pytest.mark.slow),
+        pytest.param("threads", True, marks=pytest.mark.thorough),
+        pytest.param(None, True, marks=pytest.mark.thorough, id="pgjobs_worker"),
+    ],
+)
+def test_an_encrypted_celery_task_sends_no_arguments(processes, sent, pool, still_encrypts):
+    pytest.importorskip("celery")
+    module = "tests.sentry.celery_app"
+    conf = {"CELERY_APP": f"{module}.app", "ENCRYPT": True}
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(conf)
+    processes.environment["IBAN"] = IBAN
+    code = f"import os; from {module} import pay; pay.delay(os.environ['IBAN'])"
+    assert processes.start("shell", "-c", code).wait() == 0
+    processes.environment["PGJOBS_TEST_SETTINGS"] = json.dumps(conf | {"ENCRYPT": still_encrypts})
+
+    if pool:
+        command = ["-A", module, "worker", "--without-mingle", "-c1", "-lINFO", "--pool", pool]
+        worker = processes.start(*command, module="celery", durations=LONG_LEASE)
+    else:
+        worker = processes.worker(*ONE_AT_A_TIME, durations=LONG_LEASE)
+    processes.wait_until_empty()
+    worker.popen.terminate()
+    worker.wait()
+
+    everything = json.dumps([sent(kind) for kind in ("event", "transaction", "span", "log")])
+    assert '"type": "ValueError"' in everything
+    assert IBAN not in everything
+    assert '"message": "[Filtered]' in everything
