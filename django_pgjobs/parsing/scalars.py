@@ -58,8 +58,8 @@ def parse_integer(value: object) -> int:
     try:
         number = parse_decimal(value)
     except ParseError:
-        number = None
-    if number is None or number != number.to_integral_value():
+        raise ParseError(gettext_noop("%(value)s is not a number such as 12."), value) from None
+    if number != number.to_integral_value():
         raise ParseError(gettext_noop("%(value)s is not a whole number."), value)
     return int(number)
 

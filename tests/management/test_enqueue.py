@@ -78,7 +78,7 @@ def test_options_are_applied_and_the_log_has_no_arguments():
         ("invoice {order", "shop.jobs.invoice"),
         ("invoice {1:2}", "shop.jobs.invoice"),
         ("invoice order=1 --priority 99999", "99999"),
-        ("invoice order=1 --priority high", "whole number"),
+        ("invoice order=1 --priority high", "not a number"),
         ("invoice order=88,412", "88412, without"),
         ("invoice order=1 --queue a,b", "a,b"),
     ],
