@@ -214,9 +214,12 @@ class Gates:
     def redrive(self):
         chosen = self.some([one for one, job in self.jobs.items() if job.state == "failed"])
         answer = operations.redrive(None, chosen)
-        assert answer.redriven == chosen
+        assert sorted(answer.redriven + answer.skipped) == sorted(chosen)
+        # Only a fallback that is under way keeps a job from being redriven.
+        under_way = {job.option for job in self.jobs.values() if job.state == "begun"}
+        assert not answer.skipped or "after_failed" in under_way
         self.met["redriven dependent"] += len(answer.dependents)
-        for job_id in sorted(chosen + answer.dependents):
+        for job_id in sorted(answer.redriven + answer.dependents):
             job = self.jobs[job_id] = self.jobs.pop(job_id)
             job.state, job.is_unneeded = "waiting", False
 
