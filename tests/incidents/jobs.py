@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import threading
 import time
 from datetime import timedelta
@@ -49,6 +50,18 @@ def call(*, host: str) -> None:
 @job
 def render() -> None:
     threading.Event().wait()
+
+
+@job
+def export(context: JobContext) -> None:
+    if context.claims == 1:
+        threading.Event().wait()
+
+
+@job
+def resize() -> None:
+    if IS_BROKEN:
+        os.kill(os.getpid(), signal.SIGKILL)
 
 
 @job(timeout=timedelta(hours=1))

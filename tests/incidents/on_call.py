@@ -52,7 +52,8 @@ class OnCall:
         """Start a web server with the current release, and log in."""
         address = f"{LOOPBACK}:{free_port()}"
         self.site.start("runserver", "--noreload", address, until="Quit the server")
-        self.browser = Browser(f"http://{address}")
+        self.url = f"http://{address}"
+        self.browser = Browser(self.url)
         self.browser.submit(username="ann", password="night")
 
     def shell(self, code: str) -> None:

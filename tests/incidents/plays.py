@@ -11,7 +11,7 @@ from http.server import ThreadingHTTPServer
 import psycopg
 import pytest
 
-from tests.alerts.conftest import Handler
+from tests.alerts.conftest import Handler, web  # noqa: F401
 from tests.incidents.browser import text_of
 
 
@@ -207,6 +207,81 @@ def test_a_callback_waits_for_a_hung_member(site, on_call, worker):
     site.run(*on_call.command(problem, "pgjobs_cancel"))
 
     on_call.recovered(completed=1, name="send_mail")
+
+
+def test_a_callback_needs_the_success_of_a_hung_member(site, on_call):
+    site.pgjobs["ALERT_ADMIN_URL"] = on_call.url
+    site.worker("--maintain")
+    on_call.shell("enqueue_batch([export.prepare()], on_success=send_mail.prepare())")
+
+    on_call.paged("export) has been running")
+    on_call.browser.open(site.mail.messages[0].get_content().split()[-1])
+    on_call.browser.press("Force stop…")
+    assert "send_mail" in text_of(on_call.browser.page)
+    on_call.browser.press("Stop and run again…")
+    on_call.browser.submit()
+
+    on_call.recovered(completed=1, name="send_mail")
+
+
+def test_a_job_kills_its_workers(site, on_call):
+    # The supervisor must get the time to replace a worker, even on a slow machine.
+    site.pgjobs |= {"RELEASE": "2.0", "HEARTBEAT_INTERVAL": 8, "LEASE_DURATION": 26}
+    site.maintenance()
+    supervisor = site.worker("--processes", "2")
+    on_call.shell("resize.enqueue()")
+
+    problem = on_call.paged("resize job is dead: PoisonPill")
+    on_call.deploy(supervisor, "2.1")
+    on_call.press(problem, "Redrive…", reason="Fixed in 2.1")
+
+    on_call.recovered(completed=1, name="resize")
+
+
+def test_the_workers_lack_the_code(site, on_call, worker):
+    site.environment["INCIDENT_NAME"] = "new_digest"
+    on_call.shell("enqueue_many([digest.prepare() for _ in range(5)])")
+
+    assert "Deploy the code" in on_call.paged("waiting for a worker that can run").text
+    on_call.deploy(worker, "1.1")
+
+    on_call.recovered(completed=5, name="new_digest")
+
+
+def test_a_problem_comes_and_goes_three_times(site, on_call):
+    site.pgjobs["ALERT_INTERVAL"] = 0.7
+    site.worker("--maintain")
+    on_call.shell("operations.set_target('mail', 1)")
+
+    for emails in (2, 3, 3):
+        on_call.shell("operations.pause('mail'); send_mail.using(queue='mail').enqueue()")
+        on_call.linger()
+        on_call.press(on_call.first_problem("is paused"), "Resume mail…")
+        on_call.wait(lambda emails=emails: len(site.subjects) == emails, f"{emails} emails")
+        on_call.linger()
+
+    on_call.wait(lambda: site.subjects[3:], "the second recovery")
+    assert [one.partition(":")[0] for one in site.subjects] == ["Error", "Resolved"] * 2
+    assert on_call.count("completed", "send_mail") == 3
+
+
+def test_everything_is_down_and_restarts(site, on_call, web):  # noqa: F811
+    """Only the outside monitor can tell. The restart is the remedy, and no new incident."""
+    site.pgjobs |= {"ALERT_HEARTBEAT_URL": web.url, "LEASE_DURATION": 45}
+    worker = site.worker("--maintain")
+    on_call.shell("transcode.enqueue()")
+    on_call.wait(lambda: web.pings and on_call.count("running"), "a job in flight")
+    worker.kill()
+
+    problem = on_call.first_problem("is unresponsive")
+    web.pings.clear()
+    on_call.linger()
+    assert web.pings == []
+    site.start(*on_call.command(problem, "pgjobs_worker"), "--maintain")
+
+    on_call.wait(lambda: web.pings and on_call.count("completed", "transcode"), "the retry")
+    on_call.linger()
+    assert (site.subjects, on_call.browser.problems()) == ([], [])
 
 
 def test_a_callback_is_cancelled_by_a_dead_member(on_call, worker):

@@ -70,9 +70,6 @@ class Site:
         return self.start("pgjobs_worker", *options, until="worker started")
 
     def maintenance(self) -> subprocess.Popen[bytes]:
-        if not self.value("SELECT count(*) FROM database_state"):
-            # On a slow machine, the checks for alerts would delay the first partitions.
-            self.run("pgjobs_maintain", "--once")
         return self.start("pgjobs_maintain", until="maintenance started")
 
     def value(self, query: str, *params: Any) -> Any:
