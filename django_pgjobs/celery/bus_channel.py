@@ -127,7 +127,8 @@ class BusChannel(virtual.Channel):  # type: ignore[misc]
     def basic_consume(self, queue: str, *args: Any, **kwargs: Any) -> Any:
         """Start a consumer. From the bus, it gets the messages that are published from now on."""
         if self.is_bus_queue(queue) and queue not in self._subscriptions:
-            self._subscriptions[queue] = _awaited.pop(queue, None) or self._subscribe(queue)
+            awaited = _awaited.pop(queue, None)
+            self._subscriptions[queue] = awaited or self._subscribe(queue)
             self._subscriptions[queue].wake = self.connection.wake
             self.connection.wake()
         return super().basic_consume(queue, *args, **kwargs)

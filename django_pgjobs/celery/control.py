@@ -105,7 +105,8 @@ def _on_all_shards(read: Callable[[], Iterable[Any]]) -> list[Any]:
 
 def _read_workers() -> QuerySet[JobWorker]:
     since = Now() - get_settings().unresponsive_after
-    return JobWorker.objects.annotate(is_alive=Q(heartbeat_at__gte=since))
+    workers: QuerySet[JobWorker] = JobWorker.objects.annotate(is_alive=Q(heartbeat_at__gte=since))
+    return workers
 
 
 def _list_nodes(command: dict[str, Any], workers: list[Any]) -> list[_Node]:

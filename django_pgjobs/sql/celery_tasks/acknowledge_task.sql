@@ -17,11 +17,4 @@ SET @use_only_attempt()
 WHERE job.id = %(id)s::bigint
     AND job.fence_token = %(fence_token)s::bigint
     AND @commits_durably()
-RETURNING job.cancel_requested AS is_cancelled,
-    job.generation > 0 AS is_redriven,
-    EXISTS (
-        SELECT FROM pgjobs_celery_revocations AS revoked
-        WHERE revoked.key = ANY (array_append(%(stamps)s::text[], %(task_id)s::text))
-            AND revoked.revoked_at + %(lifetime)s::interval > statement_timestamp()
-            AND (job.generation = 0 OR revoked.revoked_at > job.started_at)
-    ) AS is_revoked
+RETURNING @task_state(job, array_append(%(stamps)s::text[], %(task_id)s::text), %(lifetime)s::interval)

@@ -16,3 +16,14 @@ attempt = 1, max_attempts = 1
 
 -- commits_durably(): true. A start that the server could forget would let the job run twice.
 (current_setting('synchronous_commit') IN ('on', 'remote_apply') OR set_config('synchronous_commit', 'on', true) = 'on')
+
+-- task_state(job, keys, lifetime): the columns that say if a Celery task may start. `keys` are its id and stamps.
+-- A redrive overrules the revocations that are older than the job's first start after it.
+@job.cancel_requested AS is_cancelled,
+@job.generation > 0 AS is_redriven,
+EXISTS (
+    SELECT FROM pgjobs_celery_revocations AS revoked
+    WHERE revoked.key = ANY (@keys)
+        AND revoked.revoked_at + @lifetime > statement_timestamp()
+        AND (@job.generation = 0 OR revoked.revoked_at > @job.started_at)
+) AS is_revoked
