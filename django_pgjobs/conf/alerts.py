@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from datetime import timedelta
 from email.utils import parseaddr
@@ -12,6 +13,8 @@ from django.core.exceptions import ImproperlyConfigured
 
 if TYPE_CHECKING:
     from .values import PgJobsSettings
+
+logger: Final = logging.getLogger("django_pgjobs")
 
 _ADDRESS: Final = re.compile(r"[^@\s,;]+@[^@\s,;]+")
 
@@ -27,12 +30,17 @@ def check_alerts(values: PgJobsSettings) -> None:
             "PGJOBS['ALERT_EMAILS'] must be a list of email addresses, such as "
             f"['ops@example.com'], not {emails!r}."
         )
+    # Only warnings, because a site that has started with such a value must keep starting.
+    if any("mailto:" in address.lower() for address in values.alert_emails):
+        logger.warning("PGJOBS['ALERT_EMAILS'] takes plain addresses. Remove 'mailto:'.")
     for key, url in (
         ("ALERT_WEBHOOK_URL", values.alert_webhook_url),
         ("ALERT_HEARTBEAT_URL", values.alert_heartbeat_url),
         ("ALERT_ADMIN_URL", values.alert_admin_url),
     ):
-        if url and (not _is_url(url) or re.search("[,;|]https?://", url)):
+        if re.search("[,;|]https?://", str(url)):
+            logger.warning("PGJOBS[%r] seems to list several URLs, but is read as one.", key)
+        if url and not _is_url(url):
             # Not quoted, because such a URL is a secret.
             raise ImproperlyConfigured(
                 f"PGJOBS[{key!r}] must be one ASCII URL that starts with https:// or http://, "
@@ -49,7 +57,6 @@ def _is_address(value: object) -> bool:
     return (
         isinstance(value, str)
         and value.isprintable()
-        and "mailto:" not in value.lower()
         and bool(_ADDRESS.fullmatch(parseaddr(value)[1]))
     )
 

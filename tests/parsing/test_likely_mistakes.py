@@ -5,7 +5,6 @@ from __future__ import annotations
 from datetime import datetime
 
 import pytest
-from django.core.exceptions import ImproperlyConfigured
 from django.db.models import TextChoices
 
 from django_pgjobs import ScheduleOptions
@@ -56,8 +55,9 @@ def test_the_error_for_a_label_names_its_value():
         ("ALERT_WEBHOOK_URL", "https://example.com/a,https://example.com/b"),
     ],
 )
-def test_an_alert_target_that_cannot_work_is_refused(settings, key, value):
+def test_an_alert_target_that_cannot_work_gets_a_warning(settings, caplog, key, value):
     settings.PGJOBS = {key: value}
 
-    with pytest.raises(ImproperlyConfigured, match=key):
-        get_settings()
+    get_settings()
+
+    assert key in caplog.text
