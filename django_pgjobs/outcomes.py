@@ -48,6 +48,10 @@ class Cancel(Exception):
         super().__init__(reason)
 
 
+class Expired(Cancel):
+    """Cancel a job whose expiry another framework has noticed, as Celery does for its tasks."""
+
+
 class Suspended(BaseException):
     """Raised by a wait, such as ``context.sleep()``, to end the attempt for at most ``delay``.
 

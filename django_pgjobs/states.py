@@ -47,6 +47,9 @@ WAITING = frozenset({JobStatus.SCHEDULED, JobStatus.FAILED, JobStatus.RETRYABLE}
 #: Statuses stored in ``jobs_completed``. All others are stored in ``jobs_active``.
 FINAL = frozenset({JobStatus.COMPLETED, JobStatus.DEAD, JobStatus.CANCELLED})
 
+#: The fingerprint of a job that was cancelled because it had expired.
+EXPIRED = "expired"
+
 #: The legal transitions. A new job starts as SCHEDULED, BLOCKED or PENDING. A redrive brings back
 #: a DEAD or CANCELLED job, and blocks the dependents that its failure had let go.
 TRANSITIONS: dict[JobStatus, frozenset[JobStatus]] = {

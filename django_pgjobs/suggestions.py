@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection
 from difflib import get_close_matches
 from typing import Final
@@ -36,3 +37,11 @@ def nearest(name: str, known: Collection[str]) -> str | None:
         return _SYNONYMS[name]
     by_lower = {one.lower(): one for one in known}
     return next((by_lower[one] for one in get_close_matches(name.lower(), by_lower, n=1)), None)
+
+
+def find_misspelled(name: str, known: Collection[str]) -> str | None:
+    """Like ``nearest``, but strict enough for an alert. ``part-2`` is no typo of ``part-1``."""
+    numbers = re.findall(r"\d+", name)
+    alike = {one.strip().lower(): one for one in known if re.findall(r"\d+", one) == numbers}
+    close = get_close_matches(name.strip().lower(), alike, n=1, cutoff=0.8)
+    return alike[close[0]] if close and name not in known else None

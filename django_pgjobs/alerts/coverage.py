@@ -24,8 +24,11 @@ def problems_to_alert(symptoms: Symptoms) -> list[Problem]:
 
 def ongoing_keys(symptoms: Symptoms) -> frozenset[str]:
     """Return the keys of what is still wrong, and of the kinds whose reading reached its bound."""
+    losses = symptoms.losses
+    unexpected = (one.jobs for one in losses.expired if one.job_name not in losses.expected)
     is_cut_off = {
         Kind.DEAD_JOBS: sum(one.jobs for one in symptoms.dead) >= COUNT_AT_MOST,
+        Kind.EXPIRED_JOBS: sum(unexpected) >= COUNT_AT_MOST,
         Kind.UNKNOWN_JOB: len(symptoms.refused) >= READ_AT_MOST,
         Kind.UNRESPONSIVE_WORKER: len(symptoms.silent) >= READ_AT_MOST,
         Kind.LATE_SCHEDULE: len(symptoms.late) >= READ_AT_MOST,

@@ -81,6 +81,8 @@ def check_values(values: PgJobsSettings) -> None:
     _check_list("meta_processors", values.meta_processors, of="dotted paths")
     _check_list("celery_queues", values.celery_queues, of="queue names")
     _check_list("slow_limits", values.slow_limits, of="limit names")
+    _check_list("expected_cancellations", values.expected_cancellations, of="job names")
+    _check_list("expected_waits", values.expected_waits, of="job names")
     _check_list("alert_emails", values.alert_emails, of="email addresses")
     _check_sensitive(values)
     _check_retentions("queue_retention", values.queue_retention, values.history_retention)

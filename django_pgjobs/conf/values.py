@@ -152,6 +152,11 @@ class PgJobsSettings:
     #: Names of limits that are slow on purpose. Jobs that wait for one of them longer than their
     #: queue's target are not reported as a problem, unless the limit is 0 or held by a hung job.
     slow_limits: tuple[str, ...] = ()
+    #: Names of jobs that may expire, or be cancelled along with a parent. Neither they nor their
+    #: dependents are reported as a problem, unless they expire in a queue without workers.
+    expected_cancellations: tuple[str, ...] = ()
+    #: Names of jobs that may snooze, or wait beside an unread message, for any length of time.
+    expected_waits: tuple[str, ...] = ()
     #: Code version, such as a commit. The admin shows which errors are new in it and which workers
     #: run an old one. Use the same value in all processes: an error is muted for one release.
     #: Defaults to the first environment variable that is set among ``SENTRY_RELEASE``,

@@ -14,7 +14,7 @@ from django.utils.translation import gettext_lazy
 
 from ..conf import get_settings
 from ..gate_names import BREAKER, PAUSE
-from ..models import ActiveJob, CompletedJob, JobBatch
+from ..models import ActiveJob, CompletedJob, JobAttempt, JobBatch
 from ..models.jobs import find_job
 from ..shards import on_shard_of
 from ..states import FINAL, WAITING, JobStatus, Outcome
@@ -37,6 +37,7 @@ from .obstacles import (
     find_unknown,
     take_snapshot,
 )
+from .problems import COUNT_AT_MOST, counted
 from .redrives import advise_redrive, find_failed_parent
 from .steps import explain_wait, find_failed_step, find_wait
 
@@ -315,7 +316,13 @@ def _cause_of_delay(snapshot: Snapshot, job: ActiveJob) -> str:
             else _("Job #%(job)d failed in step '%(step)s' with %(error)s.")
         )
     elif last.outcome == Outcome.SNOOZED:
+        attempts = JobAttempt.objects.filter(job_id=job.pk, generation=job.generation)
+        snoozes = attempts.filter(outcome=Outcome.SNOOZED)[:COUNT_AT_MOST].count()
+        age = snapshot.now - (job.started_at or last.started_at)
+        values |= {"snoozes": counted(snoozes), "age": span(age)}
         text = _("Job #%(job)d was snoozed by its handler.")
+        if snoozes > 1:
+            text += " " + _("It has snoozed %(snoozes)s times in %(age)s.")
     elif last.outcome != Outcome.RELEASED:
         text = _("Job #%(job)d failed on attempt %(attempt)d of %(most)d with %(error)s.")
     elif values["reason"]:

@@ -32,7 +32,8 @@ from ..store.monitoring.gates import HeldJobs, count_held, count_waiting
 from ..store.monitoring.mutes import list_muted_errors
 from ..store.monitoring.queues import QueueState, read_queues, read_waits
 from ..store.monitoring.stuck import BlockedJobs, Failures
-from ..store.monitoring.transactions import read_only
+from ..store.monitoring.transactions import read_now, read_only
+from ..store.monitoring.undone import list_expired_jobs
 from ..store.monitoring.workers import (
     UnresponsiveWorker,
     Vitals,
@@ -59,6 +60,7 @@ from .lateness import (
     read_backlog,
     read_blocked,
 )
+from .losses import Losses, expired_jobs_problem, problems_of_losses, read_losses
 from .mutes import is_muted
 from .problems import COUNT_AT_MOST, Problem, key_of, problems_as_dict
 from .roots import Tracer
@@ -72,7 +74,8 @@ from .site_problems import (
     tenant_move_problem,
     unresponsive_worker_problem,
 )
-from .stuck_problems import blocked_problem, cancelled_dependents_problem, missing_job_problem
+from .stalls import Stalls, read_stalls, with_stalls
+from .stuck_problems import blocked_problem, missing_job_problem
 
 #: The most rows to read of each kind: late schedules, unknown names, unresponsive workers.
 READ_AT_MOST: Final = 1_000
@@ -99,6 +102,8 @@ class Symptoms:
         database: the last database check by the maintenance process; None before the first.
         moving: for each tenant on hold for a move between shards, how long it has been held.
         backlog: the blocked, running and failing work that may be late.
+        losses: the jobs that were cancelled although no one asked for that.
+        stalled: the jobs that are never overdue, yet may make no progress.
         pauses: the job names that are paused.
         muted: for each muted fingerprint, its dead jobs when it was muted.
         slow_limits: the limits that are slow on purpose.
@@ -118,6 +123,8 @@ class Symptoms:
     database: DatabaseState | None
     moving: dict[int, timedelta]
     backlog: Backlog
+    losses: Losses
+    stalled: Stalls
     pauses: list[JobPauseState]
     muted: dict[str, int]
     slow_limits: Collection[str]
@@ -174,10 +181,9 @@ class Symptoms:
             *problems_of_clock(self.stalls),
         ]
         known = {problem.key for problem in problems}
-        cancelled = map(cancelled_dependents_problem, backlog.cancelled)
-        return Tracer(
+        traced = Tracer(
             backlog,
-            others=[*problems, *(problem for problem in cancelled if problem.cause in known)],
+            others=problems,
             queues=self.queues,
             breakers=[one for one in self.breakers if key_of("breaker", one.name) in known],
             pauses=self.pauses,
@@ -188,6 +194,8 @@ class Symptoms:
             },
             slow_limits=self.slow_limits,
         ).problems()
+        lost = problems_of_losses(self.losses, self.queues, {one.key for one in traced})
+        return [*with_stalls(traced, self.stalled), *lost]
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -248,7 +256,7 @@ def read_health(connection: psycopg.Connection[Any], settings: PgJobsSettings) -
 def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings) -> Symptoms:
     """Return the data from which problems are derived, read in one transaction."""
     with read_only(connection):
-        defaults = measure_defaults(connection)
+        defaults, now = measure_defaults(connection), read_now(connection)
         return Symptoms(
             queues=read_queue_states(connection, unresponsive_after=settings.unresponsive_after),
             vitals=read_vitals(connection, lost_after=settings.lease_duration),
@@ -274,13 +282,13 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
                 limit=READ_AT_MOST,
             ),
             silent=list_unresponsive_workers(
-                connection,
-                unresponsive_after=settings.unresponsive_after,
-                limit=READ_AT_MOST,
+                connection, unresponsive_after=settings.unresponsive_after, limit=READ_AT_MOST
             ),
             database=read_database_state(connection),
             moving=list_held_tenants(connection),
-            backlog=read_backlog(connection),
+            backlog=read_backlog(connection, now, settings.expected_waits),
+            losses=read_losses(connection, now, settings.expected_cancellations),
+            stalled=read_stalls(connection, now, settings.expected_waits),
             pauses=read_job_pauses(connection),
             muted=list_muted_errors(connection, release=settings.current_release),
             slow_limits=settings.slow_limits,
@@ -292,13 +300,15 @@ def read_symptoms(connection: psycopg.Connection[Any], settings: PgJobsSettings)
 def read_problems_of_tenants(
     connection: Executor, settings: PgJobsSettings, tenants: Collection[int]
 ) -> list[Problem]:
-    """Return the problems that a user limited to some tenants sees: late and dead jobs."""
+    """Return the problems that a user limited to some tenants sees: late and lost jobs."""
     with read_only(connection):
         queues = read_queues(connection, limit=1, unresponsive_after=settings.unresponsive_after)
         waits = read_waits(connection, walked=COUNT_AT_MOST, tenants=tenants)
         blocked = read_blocked(connection, tenants)
         muted = list_muted_errors(connection, release=settings.current_release)
         dead = _unmuted(_read_dead_jobs(connection, tenants), muted)
+        since = read_now(connection) - DEAD_WITHIN
+        expired = list_expired_jobs(connection, since=since, most=COUNT_AT_MOST, tenants=tenants)
     by_queue = {wait.queue_name: wait for wait in waits}
     late = [
         late_tenant_jobs(wait, queue.target)
@@ -311,7 +321,8 @@ def read_problems_of_tenants(
         if is_late(jobs) and not is_slow and not is_dependency(jobs.gate):
             late_at_gates[key_of("blocked", jobs.queue_name)].append(jobs)
     stuck = [blocked_problem(key, jobs) for key, jobs in late_at_gates.items()]
-    return capped([*late, *stuck, *map(dead_jobs_problem, dead)])
+    lost = [one for one in expired if one.job_name not in settings.expected_cancellations]
+    return capped([*late, *stuck, *map(dead_jobs_problem, dead), *map(expired_jobs_problem, lost)])
 
 
 def read_queue_states(

@@ -9,30 +9,30 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Collection
-from dataclasses import dataclass, field
-from datetime import timedelta
+from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
 from typing import Final
 
 from ..definitions.attempts.errors import NEEDS_NEWER_CODE
 from ..definitions.registry import registry
 from ..exceptions import UnknownJob
 from ..gate_names import BATCH, JOB, LIMIT
+from ..states import JobStatus
 from ..store.execute import Executor
 from ..store.monitoring import stuck
 from ..store.monitoring.jobs import UsualTime, read_usual_times
 from ..store.monitoring.queues import TARGET
-from ..store.monitoring.transactions import read_now
 from .problems import COUNT_AT_MOST
 
 #: Bounds on what one check reads.
 GATES_EACH: Final = 500
-_BLOCKERS_EACH: Final = 10
+BLOCKERS_EACH: Final = 10
 _ATTEMPTS_EACH: Final = 200
-_ROWS_AT_MOST: Final = 1_000
+ROWS_AT_MOST: Final = 1_000
 
 #: How far back to read failures and finished members, and the run times of a weekly job.
-_RECENT: Final = timedelta(days=1)
-_USUAL_WITHIN: Final = timedelta(days=8)
+RECENT: Final = timedelta(days=1)
+USUAL_WITHIN: Final = timedelta(days=8)
 
 #: Workers retry a job that their code cannot run at least this often.
 REFUSED_WITHIN: Final = timedelta(minutes=15)
@@ -70,14 +70,13 @@ class Backlog:
     batches: list[stuck.QuietBatch] = field(default_factory=list)
     skipped: list[stuck.SkippedSchedule] = field(default_factory=list)
     missing: list[stuck.ScheduledName] = field(default_factory=list)
-    cancelled: list[stuck.CancelledDependents] = field(default_factory=list)
 
 
-def read_backlog(connection: Executor) -> Backlog:
+def read_backlog(connection: Executor, now: datetime, expected_waits: Collection[str]) -> Backlog:
     """Read the backlog. The number of rows read is bounded, however many jobs there are."""
-    since = read_now(connection) - _RECENT
+    since = now - RECENT
     blocked = read_blocked(connection)
-    runs = stuck.list_long_runs(connection, limit=_ROWS_AT_MOST)
+    runs = stuck.list_long_runs(connection, limit=ROWS_AT_MOST)
     batches = stuck.list_quiet_batches(connection, since=since, walked=GATES_EACH)
     skipped = stuck.list_skipped_schedules(connection, skips=_REPEATEDLY, limit=GATES_EACH)
     failures = stuck.list_failures(connection, since=since, most=_ATTEMPTS_EACH, limit=GATES_EACH)
@@ -87,22 +86,22 @@ def read_backlog(connection: Executor) -> Backlog:
         *(f"{JOB}{schedule.job_id}" for schedule in skipped),
     }
     blockers = defaultdict(list)
-    for blocker in stuck.list_blockers(connection, gates, most=_BLOCKERS_EACH):
-        blockers[blocker.gate].append(blocker)
+    for job in stuck.list_blockers(connection, gates, most=BLOCKERS_EACH):
+        is_excused = job.status == JobStatus.RETRYABLE and job.job_name in expected_waits
+        blockers[job.gate].append(replace(job, has_lingered=False) if is_excused else job)
     names = {run.job_name for run in runs}
     limits = {declared_name(gate) for gate in gates if gate.startswith(LIMIT)}
-    scheduled = stuck.list_scheduled_names(connection, limit=_ROWS_AT_MOST)
+    scheduled = stuck.list_scheduled_names(connection, limit=ROWS_AT_MOST)
     return Backlog(
         blocked=blocked,
         blockers=dict(blockers),
         limits={rule.name: rule for rule in stuck.list_limit_rules(connection, limits)},
         runs=runs,
-        usual=read_usual_times(connection, names, most=100, within=_USUAL_WITHIN),
+        usual=read_usual_times(connection, names, most=100, within=USUAL_WITHIN),
         failures=failures,
         batches=batches,
         skipped=skipped,
         missing=[one for one in scheduled if _is_missing(one.job_name, failures)],
-        cancelled=stuck.list_cancelled_dependents(connection, since=since, most=_ROWS_AT_MOST),
     )
 
 

@@ -51,6 +51,9 @@ class Subject(StrEnum):
     FAILING_JOBS = "failing jobs"
     PAUSED_JOB = "paused job"
     LIMIT = "limit"
+    EXPIRED_JOBS = "expired jobs"
+    CANCELLED_JOB = "cancelled job"
+    AWAITED_MESSAGE = "awaited message"
 
 
 class Kind(StrEnum):
@@ -72,9 +75,13 @@ class Kind(StrEnum):
     UNRESPONSIVE_WORKER = "unresponsive_worker"
     BREAKER = "breaker"
     TENANT_MOVE = "tenant_move"
+    DEADLOCK = "deadlock"
+    MISNAMED_MESSAGE = "misnamed_message"
     BLOCKED = "blocked"
     LATE_QUEUE = "late_queue"
     STALLED_BATCH = "stalled_batch"
+    SNOOZING = "snoozing"
+    EXPIRED_JOBS = "expired_jobs"
     CANCELLED_DEPENDENTS = "cancelled_dependents"
     LATE_SCHEDULE = "late_schedule"
     SKIPPED_SCHEDULE = "skipped_schedule"

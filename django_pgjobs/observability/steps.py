@@ -16,7 +16,9 @@ from ..models.jobs import BaseJob
 from ..models.steps import JobMessage, JobStep
 from ..models.waits import current_waits
 from ..states import JobStatus
+from ..suggestions import find_misspelled
 from .holds import Hold, span
+from .stalls import describe_misnamed
 
 _WAITS: Final = {
     "sleep": gettext_lazy("Sleeping in step '%(name)s'"),
@@ -82,6 +84,9 @@ def explain_wait(job: ActiveJob, wait: JobStep, now: datetime) -> Hold:
     first, is_over = None, False
     if wait.kind == "receive":
         is_over = unread_messages(job).filter(sent_as__in=topics_of(wait)).exists()
+        for name in unread_messages(job).values_list("sent_as", flat=True).distinct()[:20]:
+            if not is_over and (meant := find_misspelled(name, topics_of(wait))):
+                text += f" {describe_misnamed(name, meant)}"
     elif wait.is_watched:
         # What it waits for is on this shard.
         awaited = {"batch_id" if wait.kind == "batch" else "id": wait.awaited_id}

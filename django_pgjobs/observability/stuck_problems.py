@@ -14,7 +14,6 @@ from ..store.monitoring import stuck
 from ..store.monitoring.jobs import UsualTime
 from ..store.pauses import JobPauseState
 from .durations import duration
-from .findings import grouped
 from .job_problems import error_name, in_release, renamed_job_advice
 from .problems import Kind, Problem, Subject, counted, describe, key_of
 
@@ -49,6 +48,7 @@ def long_run_problem(runs: Sequence[stuck.LongRun], usual: UsualTime | None) -> 
         % values,
         kind=Kind.LONG_RUNNING,
         key=key_of(Kind.LONG_RUNNING, first.job_name),
+        sequels=(key_of(Kind.CANCELLED_DEPENDENTS, first.job_name),),
         subject=Subject.RUNNING_JOB,
         name=first.job_name,
         job_id=first.id,
@@ -251,21 +251,4 @@ def missing_job_problem(name: stuck.ScheduledName) -> Problem:
         subject=Subject.SCHEDULE,
         name=name.schedule,
         is_error=True,
-    )
-
-
-def cancelled_dependents_problem(jobs: stuck.CancelledDependents) -> Problem:
-    text = ngettext(
-        "%(jobs)s dependent %(name)s job was cancelled: #%(id)d.",
-        "%(jobs)s dependent %(name)s jobs were cancelled, such as #%(id)d.",
-        jobs.jobs,
-    )
-    return describe(
-        text % {"jobs": grouped(jobs.jobs), "name": jobs.job_name, "id": jobs.job_id},
-        _("Redriving a dead job also redrives the jobs that depend on it."),
-        kind=Kind.CANCELLED_DEPENDENTS,
-        key=key_of("cancelled", jobs.job_name, jobs.dead_name, jobs.fingerprint or ""),
-        cause=key_of("error", jobs.dead_name, jobs.fingerprint or ""),
-        subject=Subject.DEAD_JOBS,
-        job_id=jobs.job_id,
     )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from datetime import timedelta
 
 from django_pgjobs.conf import get_settings
+from django_pgjobs.models.steps import JobMessage, JobStep
 from django_pgjobs.observability.health import read_health
 from tests import factories
 
@@ -110,3 +111,47 @@ def skipped_schedule(connection, job, *, skips=3):
         {"id": schedule.pk, "job": job.pk, "skips": skips},
     )
     return schedule
+
+
+def expired(**fields):
+    return factories.cancelled_job(fingerprint="expired", **fields)
+
+
+def cancelled_by(gate, **fields):
+    return factories.cancelled_job(
+        error_class="django_pgjobs.exceptions.DependencyNotMet",
+        error_message=f"Not run, because {gate} did not succeed.",
+        **fields,
+    )
+
+
+def snoozing(*, times=10, since=2 * LONG_AGO, **fields):
+    job = factories.waiting_job(
+        "retryable", due_in=timedelta(minutes=1), started_at=ago(since), claims=times, **fields
+    )
+    for claim in range(1, times + 1):
+        factories.JobAttemptFactory(
+            job_id=job.pk, claim=claim, outcome="snoozed", fingerprint=None
+        )
+    return job
+
+
+def suspended(**fields):
+    return factories.waiting_job(
+        "retryable", due_in=timedelta(days=9), started_at=ago(), claims=1, **fields
+    )
+
+
+def add_step(job, *, since=LONG_AGO, **fields):
+    known = {"tenant_id": 0, "name": "a", "kind": "receive", "position": 1, "claim": job.claims}
+    JobStep.objects.create(job_id=job.pk, started_at=ago(since), **known | fields)
+
+
+def wait_for(job, awaited, kind="job", **fields):
+    add_step(job, kind=kind, awaited_id=awaited.pk, is_watched=True, **fields)
+
+
+def add_message(job, name):
+    JobMessage.objects.create(
+        job_id=job.pk, tenant_id=0, sent_at=ago(), is_new=False, name=name, payload="1"
+    )

@@ -1,4 +1,4 @@
-"""Property: whenever a due job makes no progress past its target, some problem names it."""
+"""Property: some problem names every job that is late, stalled, or lost without a request."""
 
 from __future__ import annotations
 
@@ -7,18 +7,25 @@ from datetime import timedelta
 
 import pytest
 
-from django_pgjobs.models import ActiveJob
+from django_pgjobs.models.jobs import find_job
 from tests import factories
 
 from .backlogs import (
     LONG_AGO,
+    add_message,
+    add_step,
     ago,
     blocked,
+    cancelled_by,
+    expired,
     failing,
     line_up,
     problems_of,
     running_for,
     set_up_site,
+    snoozing,
+    suspended,
+    wait_for,
 )
 
 SECOND, HOUR = timedelta(seconds=1), timedelta(hours=1)
@@ -66,18 +73,72 @@ def add_random_backlog(site, dice):
     return late
 
 
+def add_random_ends(dice):
+    """Add jobs that did not succeed. Return those that no one asked for, as above."""
+    lost = {}
+    for name in dice.sample(["lost0", "lost1", "expected"], dice.randrange(3)):
+        match dice.choice(["expired", "dead", "cancelled", "unneeded"]):
+            case "expired":
+                job, cause = expired(job_name=name), "expired_jobs:default"
+                lost |= {} if name == "expected" else {job.pk: {cause}}
+            case "dead":
+                job, cause = factories.dead_job(job_name=name, fingerprint="f"), f"error:{name}:f"
+                lost[job.pk] = {cause}
+            case "cancelled":
+                job, cause = factories.cancelled_job(job_name=name), ""
+            case _:
+                cancelled_by("job 1", fingerprint="unneeded")
+                continue
+        is_reported = name != "expected" or job.status == "dead"
+        for _ in range(dice.randrange(3)):
+            job = cancelled_by(f"job {job.pk}", job_name="next")
+            key = f"cancelled:next:{cause}" if cause else f"cancelled_dependents:{name}"
+            lost |= {job.pk: {key}} if is_reported else {}
+    return lost
+
+
+def add_random_waits(dice):
+    """Add jobs that are never due. Return those that make no progress, as above."""
+    stalled = {}
+    for name in dice.sample(["wait0", "wait1", "expected"], dice.randrange(3)):
+        is_stalled = dice.random() < 0.7
+        match kind := dice.choice(["snoozing", "misnamed_message", "deadlock"]):
+            case "snoozing":
+                job = snoozing(since=HOUR if is_stalled else LONG_AGO, job_name=name)
+            case "misnamed_message":
+                add_step(job := suspended(job_name=name), name="decision")
+                add_message(job, "Decision" if is_stalled else "payment")
+            case _:
+                job = last = suspended(job_name=name)
+                for _ in range(dice.randint(1, 3)):
+                    if dice.random() < 0.5:
+                        last = blocked(f"job {last.pk}", job_name=name)
+                    else:
+                        awaited, last = last, suspended(job_name=name)
+                        wait_for(last, awaited)
+                wait_for(job, last if is_stalled else factories.pending_job())
+        if is_stalled and (name != "expected" or kind == "deadlock"):
+            stalled[job.pk] = {f"{kind}:{name}"}
+    return stalled
+
+
 @pytest.mark.parametrize(
     "seed", [*range(25), *(pytest.param(n, marks=pytest.mark.thorough) for n in range(25, 100))]
 )
-def test_some_problem_names_every_late_job(connection, seed):
+def test_some_problem_names_every_job_that_does_not_get_done(connection, settings, seed):
+    settings.PGJOBS = {"EXPECTED_CANCELLATIONS": ["expected"], "EXPECTED_WAITS": ["expected"]}
     set_up_site(connection)
-    late = add_random_backlog(connection, random.Random(seed))
+    dice = random.Random(seed)
+    undone = add_random_ends(dice) | add_random_waits(dice)
+    late = add_random_backlog(connection, dice) | undone
 
     problems = problems_of(connection)
 
     keys = [one.key for cause in problems for one in (cause, *cause.consequences)]
     for job_id, names in late.items():
-        assert any(key.startswith(tuple(names)) for key in keys), ActiveJob.objects.get(pk=job_id)
+        assert any(key.startswith(tuple(names)) for key in keys), find_job(job_id)
+    never_late = ("expired", "cancelled", "snoozing", "misnamed", "deadlock")
+    assert {key for key in keys if key.startswith(never_late)} <= set().union(*undone.values())
     assert len({problem.key for problem in problems}) == len(problems)
     # An open breaker and a queue without workers are reported before any job is late.
     assert late or {problem.kind for problem in problems} <= {"breaker", "unserved_queue"}

@@ -26,6 +26,7 @@ from tests.app.jobs import noop
 from .backlogs import (
     ago,
     blocked,
+    cancelled_by,
     failing,
     health_of,
     hold_limit,
@@ -324,11 +325,7 @@ class TestDependents:
     def test_that_were_cancelled_are_a_consequence_of_the_dead_job(self, site, is_batch):
         batch = old_batch()
         dead = factories.dead_job(fingerprint="f", batch_id=batch.pk if is_batch else None)
-        job = factories.cancelled_job(error_class="django_pgjobs.exceptions.DependencyNotMet")
-        site.execute(
-            "INSERT INTO job_dependencies VALUES (%s, %s, %s, 'success')",
-            [job.pk, dead.batch_id or dead.pk, is_batch],
-        )
+        job = cancelled_by(f"batch {batch.pk}" if is_batch else f"job {dead.pk}")
 
         assert tree_of(site) == [("dead_jobs", ["cancelled_dependents"])]
         assert f"#{job.pk}" in str(problems_of(site)[0])

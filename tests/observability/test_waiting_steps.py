@@ -7,10 +7,9 @@ from datetime import timedelta
 import pytest
 
 from django_pgjobs.models import JobAttempt
-from django_pgjobs.models.steps import JobStep
 from tests import factories
 
-from .backlogs import ago, blocked, failing, old_batch, set_up_site, tree_of
+from .backlogs import add_step, ago, blocked, failing, old_batch, set_up_site, tree_of
 
 DAYS = timedelta(days=3)
 
@@ -19,11 +18,6 @@ DAYS = timedelta(days=3)
 def site(connection):
     set_up_site(connection)
     return connection
-
-
-def add_step(job, **fields):
-    known = {"tenant_id": 0, "name": "a", "kind": "receive", "position": 1, "claim": job.claims}
-    JobStep.objects.create(job_id=job.pk, started_at=ago(DAYS), **known | fields)
 
 
 def with_dependents(job):

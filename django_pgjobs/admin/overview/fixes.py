@@ -20,13 +20,14 @@ from ...administration.operations import (
 )
 from ...administration.operations.moves import MOVE_JOB
 from ...administration.operations.rescheduling import RESCHEDULE_JOB
+from ...administration.operations.steps import MESSAGE_JOB
 from ...administration.operations.workers import MANAGE_WORKER
 from ...gate_names import BREAKER, split_gate
 from ...models import ActiveJob, Breaker, CompletedJob, QueueConfig
 from ...observability.causes import MORE
 from ...observability.health import DEAD_WITHIN
 from ...observability.problems import Problem, Subject
-from ...states import JobStatus
+from ...states import EXPIRED, JobStatus
 from ..common.links import admin_url
 
 #: The permission needed to see problems about each subject. Other subjects need none.
@@ -49,6 +50,9 @@ _PERMISSIONS: Final[Mapping[Subject, str]] = {
     Subject.FAILING_JOBS: "django_pgjobs.view_activejob",
     Subject.PAUSED_JOB: "django_pgjobs.view_activejob",
     Subject.LIMIT: "django_pgjobs.view_activejob",
+    Subject.EXPIRED_JOBS: "django_pgjobs.view_completedjob",
+    Subject.CANCELLED_JOB: "django_pgjobs.view_completedjob",
+    Subject.AWAITED_MESSAGE: "django_pgjobs.view_activejob",
 }
 
 #: The page that shows each subject: the button's label, the model and the page name.
@@ -70,6 +74,9 @@ _PAGES: Final[Mapping[Subject, tuple[Any, str, str]]] = {
     Subject.FAILING_JOBS: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.PAUSED_JOB: (gettext_lazy("View jobs"), "activejob", "changelist"),
     Subject.LIMIT: (gettext_lazy("View limit"), "limit", "change"),
+    Subject.EXPIRED_JOBS: (gettext_lazy("View jobs"), "completedjob", "changelist"),
+    Subject.CANCELLED_JOB: (gettext_lazy("View job"), "completedjob", "change"),
+    Subject.AWAITED_MESSAGE: (gettext_lazy("View job"), "activejob", "change"),
 }
 
 
@@ -103,6 +110,9 @@ def fix_for(problem: Problem, request: HttpRequest) -> Fix | None:
     link = None if problem.key.startswith(f"{MORE}:") else _link(problem, request)
     if link is None:
         return None
+    if problem.subject == Subject.AWAITED_MESSAGE and may(request.user, MESSAGE_JOB):
+        url = admin_url(request, "activejob", "act-send", problem.job_id, step=problem.name)
+        return Fix(_("Send message…"), url, about=link.url)
     name = str(problem.job_id) if problem.subject == Subject.RUNNING_JOB else problem.name
     return replace(_action(problem.subject, name, request) or link, about=link.url)
 
@@ -125,10 +135,12 @@ def _action(subject: Subject, name: str, request: HttpRequest) -> Fix | None:
         case Subject.PAUSED_QUEUE if may(user, PAUSE_QUEUE):
             label = _("Resume %(queue)s…") % {"queue": name}
             return Fix(label, admin_url(request, "queueconfig", "resume", queue=name))
-        case Subject.DEAD_JOBS if name and may(user, REDRIVE_JOB):
+        case Subject.DEAD_JOBS | Subject.EXPIRED_JOBS if name and may(user, REDRIVE_JOB):
             # Only the jobs that the problem counted, not those that died of this error weeks ago.
             since = (timezone.now() - DEAD_WITHIN).isoformat(timespec="minutes")
             query = {"status": "dead", "fingerprint": name, "since": since}
+            if subject == Subject.EXPIRED_JOBS:
+                query |= {"status": "cancelled", "fingerprint": EXPIRED, "queue": name}
             return Fix(_("Redrive…"), admin_url(request, "completedjob", "redrive", **query))
         case Subject.WORKER if may(user, MANAGE_WORKER):
             return Fix(_("Recover jobs now…"), admin_url(request, "jobworker", "run", id=name))
@@ -160,7 +172,7 @@ def _link(problem: Problem, request: HttpRequest) -> Fix | None:
     label, model, page = _PAGES[problem.subject]
     if model in {"jobworker", "limit"} and not may(request.user, f"django_pgjobs.view_{model}"):
         return None
-    row = problem.job_id if model == "activejob" else problem.name
+    row = problem.job_id if model in {"activejob", "completedjob"} else problem.name
     args = [row] if page == "change" else []
     query = {
         Subject.JOB: {"job": problem.name},
@@ -168,5 +180,10 @@ def _link(problem: Problem, request: HttpRequest) -> Fix | None:
         Subject.PAUSED_JOB: {"status": "blocked", "job": problem.name},
         Subject.PENDING_JOBS: {"status": "pending", "queue": problem.name},
         Subject.DEAD_JOBS: {"status": "dead", "q": problem.name and f"fingerprint:{problem.name}"},
+        Subject.EXPIRED_JOBS: {
+            "status": "cancelled",
+            "queue": problem.name,
+            "q": f"fingerprint:{EXPIRED}",
+        },
     }.get(problem.subject, {})
     return Fix(str(label), admin_url(request, model, page, *args, **query))

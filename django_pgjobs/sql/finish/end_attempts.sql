@@ -202,7 +202,8 @@ recorded AS (
         owned.error_class,
         owned.error_message,
         owned.traceback,
-        owned.fingerprint,
+        -- An expiry belongs to no error group.
+        nullif(owned.fingerprint, @expired()),
         @release_of(owned.locked_by),
         owned.log
     FROM owned

@@ -101,6 +101,9 @@ LEFT JOIN parents ON parents.parent_id = edges.parent_id
 CROSS JOIN LATERAL (VALUES (coalesce(edges.saved, parents.outcome))) AS known (outcome)
 GROUP BY edges.job_id
 
+-- failed_parent(job): the id of the job or batch that the `reason` of a verdict names, for a row of jobs_completed.
+CASE WHEN @is_cancelled_by_parents(@job) THEN substring(@job.error_message, '[0-9]{1,19}')::bigint END
+
 -- is_under_way(job): whether it is too late to make a job wait for its parents again.
 (@job.status = 'running' OR @job.started_at IS NOT NULL AND @has_progress(@job))
 

@@ -1,2 +1,11 @@
 -- expires_by(job, time): whether a row of jobs_active would have expired by a start time; null if it has no expiry.
 (@job.expires_at <= @time AND @job.started_at IS NULL)
+
+-- expired(): the fingerprint of a job that was cancelled because it had expired, as in states.EXPIRED.
+'expired'
+
+-- expiry_reason(job): the error message for a row of jobs_active that has expired.
+'Expired: not started by ' || @job.expires_at::text || '.' || coalesce(' It was held by ' || @job.held_by || '.', '')
+
+-- gate_at_expiry(job): the gate that expiry_reason names in a row of jobs_completed, or an empty text.
+rtrim(split_part(coalesce(@job.error_message, ''), ' It was held by ', 2), '.')

@@ -27,9 +27,8 @@ finished AS (
         'cancelled' AS status,
         coalesce(%(now)s::timestamptz, clock_timestamp()) AS finished_at,
         NULL AS error_class,
-        'Expired: not started by ' || jobs_active.expires_at::text || '.'
-            || coalesce(' It was held by ' || jobs_active.held_by || '.', '') AS error_message,
-        NULL AS fingerprint,
+        @expiry_reason(jobs_active) AS error_message,
+        @expired() AS fingerprint,
         NULL AS result,
         NULL AS log
 ),

@@ -140,17 +140,6 @@ class ScheduledName:
     schedules: int
 
 
-@dataclass(frozen=True, slots=True)
-class CancelledDependents:
-    """Jobs that were cancelled because a ``dead_name`` job died of the error ``fingerprint``."""
-
-    job_name: str
-    jobs: int
-    job_id: JobId
-    dead_name: str
-    fingerprint: str | None
-
-
 def list_blocked_jobs(
     connection: Executor, *, gates_each: int, most: int, tenants: Collection[int] | None = None
 ) -> list[BlockedJobs]:
@@ -203,11 +192,3 @@ def list_skipped_schedules(
 def list_scheduled_names(connection: Executor, *, limit: int) -> list[ScheduledName]:
     """Return the job names of active schedules. See sql/observe/list_scheduled_names.sql."""
     return fetch_rows(connection, "observe/list_scheduled_names", {"limit": limit}, ScheduledName)
-
-
-def list_cancelled_dependents(
-    connection: Executor, *, since: datetime, most: int
-) -> list[CancelledDependents]:
-    """Return the dependents of dead jobs. See sql/observe/list_cancelled_dependents.sql."""
-    params = {"since": since, "most": most}
-    return fetch_rows(connection, "observe/list_cancelled_dependents", params, CancelledDependents)

@@ -37,8 +37,8 @@ from ...exceptions import (
     ProcessDied,
     StorageUnavailable,
 )
-from ...outcomes import Cancel, Retry, Snooze, Suspended, suspension_in
-from ...states import Outcome
+from ...outcomes import Cancel, Expired, Retry, Snooze, Suspended, suspension_in
+from ...states import EXPIRED, Outcome
 from ...store.finish import Ending
 from ..attempts import Attempt
 from .excuses import excused
@@ -104,6 +104,7 @@ def _classify(definition: JobDefinition, attempt: Attempt, error: BaseException)
                 outcome=Outcome.CANCELLED,
                 error_class=class_path(error),
                 error_message=message_of(error),
+                fingerprint=EXPIRED if isinstance(error, Expired) else None,
             )
         case EncryptionKeyMissing() | NewerPayload():
             return for_newer_code(attempt, class_path(error), str(error))

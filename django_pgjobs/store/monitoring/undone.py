@@ -1,0 +1,123 @@
+"""Work that is never late, yet doesn't get done: expiries, cancellations and endless waits."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import dataclass
+from datetime import datetime, timedelta
+
+from ..execute import Executor, JobId, fetch_rows
+from .queues import TARGET
+
+
+@dataclass(frozen=True, slots=True)
+class ExpiredJobs:
+    """The expired jobs of one queue and name. ``gate`` was blocking some of them, or is empty."""
+
+    queue_name: str
+    job_name: str
+    jobs: int
+    has_more: bool
+    tenants: int
+    gate: str
+    first_age: timedelta
+    last_age: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class CancelledDependents:
+    """Jobs, such as ``job_id``, that were cancelled because a job or a batch did not succeed."""
+
+    job_name: str
+    parent_id: int | None
+    jobs: int
+    has_more: bool
+    job_id: JobId
+
+
+@dataclass(frozen=True, slots=True)
+class FailedParent:
+    """The job that made the job or batch ``id`` fail. ``parent_id`` has cancelled it in turn."""
+
+    id: int
+    job_id: JobId
+    job_name: str
+    queue_name: str
+    is_dead: bool
+    fingerprint: str
+    parent_id: int | None
+
+
+@dataclass(frozen=True, slots=True)
+class SnoozingJobs:
+    """Jobs that have snoozed for up to ``age``. Others with their name took up to ``longest``."""
+
+    job_name: str
+    ids: list[JobId]
+    has_more: bool
+    age: timedelta
+    target: timedelta
+    longest: timedelta
+
+
+@dataclass(frozen=True, slots=True)
+class LongWait:
+    """A workflow that waits for a job or a batch, whose dependents would wait at ``gate``."""
+
+    job_id: JobId
+    gate: str
+
+
+@dataclass(frozen=True, slots=True)
+class UnreadMessage:
+    """A message that has been unread for ``age``, while its job waits for one of ``topics``."""
+
+    job_id: JobId
+    job_name: str
+    sent_as: str
+    topics: list[str]
+    age: timedelta
+
+
+def list_expired_jobs(
+    connection: Executor, *, since: datetime, most: int, tenants: Collection[int] | None = None
+) -> list[ExpiredJobs]:
+    """Return the jobs that expired recently. See sql/observe/list_expired_jobs.sql."""
+    params = {"since": since, "most": most, "tenants": None if tenants is None else list(tenants)}
+    return fetch_rows(connection, "observe/list_expired_jobs", params, ExpiredJobs)
+
+
+def list_cancelled_dependents(
+    connection: Executor, *, since: datetime, most: int
+) -> list[CancelledDependents]:
+    """Return the dependents of failed jobs. See sql/observe/list_cancelled_dependents.sql."""
+    params = {"since": since, "most": most}
+    return fetch_rows(connection, "observe/list_cancelled_dependents", params, CancelledDependents)
+
+
+def list_failed_parents(
+    connection: Executor, ids: Collection[int], *, since: datetime, most: int
+) -> list[FailedParent]:
+    """Return why jobs and batches have failed. See sql/observe/list_failed_parents.sql."""
+    params = {"ids": sorted(ids), "since": since, "most": most}
+    return fetch_rows(connection, "observe/list_failed_parents", params, FailedParent)
+
+
+def list_snoozing_jobs(
+    connection: Executor, *, snoozes: int, walked: int, since: datetime
+) -> list[SnoozingJobs]:
+    """Return the jobs that keep snoozing. See sql/observe/list_snoozing_jobs.sql."""
+    params = {"snoozes": snoozes, "walked": walked, "since": since, "target": TARGET}
+    return fetch_rows(connection, "observe/list_snoozing_jobs", params, SnoozingJobs)
+
+
+def list_long_waits(connection: Executor, *, walked: int) -> list[LongWait]:
+    """Return the waits that may be in a deadlock. See sql/observe/list_long_waits.sql."""
+    params = {"walked": walked, "target": TARGET}
+    return fetch_rows(connection, "observe/list_long_waits", params, LongWait)
+
+
+def list_unread_messages(connection: Executor, *, walked: int, limit: int) -> list[UnreadMessage]:
+    """Return the messages that may be misnamed. See sql/observe/list_unread_messages.sql."""
+    params = {"walked": walked, "limit": limit, "target": TARGET}
+    return fetch_rows(connection, "observe/list_unread_messages", params, UnreadMessage)
