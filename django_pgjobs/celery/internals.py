@@ -92,6 +92,11 @@ def forget_revocation(task_id: str) -> None:
     worker_state.revoked.discard(task_id)
 
 
+def is_cancelled(request: Any) -> bool:
+    """Return whether Celery's worker has stopped a task, as it does in a cold shutdown."""
+    return bool(request._already_cancelled)
+
+
 def forget_request(request: Any) -> None:
     """Drop a request from the sets that Celery's worker keeps, whichever way it ended."""
     worker_state.task_ready(request)

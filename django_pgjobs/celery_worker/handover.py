@@ -97,7 +97,7 @@ class Handover:
     def _on_error(self, callback: Callable[[Any], None], info: Any) -> None:
         error, task = internals.error_in(info), self.task
         death = ProcessDied(str(error), exit_code=1)
-        if self.is_killed:
+        if self.is_killed or internals.is_cancelled(self.request):
             self._on_interruption(death)
             return
         is_reported = False
@@ -132,8 +132,10 @@ class Handover:
     def _on_interruption(self, death: ProcessDied) -> None:
         """End without telling Celery. If the job doesn't run again, settling.py does that."""
         internals.forget_request(self.request)
-        if not self.is_killed:
-            self.fail(death, is_reported=False)
-        else:
+        if self.is_killed:
             self.end(released(self.attempt))
             self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
+        elif internals.is_cancelled(self.request):
+            self.end(released(self.attempt))
+        else:
+            self.fail(death, is_reported=False)

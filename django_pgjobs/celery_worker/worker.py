@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import replace
 from typing import Any
@@ -15,8 +15,10 @@ from ..celery.definitions import register
 from ..celery.revoking import CELERY_WORKER_SUFFIX
 from ..celery.settling import SETTLE_QUEUE
 from ..conf import get_settings
+from ..definitions.definition import JobDefinition
 from ..definitions.pools import PROCESSES, THREADS
 from ..definitions.registry import Registry
+from ..exceptions import DuplicateJobName
 from ..worker.attempts import Attempt
 from ..worker.feed import FeedDependencies
 from ..worker.options import WorkerOptions
@@ -51,7 +53,7 @@ class CeleryWorker(Worker):
             settings=get_settings(),
         )
         self.served = options.served
-        super().__init__(options, _registry_of(consumer.app))
+        super().__init__(options, _Tasks(consumer))
 
     def announce(self) -> None:
         """Write the worker's row now, because commands are only sent if there is one."""
@@ -94,18 +96,30 @@ class CeleryWorker(Worker):
 
 
 class _Tasks(Registry):
+    """The jobs of a consumer's tasks. They have no limits, because Celery applies its own."""
+
+    def __init__(self, consumer: Any) -> None:
+        super().__init__()
+        self._consumer = consumer
+        self._add_tasks(list(consumer.app.tasks))
+        self.finders.append(self._find_reloaded)
+
+    def _add_tasks(self, names: Iterable[str]) -> None:
+        register(self._consumer.app, usual := Registry(), names)
+        for job in usual:
+            # The hook comes with every task, and the claimers of two shards may find the same one.
+            with suppress(DuplicateJobName):
+                self.add(job if job.name == SETTLE else replace(job, limits=(), pool=PROCESSES))
+
+    def _find_reloaded(self, name: str) -> JobDefinition | None:
+        """Find a task that ``pool_restart`` or a test's ``worker.reload()`` has added."""
+        if name in self._consumer.strategies:
+            self._add_tasks([name])
+        return self.peek(name)
+
     def explain_missing(self, name: str) -> str:
         """Return the error message for a job that is none of the app's tasks."""
         return (
             f"This celery worker has no task named {name!r}. If that is a @job, give it a queue "
             "that only pgjobs_worker serves."
         )
-
-
-def _registry_of(app: Any) -> Registry:
-    """Return the jobs of an app's tasks. They have no limits, because Celery applies its own."""
-    register(app, usual := Registry(), list(app.tasks))
-    registry = _Tasks()
-    for job in usual:
-        registry.add(job if job.name == SETTLE else replace(job, limits=(), pool=PROCESSES))
-    return registry

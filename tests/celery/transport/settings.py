@@ -16,6 +16,10 @@ INSTALLED_APPS = [
     __package__,
 ]
 DATABASES = {"default": environ.Env().db_url("DATABASE_URL")}
+for _alias, _url in json.loads(os.environ.get("PGJOBS_TEST_SHARD_URLS", "{}")).items():
+    DATABASES[_alias] = environ.Env.db_url_config(_url)
+    DATABASE_ROUTERS = ["django_pgjobs.routers.PgJobsRouter"]
+MEDIA_ROOT = os.environ.get("CELERY_TEST_MEDIA", "")
 PGJOBS = {
     "HEARTBEAT_INTERVAL": 0.5,
     "REAPER_INTERVAL": 0.2,

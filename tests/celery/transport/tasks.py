@@ -133,6 +133,11 @@ def gated(path):
         Event().wait(0.02)
 
 
+@task(acks_late=True)
+def gated_late(path):
+    gated(path)
+
+
 @task(soft_time_limit=1.5)
 def soft():
     try:

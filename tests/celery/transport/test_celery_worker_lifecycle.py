@@ -1,0 +1,146 @@
+"""Celery's own worker through shutdowns, outages and changes of its pool."""
+
+from __future__ import annotations
+
+import json
+import os
+import signal
+from contextlib import contextmanager
+
+import celery
+import psycopg
+import pytest
+from celery.exceptions import WorkerLostError
+from django import db
+
+from django_pgjobs import operations
+from django_pgjobs.models import CompletedJob, JobWorker
+from tests.fix_database import url_of
+from tests.fix_workers import wait_until
+from tests.shards import conftest as sharding
+
+from . import tasks, test_celery_worker
+from .test_celery_worker import ended, hang, job_of
+from .test_worker import configure, error_of
+
+pytestmark = [pytest.mark.process, pytest.mark.slow, pytest.mark.thorough]
+
+events, start = test_celery_worker.events, test_celery_worker.start
+addresses, shards = sharding.addresses, sharding.shards
+
+
+@contextmanager
+def outage(conninfo, connection):
+    """Refuse every session of the database but ``connection``."""
+    allow = f'ALTER DATABASE "{connection.info.dbname}" ALLOW_CONNECTIONS '
+    db.connection.close()
+    with psycopg.connect(conninfo, dbname="postgres", autocommit=True) as outside:
+        outside.execute(allow + "false")
+        try:
+            connection.execute(
+                "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
+                "WHERE datname = current_database() AND pid <> pg_backend_pid()"
+            )
+            yield
+        finally:
+            outside.execute(allow + "true")
+
+
+def test_a_test_can_start_workers_and_add_tasks_to_them(processes, events):
+    assert processes.start("embedded", module=f"{__package__}.embedded").wait(180) == 0
+
+    assert CompletedJob.objects.filter(status="completed").count() == 4
+    assert not JobWorker.objects.exists()
+
+
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_a_cold_shutdown_requeues_only_tasks_with_acks_late(
+    processes, start, events, tmp_path, pool
+):
+    if pool == "gevent" and celery.VERSION < (5, 7):
+        pytest.skip("Celery stores task states in a signal handler, where gevent can't wait.")
+    worker = start("--concurrency=2", "--pool", pool)
+    early, _ = hang(events)
+    late = tasks.gated_late.delay(str(tmp_path / "gate"))
+    wait_until(lambda: events("gated"), "the task starts")
+    wait_until(lambda: tasks.app.control.ping(limit=1), "the worker has seen it start")
+
+    worker.send(signal.SIGQUIT)
+    worker.wait()
+
+    assert (job_of(late).status, job_of(late).attempt, late.ready()) == ("pending", 0, False)
+    assert ended(early).status == "dead"
+    (tmp_path / "gate").touch()
+    start("--pool=solo")
+    assert isinstance(error_of(early), WorkerLostError)
+    assert ended(late).status == "completed"
+    processes.wait_until_empty()
+    assert (len(events("hang")), len(events("errback"))) == (1, 1)
+
+
+def test_it_outlasts_an_outage_longer_than_the_lease(processes, start, events, conninfo, tmp_path):
+    configure(processes, worker_lost_wait=0.1)
+    worker = start("--concurrency=2", LEASE_DURATION=3)
+    crashing, child = hang(events)
+    returning = tasks.gated.delay(str(tmp_path / "gate"))
+    wait_until(lambda: events("gated"), "the task starts")
+
+    with outage(conninfo, processes.connection):
+        (tmp_path / "gate").touch()
+        os.kill(child, signal.SIGKILL)
+        wait_until(lambda: "SIGKILL" in worker.output(), "Celery has a failure to store")
+        expired = "SELECT bool_and(lease_expires < now() - interval '1 s') FROM jobs_active"
+        wait_until(lambda: processes.value(expired), "the leases expire")
+
+    assert error_of(tasks.add.delay(1, 2)) == 3
+    assert isinstance(error_of(crashing), WorkerLostError)
+    assert (ended(returning).status, returning.state) == ("completed", "SUCCESS")
+    assert len(events("gated")) == 1
+
+
+def test_children_come_and_go_and_operators_pause_and_drain(processes, start, events):
+    operations.pause("feeds")
+    paused = tasks.add.apply_async((0, 0), queue="feeds")
+    worker = start("--autoscale=2,0", "--max-tasks-per-child=1")
+    results = [tasks.add.delay(number, 0) for number in range(6)]
+
+    assert [ended(one).status for one in results] == ["completed"] * 6
+    assert len(set(events("add"))) == 6
+    assert job_of(paused).claims == 0
+
+    listed = JobWorker.objects.get(worker_id__endswith=":celery")
+    operations.drain_worker(listed.worker_id)
+    wait_until(lambda: "drained" in worker.output(), "it is drained")
+    operations.resume("feeds")
+    wait_until(lambda: tasks.app.control.ping(limit=1), "it still answers")
+    assert job_of(paused).claims == 0
+
+    operations.resume_worker(listed.worker_id)
+
+    assert error_of(paused) == 0
+
+
+@pytest.mark.usefixtures("shards")
+def test_it_serves_every_shard_and_reads_stored_messages(
+    settings, processes, start, addresses, tmp_path
+):
+    urls = {}
+    for alias, address in addresses.items():
+        with psycopg.connect(address) as connection:
+            urls[alias] = url_of(connection)
+    settings.PGJOBS = sharding.layout(PAYLOAD_STORAGE="default")
+    settings.MEDIA_ROOT = media = tmp_path / "media"
+    processes.environment |= {
+        "PGJOBS_TEST_SHARD_URLS": json.dumps(urls),
+        "CELERY_TEST_MEDIA": str(media),
+    }
+    large = "x" * 200_000
+    result = (tasks.add.s(large, "1").set(queue="events") | tasks.add.s("2")).delay()
+    assert any(media.iterdir())
+
+    worker = start("--queues=celery,events", **settings.PGJOBS)
+
+    assert error_of(result) == f"{large}12"
+    worker.send(signal.SIGTERM)
+    assert worker.wait() == 0
+    assert [CompletedJob.objects.using(one).get().status for one in urls] == ["completed"] * 2
