@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import signal
 import subprocess
 from contextvars import copy_context
 from threading import Event
@@ -10,11 +9,13 @@ from threading import Event
 import pytest
 
 from django_pgjobs.definitions.attempts.context import set_running_job
+from django_pgjobs.exceptions import JobTimeout
 from django_pgjobs.worker.attempts import Attempt, context_of
 from django_pgjobs.worker.pools.force_stops import ForceStops
 from django_pgjobs.worker.pools.threads import ThreadPool
-from django_pgjobs.worker.run.leftovers import leftovers_ended, track_programs
+from django_pgjobs.worker.run.leftovers import track_programs
 from tests.app.jobs import noop
+from tests.fix_workers import state_of, wait_until
 from tests.store import calls
 
 
@@ -40,14 +41,21 @@ def test_a_stop_that_arrives_during_another_does_nothing(attempt):
     assert (len(endings), stopped) == (1, [attempt])
 
 
-def test_a_program_that_starts_during_the_cleanup_is_killed_at_once(attempt):
+def test_an_interrupted_wait_for_a_program_leaves_no_orphan(attempt):
     track_programs()
 
     def handler():
         set_running_job(attempt.context)
-        return subprocess.run(["sleep", "30"], check=False)
+        command = ["sh", "-c", "sleep 100 & echo $!; wait"]
+        with subprocess.Popen(command, stdout=subprocess.PIPE) as program:
+            child = int(program.stdout.readline())
+            # As in subprocess.run().
+            try:
+                raise JobTimeout
+            except JobTimeout:
+                program.kill()
+        return child
 
-    with leftovers_ended(attempt.context):
-        done = copy_context().run(handler)
+    child = copy_context().run(handler)
 
-    assert done.returncode == -signal.SIGKILL
+    wait_until(lambda: state_of(child) in "Z", "the program's child is killed")

@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-import subprocess
 import sys
 import threading
 from collections.abc import Callable, Iterator
@@ -20,22 +19,23 @@ from pathlib import Path
 from subprocess import Popen
 from time import sleep
 from typing import Any, Final
-from weakref import WeakKeyDictionary, WeakValueDictionary
+from weakref import WeakKeyDictionary, finalize
 
 from ...definitions.attempts.context import JobContext, running_job
 from ...definitions.attempts.timeouts import uninterruptible
+from ...exceptions import JobTimeout
 from ..watchdog import run_aside
-from .connection_cleanup import check_not_cut_off, cut_off
+from .connection_cleanup import check_not_cut_off, cut_off, is_cut_off
 from .reporting import errors_logged
 
 #: Seconds that cancelled tasks get to clean up before their queries are refused.
 _TASKS_END_WITHIN: Final = 1.0
 
-#: The attempt of each program and task. Python keeps a program's object alive while it runs.
+#: The attempt of each program and task.
 _owners: Final = WeakKeyDictionary[Any, tuple[int, int]]()
 
-#: The contexts of the attempts whose cleanup has begun, by their ``id()``.
-_ending: Final = WeakValueDictionary[int, JobContext]()
+#: Keeps the running programs of a context alive, by its ``id()``, though the handler drops them.
+_kept: Final[dict[int, list[Popen[Any]]]] = {}
 
 
 @contextmanager
@@ -44,7 +44,6 @@ def leftovers_ended(job: JobContext) -> Iterator[None]:
 
     A handler that still runs must get its outcome first, before it sees them fail.
     """
-    _ending[id(job)] = job
     with errors_logged("Could not end what an attempt has started"):
         try:
             with programs_killed(job):
@@ -117,10 +116,6 @@ def _signal(pid: int, number: int) -> None:
 
 def _started(job: JobContext, kind: type) -> list[Any]:
     owner = job.id, job._fence_token
-    # The garbage collector clears the weak references to a Popen before that moves to this list.
-    for dropped in list(getattr(subprocess, "_active", None) or ()):
-        if getattr(dropped, "pgjobs_attempt", None) == owner:
-            _owners[dropped] = owner
     # keyrefs() is safe while other threads add keys.
     found = [key() for key in _owners.keyrefs()]
     return [one for one in found if isinstance(one, kind) and _owners[one] == owner]
@@ -160,6 +155,7 @@ def track_programs() -> None:
     if os.name == "posix":
         for kind, name in ((Popen, "_execute_child"), (BaseProcess, "start")):
             setattr(kind, name, _tracked(getattr(kind, name)))
+        setattr(Popen, "kill", _with_descendants(Popen.kill))  # noqa: B010
 
 
 def _tracked(start: Callable[..., None]) -> Callable[..., None]:
@@ -170,10 +166,44 @@ def _tracked(start: Callable[..., None]) -> Callable[..., None]:
             return start(program, *args, **kwargs)
         check_not_cut_off(job)
         start(program, *args, **kwargs)
-        _owners[program] = program.pgjobs_attempt = job.id, job._fence_token
-        # The cleanup has missed it, and an interrupted run() would spare its descendants.
-        if id(job) in _ending:
+        _owners[program] = job.id, job._fence_token
+        if isinstance(program, Popen):
+            _keep(job, program)
+        if is_cut_off(job):
             kill_programs(job)
         return None
 
     return tracked
+
+
+def _keep(job: JobContext, program: Popen[Any]) -> None:
+    if id(job) not in _kept:
+        finalize(job, _kept.pop, id(job), None)
+    programs = _kept.setdefault(id(job), [])
+    for ended in filter(_has_exited, programs.copy()):
+        # Another thread of the handler may be here too.
+        with suppress(ValueError):
+            programs.remove(ended)
+    programs.append(program)
+
+
+def _has_exited(program: Popen[Any]) -> bool:
+    # poll() would take the exit status from asyncio. macOS has no waitid() before Python 3.13.
+    if program.returncode is not None or not hasattr(os, "waitid"):
+        return program.returncode is not None
+    try:
+        return bool(os.waitid(os.P_PID, program.pid, os.WEXITED | os.WNOHANG | os.WNOWAIT))
+    except ChildProcessError:
+        return True
+
+
+def _with_descendants(kill: Callable[..., None]) -> Callable[..., None]:
+    """Keep an interrupted ``subprocess.run()`` from orphaning the children of its program."""
+
+    @wraps(kill)
+    def kill_all(program: Popen[Any]) -> None:
+        if (job := running_job()) and isinstance(sys.exception(), JobTimeout | SystemExit):
+            kill_programs(job)
+        kill(program)
+
+    return kill_all
