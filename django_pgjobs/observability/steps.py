@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import Any, Final
 
-from django.db.models import QuerySet
+from django.db.models import Exists, OuterRef, QuerySet
 from django.db.models.functions import Coalesce
 from django.utils.translation import gettext as _
 from django.utils.translation import gettext_lazy
@@ -48,7 +48,8 @@ def unread_messages(job: BaseJob) -> QuerySet[Any]:
     """Return the messages that a job has not received, each with the name it was ``sent_as``."""
     readers = steps_of(job).filter(kind="receive", finished_at__isnull=False, timed_out=False)
     sent = JobMessage.objects.filter(job_id=job.pk, payload__isnull=False)
-    unread = sent.exclude(name__in=readers.values_list(Coalesce("message", "name")))
+    readers = readers.alias(read=Coalesce("message", "name")).filter(read=OuterRef("name"))
+    unread = sent.filter(~Exists(readers))
     named: QuerySet[Any] = unread.annotate(sent_as=Coalesce("topic", "name"))
     return named
 
