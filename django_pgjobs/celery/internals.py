@@ -175,6 +175,24 @@ def slots_of(consumer: Any) -> int:
     return int(pool.num_processes if pool.active and not pool.is_green else pool.limit)
 
 
+def keep_sent_tasks(pool: Any) -> None:
+    """Make a started prefork pool wait for every task that it has sent to a child.
+
+    At a shutdown it forgets those that aren't accepted yet, although they run. Their outcomes
+    would be lost, and each child would wait 30 seconds for its result to be read.
+    """
+    if not (pool.uses_semaphore and (flush := pool.flush)):
+        return
+    results = pool._pool._cache
+
+    def flush_unsent() -> None:
+        sent = {key: one for key, one in results.items() if one._write_to}
+        flush()
+        results.update({key: one for key, one in sent.items() if not one.ready()})
+
+    pool.flush = flush_unsent
+
+
 def delivery_tag_in(args: Any) -> str:
     """Return the delivery tag in the arguments that a Request gives to the pool, or ""."""
     match args:

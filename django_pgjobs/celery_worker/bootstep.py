@@ -48,6 +48,7 @@ class Leases(bootsteps.StartStopStep):  # type: ignore[misc]
         transport.worker, pool.wake = self._worker, transport.wake
         pool.release(lambda one: one.request is not None and one.request.time_start is None)
         if self._running is None:
+            internals.keep_sent_tasks(parent.pool)
             self._running = ExitStack()
             self._start_threads(parent.app, self._running)
 

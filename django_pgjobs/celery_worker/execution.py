@@ -9,14 +9,13 @@ from threading import Event
 from typing import Any, Final, NamedTuple
 
 from billiard.einfo import ExceptionInfo  # type: ignore[import-untyped]
-from celery import current_app, signals
+from celery import current_app
 from celery.exceptions import Reject
 
 from ..celery import internals
-from ..celery.connections import keep_connections, kept_connection
+from ..celery.connections import keep_connections
 from ..celery.definitions import definition_of
 from ..celery.runs import TaskRun, hold_replacements
-from ..conf import get_settings
 from ..definitions.attempts.context import set_running_job
 from ..definitions.attempts.errors import MAX_TRACEBACK, storable
 from ..definitions.pools import PROCESSES
@@ -24,14 +23,11 @@ from ..sentry import protect_process
 from ..store.celery_tasks import TaskState
 from ..store.claim import ClaimedJob
 from ..store.execute import WorkerId
-from ..store.finish import AttemptOutcome, Ending, Success, complete_jobs, end_attempts
+from ..store.finish import AttemptOutcome, Success
 from ..worker.attempts import Attempt, context_of
 from ..worker.run.endings import classify
 
 _definition_of: Final = cache(definition_of)
-
-#: In a child process, its latest task and the outcome.
-_last_run: Final[list[tuple[Assignment, AttemptOutcome]]] = []
 
 
 class Report(NamedTuple):
@@ -61,9 +57,7 @@ class Assignment(NamedTuple):
         hold_replacements()
         if self.is_encrypted:
             protect_process()
-        report = self.run(current_app, TaskRun.start, *args)
-        _last_run[:] = [(self, report.outcome)] if report.outcome else []
-        return report
+        return self.run(current_app, TaskRun.start, *args)
 
     def run(self, app: Any, start: Callable[[TaskRun], TaskState], *args: Any) -> Report:
         """Record the start, call the tracer with ``args``, and decide the outcome.
@@ -97,26 +91,3 @@ class Assignment(NamedTuple):
         except Reject:
             # Raised by a handler such as on_success().
             return 1, ExceptionInfo(internal=True), 0.0
-
-
-def _record_last_outcome(**kwargs: Any) -> None:
-    """Record a child's last outcome at its exit. Fencing rejects it if the worker already has.
-
-    In a warm shutdown, Celery ignores the result of a task that has only just started.
-    """
-    settings = get_settings()
-    for assignment, outcome in _last_run:
-        connection = kept_connection(assignment.job.shard or settings.database)
-        if isinstance(outcome, Success):
-            complete_jobs(connection, [outcome], worker_id=assignment.worker_id)
-        elif isinstance(outcome, Ending):
-            end_attempts(
-                connection,
-                [outcome],
-                worker_id=assignment.worker_id,
-                backoff_base=settings.backoff_base,
-                backoff_cap=settings.backoff_cap,
-            )
-
-
-signals.worker_process_shutdown.connect(_record_last_outcome)
