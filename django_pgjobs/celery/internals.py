@@ -11,6 +11,7 @@ from billiard.einfo import ExceptionWithTraceback  # type: ignore[import-untyped
 from celery import _state, group, signals, states, uuid
 from celery.app import trace
 from celery.fixups.django import DjangoFixup
+from celery.utils.functional import maybe_list
 from celery.worker import state as worker_state
 
 
@@ -95,6 +96,17 @@ def forget_revocation(task_id: str) -> None:
 def is_cancelled(request: Any) -> bool:
     """Return whether Celery's worker has stopped a task, as it does in a cold shutdown."""
     return bool(request._already_cancelled)
+
+
+def is_terminated(request: Any) -> bool:
+    """Return whether Celery's worker has begun to report a started task as revoked."""
+    has_revoked_stamp = any(
+        value in maybe_list(worker_state.revoked_stamps.get(name, []))
+        for name, values in (request.stamps or {}).items()
+        for value in maybe_list(values) or ()
+    )
+    is_active = request in worker_state.active_requests
+    return not is_active and (is_revoked(request.id) or has_revoked_stamp)
 
 
 def forget_request(request: Any) -> None:

@@ -14,6 +14,7 @@ from celery import Task
 from celery.exceptions import Terminated, TimeLimitExceeded, WorkerLostError
 
 from ..celery import internals
+from ..celery.runs import revocation
 from ..definitions.attempts.context import mark_final_error
 from ..definitions.definition import JobDefinition
 from ..exceptions import JobTimeout, ProcessDied
@@ -131,11 +132,14 @@ class Handover:
 
     def _on_interruption(self, death: ProcessDied) -> None:
         """End without telling Celery. If the job doesn't run again, settling.py does that."""
-        internals.forget_request(self.request)
         if self.is_killed:
             self.end(released(self.attempt))
             self.request.send_event("task-revoked", terminated=True, signum=None, expired=False)
         elif internals.is_cancelled(self.request):
             self.end(released(self.attempt))
+        elif internals.is_terminated(self.request):
+            # A greenlet dies while Celery is still storing its revocation.
+            self.fail(revocation(has_expired=False), is_reported=True)
         else:
             self.fail(death, is_reported=False)
+        internals.forget_request(self.request)

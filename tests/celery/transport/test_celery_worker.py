@@ -55,7 +55,9 @@ def serves(queue):
 def hang(events):
     """Return the result and the process of a task that has started and never returns."""
     before = len(events("hang"))
-    result = tasks.hang.apply_async(link_error=tasks.on_error.s())
+    signature = tasks.hang.s()
+    signature.stamp(kind="hung")
+    result = signature.apply_async(link_error=tasks.on_error.s())
     ((pid, _),) = wait_until(lambda: events("hang")[before:], "the task starts")
     return result, pid
 
@@ -104,23 +106,26 @@ def test_operators_overrule_what_a_message_says(app, processes, start, events):
 
 
 @thorough
-def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events):
-    start(TIMEOUT_GRACE=0.1)
+@pytest.mark.parametrize("pool", ["prefork", "gevent"])
+def test_running_tasks_are_stopped_and_reported_once(app, processes, start, events, pool):
+    start("--pool", pool, TIMEOUT_GRACE=0.1)
 
     for stop in (
         lambda result: operations.cancel([job_of(result).id]),
         lambda result: operations.force_stop(job_of(result).id),
         lambda result: result.revoke(terminate=True),
+        lambda result: app.control.revoke_by_stamped_headers({"kind": "hung"}, terminate=True),
     ):
         result, pid = hang(events)
         stop(result)
         assert isinstance(error_of(result), TaskRevokedError)
         assert ended(result).status == "cancelled"
-        wait_until(lambda pid=pid: not state_of(pid), "the child is gone")
+        if pool == "prefork":
+            wait_until(lambda pid=pid: not state_of(pid), "the child is gone")
 
     assert error_of(tasks.add.delay(1, 2)) == 3
     processes.wait_until_empty()
-    assert len(events("errback")) == 3
+    assert len(events("errback")) == 4
 
 
 @thorough
