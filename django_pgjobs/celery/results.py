@@ -117,6 +117,7 @@ class ResultBackend(ResultStorage):
     def on_chord_part_return(self, request: Context, state: str, result: Any, **_: Any) -> None:
         if not (request.id and request.group and request.chord):
             return
+        request.has_returned_to_chord = True
         part = ChordPart(
             group_id=request.group,
             task_id=request.id,
@@ -137,6 +138,10 @@ class ResultBackend(ResultStorage):
         except ChordError as error:
             self._fail(part.group_id, body, error)
             self._retry(lambda: self._delete_chord(part.group_id))
+
+    def is_awaited_by_chord(self, request: Context) -> bool:
+        """Return whether a running member has yet to report to its chord."""
+        return not request.get("has_returned_to_chord")
 
     def _count_unless_last(self, part: ChordPart) -> bool:
         """Count a member on the lasting connection, if there is one. Return whether it did.

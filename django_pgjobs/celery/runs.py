@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 from functools import cache, wraps
 from typing import Any, Final, NoReturn
 
-from celery import Task
+from celery import Task, signals, states
 from celery.exceptions import Ignore, Reject, Retry
 from django.db import Error, connections
 
@@ -22,7 +22,7 @@ from ..conf import LONGEST_DURATION
 from ..definitions.attempts.context import JobContext, mark_final_error
 from ..definitions.attempts.continuations import Continuation
 from ..definitions.attempts.persistence import retry_write
-from ..outcomes import Cancel, Snooze
+from ..outcomes import Cancel, Expired, Snooze
 from ..sentry import IS_EXPECTED
 from ..store.celery_tasks import ClaimedTask, TaskState, acknowledge_task, check_task
 from .connections import kept_connection
@@ -34,7 +34,14 @@ logger: Final = logging.getLogger("django_pgjobs.worker")
 #: The delay of a task that could not start because the database didn't answer.
 _AFTER_OUTAGE: Final = timedelta(seconds=2)
 
+#: The argument of the ``Ignore`` that ``self.replace()`` raises.
+_REPLACED: Final = "Replaced by new task"
+
 current_run: Final[ContextVar[TaskRun | None]] = ContextVar("pgjobs_celery_run", default=None)
+
+
+class IgnoredInChord(Exception):
+    """A member of a chord has raised ``Ignore``. Its job is dead, so that it can be redriven."""
 
 
 class TaskRun:
@@ -48,6 +55,8 @@ class TaskRun:
         self.replacement: Any = None
         self.error: BaseException | None = None
         self.is_requeued = False
+        self.is_sent_again = False
+        self.strands_chord = False
 
     def start(self, *, is_dry_run: bool = False) -> TaskState:
         """Acknowledge the task unless it has ``acks_late``. Raise the outcome if it can't run."""
@@ -93,10 +102,30 @@ class TaskRun:
             outgoing.send()
         if self.is_requeued:
             raise Snooze(timedelta(0))
+        if self.strands_chord:
+            error = IgnoredInChord("The chord's body can't run until this task returns a result.")
         if error is not None and not isinstance(error, Ignore | Retry):
             if isinstance(error, (Reject, self.task.throws or ())):
                 vars(error)[IS_EXPECTED] = True
             raise_reported(self.context, error)
+
+
+def _note_stranded_chord(task: Any, task_id: str, retval: Any = None, **_: Any) -> None:
+    """Notice an ``Ignore`` after which nothing will report to the task's chord."""
+    run = current_run.get()
+    if run is None or not isinstance(retval, Ignore) or retval.args == (_REPLACED,):
+        return
+    request = task.request
+    later = (step.get("options", {}).get("chord") for step in request.chain or ())
+    if not (run.is_sent_again or request.is_eager) and (request.chord or any(later)):
+        # The task may have called the backend itself. Only ours can tell that for certain.
+        if hasattr(task.backend, "is_awaited_by_chord"):
+            run.strands_chord = task.backend.is_awaited_by_chord(request)
+        else:
+            run.strands_chord = task.backend.get_state(task_id) not in states.READY_STATES
+
+
+signals.task_postrun.connect(_note_stranded_chord)
 
 
 def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
@@ -107,7 +136,7 @@ def raise_reported(context: JobContext, error: BaseException) -> NoReturn:
 
 def revocation(*, has_expired: bool) -> Cancel:
     """Return the outcome of a task that Celery has reported as revoked."""
-    return Cancel("The task expired." if has_expired else "The task was revoked.")
+    return Expired("The task expired.") if has_expired else Cancel("The task was revoked.")
 
 
 def hold_retry(outgoing: Outgoing) -> bool:
@@ -119,6 +148,7 @@ def hold_retry(outgoing: Outgoing) -> bool:
     if run is None or run.retry is not None:
         return False
     running = run.envelope["headers"]
+    run.is_sent_again |= headers["id"] == running["id"]
     # A task that was sent under a second name retries under its own.
     is_same = (headers["id"], headers["task"]) == (running["id"], run.task.name)
     # self.replace() keeps the id too.
@@ -144,6 +174,6 @@ def hold_replacements() -> None:
         if run is None or task.request.is_eager or not in_transaction:
             return on_replace(task, sig)
         run.replacement = sig
-        raise Ignore("Replaced by new task")
+        raise Ignore(_REPLACED)
 
     Task.on_replace = hold

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 from celery import _state, chord, group
 from celery.backends.cache import CacheBackend
+from celery.exceptions import Ignore
 from django.db import connection
 
 from django_pgjobs import operations
@@ -72,6 +73,7 @@ def test_a_canvas_ends_with_its_task_and_continues_after_a_redrive(shape, how):
     run_jobs()
 
     assert state_of("last") in {"REVOKED", "FAILURE"}
+    assert (CompletedJob.objects.get(pk=job_id).fingerprint == "expired") == (how == "expired")
     # Celery links an errback to each task of a group.
     assert count_errbacks() in ({1, 2} if shape == "chord to group" else {1})
 
@@ -118,3 +120,48 @@ def test_a_preview_says_when_the_chord_is_gone(shape):
 
     assert list(plan_redrive([[dead]])[1]) == ([] if shape == "chain" else [(dead, CHORD_LOST)])
     assert (CHORD_LOST in advise_redrive(CompletedJob.objects.get(pk=dead))) is (shape != "chain")
+
+
+def ignore_once(monkeypatch, first=lambda task: None):
+    """Make the next run of ``total`` call ``first`` and raise Ignore."""
+    calls = [first]
+
+    def run(values):
+        if calls:
+            calls.pop()(tasks.total)
+            raise Ignore
+
+    monkeypatch.setattr(tasks.total, "run", run)
+
+
+@pytest.mark.parametrize("state", ["STARTED", "SUCCESS"])
+@pytest.mark.parametrize("shape", ["chord", "chain in chord", "chord in chord"])
+def test_an_ignored_member_is_dead_and_its_redrive_runs_the_body(monkeypatch, shape, state):
+    ignore_once(monkeypatch, lambda task: task.update_state(state=state))
+    CANVASES[shape](tasks.total.si([]), step().set(task_id="last")).delay()
+    run_jobs(raise_errors=False)
+    assert state_of("last") == "PENDING"
+
+    operations.redrive([CompletedJob.objects.get(status="dead").pk])
+    run_jobs()
+
+    assert state_of("last") == "SUCCESS"
+
+
+@pytest.mark.parametrize(
+    "hand_on",
+    [
+        lambda task: task.replace(step() | step()),
+        lambda task: task.signature_from_request().delay(),
+        lambda task: task.backend.mark_as_done(task.request.id, 1, task.request),
+    ],
+    ids=["replaced", "sent again", "marked as done"],
+)
+def test_an_ignored_member_that_has_provided_for_its_chord_completes(monkeypatch, hand_on):
+    ignore_once(monkeypatch, hand_on)
+    CANVASES["chord"](tasks.total.si([]), step().set(task_id="last")).delay()
+
+    run_jobs()
+
+    assert state_of("last") == "SUCCESS"
+    assert not CompletedJob.objects.filter(status="dead").exists()
