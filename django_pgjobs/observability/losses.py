@@ -99,9 +99,10 @@ def _advice_on_queue(queue: str, served: Collection[str]) -> Iterator[str]:
     yield _("The queue has no workers.")
     if close := nearest(queue, served):
         yield _("Did you mean %(name)s?") % {"name": repr(close)}
+    # The default pace of a redrive waits for the first jobs to complete, which they can't here.
     text = _(
-        "Start one, or move the jobs once you have redriven them: manage.py pgjobs_move --queue "
-        "%(queue)s --to-queue NAME."
+        "Start a worker with --queues %(queue)s. Or redrive the jobs with the pace “All at once”, "
+        "and move them: manage.py pgjobs_move --queue %(queue)s --to-queue NAME."
     )
     yield text % {"queue": queue}
 
