@@ -91,7 +91,8 @@ kills: $(READY) ## kill a worker every second: make kills JOBS=100000 SECONDS=60
 # They mostly wait, so there are more at once than CPUs.
 incidents: $(READY) ## play incidents from alert to recovery, and a calm site: make incidents MINUTES=30
 	PGJOBS_CALM_MINUTES=$(MINUTES) $(PYTEST) -m "" --timeout 0 $(PYTEST_OPTIONS) -n 5 \
-	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/test_paused_queue.py
+	    tests/incidents/calm.py tests/incidents/plays.py tests/incidents/undone_plays.py \
+	    tests/incidents/test_paused_queue.py
 
 combinations: $(READY) ## check job options in random combinations: make combinations SEED="1 2"
 	$(BIN)/python -m tests.combinations --seed $(SEED)
