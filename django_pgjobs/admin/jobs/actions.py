@@ -134,6 +134,8 @@ class JobAction(Confirmation[BaseJob]):
             paragraphs[1:1] = describe_dependents("cancel", ChosenJobs((job.pk,)), visible)
             if task_id_of(job.meta):
                 paragraphs.append(_("In a chain or chord, the tasks after this one will not run."))
+                if job.status == JobStatus.RUNNING:
+                    paragraphs.append(_("But if it returns before it is stopped, they will."))
             if job.status == JobStatus.RUNNING and RUN_AGAIN.is_allowed(request):
                 url = admin_url(request, "activejob", "act-run-again", job.pk)
                 alternative = {"label": RUN_AGAIN.label, "url": url}

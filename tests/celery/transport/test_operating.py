@@ -56,11 +56,21 @@ class TestMoving:
 
 
 class TestCancelling:
-    def test_no_redrive_is_advised_for_a_task_that_went_on(self, monkeypatch):
+    def test_a_task_that_returns_before_it_is_killed_is_completed(self, monkeypatch):
         monkeypatch.setattr(tasks.late, "run", lambda: operations.cancel(running_job().id) and 1)
-        result = tasks.late.apply_async(link=tasks.add.s(2))
+        tasks.late.apply_async(link=tasks.add.s(2))
 
         run_jobs()
+
+        assert CompletedJob.objects.of_job("shop.late").get().status == "completed"
+
+    def test_no_redrive_is_advised_for_a_task_that_went_on(self, monkeypatch):
+        monkeypatch.setattr(
+            tasks.late, "run", lambda: int(operations.force_stop(running_job().id))
+        )
+        result = tasks.late.apply_async(link=tasks.add.s(2))
+
+        run_jobs(raise_errors=False)
 
         job = CompletedJob.objects.of_job("shop.late").get()
         assert (job.status, result.state) == ("cancelled", "SUCCESS")
